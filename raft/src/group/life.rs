@@ -19,6 +19,7 @@ use super::pace::Pace;
 use super::quiesce::Quiescence;
 use super::together::{Panicked, gathered};
 use super::types::{Instant, Raft, seeded};
+use super::unanswered::Unanswered;
 use super::unsynced::Unsynced;
 use crate::error::{MembershipError, OpenError};
 use crate::ids::{GroupId, ReplicaId};
@@ -257,6 +258,7 @@ impl GroupInner {
             counters: Arc::clone(&self.wiring.counters),
             pace: Arc::clone(&pace),
             acknowledged: Arc::default(),
+            unanswered: Arc::new(Unanswered::new(self.wiring.config.timing.silence())),
             patience: self.wiring.config.timing.promise(),
         };
         let adapter = LogAdapter {

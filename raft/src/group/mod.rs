@@ -31,6 +31,7 @@ mod suite_test;
 mod suspension;
 mod together;
 mod types;
+mod unanswered;
 mod unsynced;
 mod watch;
 

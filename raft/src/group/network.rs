@@ -27,6 +27,8 @@ use super::acknowledged::Acknowledged;
 use super::convert;
 use super::pace::{Pace, paced};
 use super::types::{RaftVote, Types};
+use super::unanswered::Unanswered;
+use crate::clock::sim_now;
 use crate::host::Counters;
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::membership::{Peer, Place};
@@ -65,6 +67,7 @@ pub(crate) struct Network {
     pub(crate) counters: Arc<Counters>,
     pub(super) pace: Arc<Pace>,
     pub(super) acknowledged: Arc<Acknowledged>,
+    pub(super) unanswered: Arc<Unanswered>,
     /// How long a peer may take to answer entries, beside the time that their bytes take.
     pub(super) patience: Duration,
 }
@@ -87,6 +90,7 @@ impl RaftNetworkFactory<Types> for Network {
             counters: Arc::clone(&self.counters),
             pace: Arc::clone(&self.pace),
             acknowledged: Arc::clone(&self.acknowledged),
+            unanswered: Arc::clone(&self.unanswered),
             patience: self.patience,
         }
     }
@@ -103,6 +107,7 @@ pub(crate) struct Connection {
     counters: Arc<Counters>,
     pace: Arc<Pace>,
     acknowledged: Arc<Acknowledged>,
+    unanswered: Arc<Unanswered>,
     patience: Duration,
 }
 
@@ -123,6 +128,9 @@ impl Connection {
             Ok(answer) => answer,
             Err(_) => Err(TransportError::Timeout),
         };
+        if matches!(answer, Ok(_) | Err(TransportError::Refused(_))) {
+            self.unanswered.note_reply(self.to.replica);
+        }
         answer.map_err(|error| self.failure(error, action, ttl))
     }
 
@@ -339,6 +347,10 @@ impl RaftNetworkV2<Types> for Connection {
         let (term, previous) = (request.vote.term, request.previous);
         if let Some(acknowledged) = self.acknowledged.lost_by(term, self.to.replica) {
             return Err(self.tell_of_loss(term, acknowledged).await);
+        }
+        if self.unanswered.note_append(self.to.replica, sim_now()) {
+            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.patience);
+            probe.await?;
         }
         // openraft would have the answer before the next heartbeat, however far the peer is and
         // whatever it is sent. Heartbeats it gives up itself.

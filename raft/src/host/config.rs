@@ -52,6 +52,11 @@ impl Timing {
         Duration::from_millis(self.lease_ms)
     }
 
+    /// How long a peer may owe a reply before the leader probes it instead of appending.
+    pub(crate) fn silence(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms)
+    }
+
     /// What the others promise.
     pub(crate) fn promise(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)

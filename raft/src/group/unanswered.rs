@@ -1,0 +1,48 @@
+//! [`Unanswered`]: since when each peer of a leader has answered no request.
+//!
+//! Every append renews a follower's promise to vote for no other candidate. A leader whose requests
+//! arrive while the replies are lost commits nothing and would still prevent an election. So it sends
+//! a silent peer probes, which renew nothing, and appends again when a probe is answered.
+//!
+//! openraft's `quorum_loss_probe_interval` does not serve: it holds back heartbeats but no entries, and
+//! it takes a leader that wakes from quiescence for one that has lost its quorum.
+//!
+//! Safety does not depend on this module: an append that is held back is a lost message.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::ids::ReplicaId;
+
+/// The peers of one replica that owe it a reply.
+#[derive(Debug)]
+pub(super) struct Unanswered {
+    silent_after: Duration,
+    /// When the first append after a peer's last reply was due.
+    since: Mutex<BTreeMap<ReplicaId, Instant>>,
+}
+
+impl Unanswered {
+    /// A peer counts as silent when it has owed a reply for `silent_after`, which must exceed a round
+    /// trip.
+    pub(super) fn new(silent_after: Duration) -> Self {
+        Self {
+            silent_after,
+            since: Mutex::default(),
+        }
+    }
+
+    /// Records that an append to `peer` is due at `now`; returns whether the peer is silent.
+    pub(super) fn note_append(&self, peer: ReplicaId, now: Instant) -> bool {
+        let since = *self.since.lock().entry(peer).or_insert(now);
+        now.saturating_duration_since(since) >= self.silent_after
+    }
+
+    /// Records a reply or a refusal of `peer`.
+    pub(super) fn note_reply(&self, peer: ReplicaId) {
+        self.since.lock().remove(&peer);
+    }
+}
