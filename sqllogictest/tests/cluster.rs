@@ -10,6 +10,8 @@ mod clock;
 mod faults;
 #[path = "cluster/growth.rs"]
 mod growth;
+#[path = "cluster/handover.rs"]
+mod handover;
 #[path = "cluster/joins.rs"]
 mod joins;
 #[path = "cluster/kills.rs"]

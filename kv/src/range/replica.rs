@@ -33,6 +33,8 @@ pub(super) const RETRY: Duration = Duration::from_millis(20);
 const LINGERS_EVERY: u64 = 4;
 /// Attempts to commit before giving up.
 pub(super) const ATTEMPTS_MAX: usize = 64;
+/// The interval at which a request that waits for latches checks that its replica still leads.
+const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
 
 /// A replica with its Raft group. Clones are the same replica.
 #[derive(Clone)]
@@ -346,12 +348,12 @@ impl Replica {
     /// takes its latches later, and so its timestamp.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when they can end no more, as this replica does not lead.
+    /// [`Refusal::Elsewhere`] when this replica stops leading first.
     pub(crate) async fn wait_for_commits(
         &self,
         span: &ReadSpan,
         at: Timestamp,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Refusal> {
         let Some(signal) = self.state.latches.blocks_read(span, at) else {
             return Ok(());
         };
@@ -364,9 +366,7 @@ impl Replica {
             }
         };
         let waited = self.while_leading(over).boxed().await;
-        waited.ok_or_else(|| Error::Unavailable {
-            message: format!("range {} has changed leader", self.state.range),
-        })
+        waited.ok_or_else(|| Refusal::Elsewhere(self.group.leader_hint()))
     }
 
     /// Takes latches; `None` when this replica has stopped leading while it waited for them.
@@ -381,7 +381,7 @@ impl Replica {
     async fn while_leading<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         let mut wait = std::pin::pin!(wait);
         loop {
-            let waited = self.runtime.timeout(self.patience, wait.as_mut()).await;
+            let waited = self.runtime.timeout(LEADERSHIP_CHECK, wait.as_mut()).await;
             if waited.is_some() || self.leadership().is_none() {
                 return waited;
             }

@@ -37,7 +37,7 @@ const TOLD_FOR: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// Whether whoever was refused like this would be so at any time.
-fn is_lasting(refusal: &Refusal) -> bool {
+pub(super) fn is_lasting(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::Error(Error::Conflict { .. }))
 }
 
@@ -140,7 +140,7 @@ impl Node {
     }
 
     /// Who leads the range of a replica, if that is believed to be another node.
-    fn elsewhere(&self, replica: &Replica) -> Option<NodeId> {
+    pub(super) fn elsewhere(&self, replica: &Replica) -> Option<NodeId> {
         self.peers.as_ref()?;
         if replica.leadership().is_some() {
             return None;

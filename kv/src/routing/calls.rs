@@ -13,6 +13,7 @@ use crate::range::{
     Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
     Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, Trace,
 };
+use crate::routing::ask::is_lasting;
 use crate::routing::away::Route;
 use crate::routing::request::{Request, Response};
 use crate::routing::rows::Rows;
@@ -214,8 +215,14 @@ impl Node {
         request: &CommitRequest,
     ) -> Result<Committed, Refusal> {
         if let Some(replica) = self.leading(route) {
+            let timestamp = match replica.commit(request, false, &*self.timestamps).await {
+                Err(Refusal::Error(Error::Ambiguous)) if self.elsewhere(replica).is_some() => {
+                    self.commit_at_successor(route, request).boxed().await?
+                }
+                committed => committed?,
+            };
             return Ok(Committed {
-                timestamp: replica.commit(request, false, &*self.timestamps).await?,
+                timestamp,
                 unlocked: false,
             });
         }
@@ -228,6 +235,24 @@ impl Node {
                 timestamp,
                 unlocked: true,
             }),
+            _ => Err(Error::Ambiguous.into()),
+        }
+    }
+
+    /// Repeats at the next leader a commit that the replica on this node has proposed without learning
+    /// the outcome.
+    async fn commit_at_successor(
+        &self,
+        route: &Route,
+        request: &CommitRequest,
+    ) -> Result<Timestamp, Refusal> {
+        let request = Request::Commit {
+            request: request.clone(),
+            again: true,
+        };
+        match self.ask(route, request).await {
+            Ok(Response::Committed(timestamp)) => Ok(timestamp),
+            Err(refusal) if is_lasting(&refusal) => Err(refusal),
             _ => Err(Error::Ambiguous.into()),
         }
     }

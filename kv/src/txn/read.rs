@@ -255,7 +255,8 @@ impl Txn {
         };
         let written = || async {
             match replica.written_since(watch, within, read).await {
-                Err(Refusal::Moved) => Ok(None),
+                // The watch belongs to this replica: no other can answer.
+                Err(Refusal::Moved | Refusal::Elsewhere(_)) => Ok(None),
                 other => other,
             }
         };

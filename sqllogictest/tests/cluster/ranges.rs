@@ -50,7 +50,7 @@ impl Shown {
 }
 
 /// Runs `pontoon range`; whether it succeeds, and what it says.
-fn range(cluster: &Cluster, args: &[&str]) -> (bool, String) {
+pub(super) fn range(cluster: &Cluster, args: &[&str]) -> (bool, String) {
     let mut command = Command::new(pontoon_binary());
     command.arg("range").args(args).stdin(Stdio::null());
     let host = cluster.nodes[1].rpc_address();

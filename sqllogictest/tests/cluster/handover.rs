@@ -1,0 +1,68 @@
+//! Planned changes of a range's leader under load: the clients of every node get answers, not errors.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use pontoon_sqllogictest::wire::Client;
+
+use super::ranges::range;
+use super::{Cluster, PATIENCE};
+
+/// Changes of the leader.
+const HANDOVERS: usize = 30;
+/// Clients, two a node; each has a row of its own.
+const CLIENTS: usize = 6;
+
+/// Increments a row and reads it back through a scan, which uses the column cache. Returns the first
+/// error or wrong answer.
+fn count_up(mut client: Client, id: usize, stop: &AtomicBool) -> Option<String> {
+    let update = format!("UPDATE counters SET n = n + 1 WHERE id = {id}");
+    let scan = format!("SELECT sum(n) FROM counters WHERE owner = {id}");
+    let mut count = 0_u64;
+    while !stop.load(Ordering::Relaxed) {
+        count += 1;
+        match client.query(&update).and_then(|_| client.scalar(&scan)) {
+            Ok(sum) if sum == Some(count.to_string()) => {}
+            other => return Some(format!("client {id}, update {count}: {other:?}")),
+        }
+    }
+    None
+}
+
+/// Has `node` lead the range of the table; false when that is refused for too long.
+fn hand_over(cluster: &Cluster, node: &str) -> bool {
+    let since = Instant::now();
+    // The coordinator refuses until the last leader has reported to it.
+    while since.elapsed() < PATIENCE {
+        if range(cluster, &["lead", "2", "--node", node]).0 {
+            return true;
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+    false
+}
+
+#[test]
+fn a_handover_of_the_lead_fails_no_statement() {
+    let cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    let table = "CREATE TABLE counters (id int PRIMARY KEY, owner int, n int); \
+                 INSERT INTO counters SELECT i, i, 0 FROM generate_series(0, 2000) i";
+    cluster.client(0).simple(table).unwrap();
+    let stop = &AtomicBool::new(false);
+    let (handovers, errors) = thread::scope(|scope| {
+        let start = |id| {
+            let client = cluster.client(id % 3);
+            scope.spawn(move || count_up(client, id, stop))
+        };
+        let clients: Vec<_> = (0..CLIENTS).map(start).collect();
+        let nodes = ["n2", "n3", "n1"].into_iter().cycle().take(HANDOVERS);
+        let handovers = nodes.take_while(|node| hand_over(&cluster, node)).count();
+        stop.store(true, Ordering::Relaxed);
+        let errors = clients.into_iter().filter_map(|c| c.join().unwrap());
+        (handovers, errors.collect::<Vec<_>>())
+    });
+    assert!(errors.is_empty(), "{errors:#?}");
+    assert_eq!(handovers, HANDOVERS);
+}
