@@ -147,11 +147,26 @@ impl Node {
 
 /// Removes garbage among the next entries; returns how much, and where to go on.
 fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>), Error> {
+    // Most steps find nothing, and those do not keep applies out.
+    let found = find_garbage(state, from.as_deref())?;
+    if found.batch.is_empty() {
+        return Ok((0, found.next));
+    }
+    // Invariant: what is removed was found under the lock.
     let _gate = state.writes.lock();
-    // Under the lock: from when it is frozen on, its rows may be another's at any moment.
+    let found = find_garbage(state, from.as_deref())?;
+    let removed = found.batch.len();
+    if removed > 0 {
+        state.engine.write(found.batch)?;
+    }
+    Ok((removed, found.next))
+}
+
+fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgress, Error> {
+    // From when it is frozen on, its rows may be another's at any moment.
     let descriptor = state.descriptor();
     if descriptor.frozen.is_some() {
-        return Ok((0, None));
+        return Ok(mvcc::GcProgress::default());
     }
     let span = descriptor.span;
     let bounds = (&*span.start, &*span.end);
@@ -164,16 +179,5 @@ fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>
         true => Timestamp::MAX,
         false => safe_point,
     };
-    let done = mvcc::collect(
-        &*state.engine,
-        bounds,
-        from.as_deref(),
-        safe_point,
-        STEP_ENTRIES,
-    )?;
-    let removed = done.batch.len();
-    if removed > 0 {
-        state.engine.write(done.batch)?;
-    }
-    Ok((removed, done.next))
+    mvcc::collect(&*state.engine, bounds, from, safe_point, STEP_ENTRIES)
 }

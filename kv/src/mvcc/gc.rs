@@ -12,14 +12,17 @@ use crate::mvcc::version::{Header, decode_history_key, history_bound};
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
+/// An entry counts once more towards the limit for so many of its bytes.
+const ENTRY_BYTES: usize = 8 << 10;
+
 /// How far a pass of garbage collection has come.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct GcProgress {
     /// What to remove.
     pub batch: WriteBatch,
     /// Where to go on; `None` when the span is done.
     pub next: Option<Bytes>,
-    /// Entries looked at.
+    /// Entries looked at; a long one counts as several.
     pub seen: usize,
 }
 
@@ -38,11 +41,7 @@ pub fn collect(
     limit: usize,
 ) -> Result<GcProgress, Error> {
     let begin = from.map_or_else(|| history_bound(start), <[u8]>::to_vec);
-    let mut progress = GcProgress {
-        batch: WriteBatch::default(),
-        next: None,
-        seen: 0,
-    };
+    let mut progress = GcProgress::default();
     let mut rows = engine
         .snapshot()
         .scan(Space::History, &begin, &history_bound(end), false);
@@ -58,7 +57,7 @@ pub fn collect(
             let covered = newest(engine, &key)?.is_none_or(|newest| newest.commit <= safe_point);
             current = Some((key.clone(), covered));
         }
-        progress.seen += 1;
+        progress.seen += 1 + (history.len() + stored.len()) / ENTRY_BYTES;
         let Some((_, covered)) = &mut current else {
             continue;
         };
