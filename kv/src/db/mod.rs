@@ -24,6 +24,7 @@ mod gc;
 mod handle;
 mod intents;
 mod locks;
+mod memory;
 mod merges;
 mod node;
 mod open;

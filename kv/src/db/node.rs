@@ -19,7 +19,7 @@ use crate::db::cluster::{self, Known, Roll, Touch};
 use crate::db::config::DbConfig;
 use crate::db::oracle_service::{ClusterTimestamps, OracleService};
 use crate::db::replicas::{self, Opening, Stored};
-use crate::db::{disk, gc, intents, locks, merges, sizes, splits};
+use crate::db::{disk, gc, intents, locks, memory, merges, sizes, splits};
 use crate::error::Error;
 use crate::oracle::TimestampSource;
 use crate::range::{Beginning, COMMAND_BYTES_MAX, HeldRanges, Replica, finish_installing};
@@ -308,6 +308,7 @@ impl Node {
             runtime.spawn(oracle.keep_filled()),
             runtime.spawn(keep_durable(Arc::downgrade(&node))),
             runtime.spawn(gc::keep_clean(Arc::downgrade(&node))),
+            runtime.spawn(memory::release_stale_memory(Arc::downgrade(&node))),
             runtime.spawn(intents::keep_settled(Arc::downgrade(&node))),
             runtime.spawn(locks::forget_old_ones(Arc::downgrade(&node))),
             runtime.spawn(splits::hear_news(Arc::downgrade(&node), told)),

@@ -8,6 +8,7 @@
 //!                       the one that began with the key
 //! s                     identity of the store
 //! n                     the cluster as the node knew it last
+//! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
 //! r ‖ range id (8) ‖ f  members that the range was founded with, if it was split off here
@@ -26,6 +27,9 @@ use crate::timestamp::Timestamp;
 const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
 const FATE: u8 = b'm';
+
+/// A key that never has a value: to remove it is a write without effect.
+pub const UNUSED: &[u8] = b"x";
 
 /// What [`intent`] puts before a key.
 pub const INTENT_PREFIX_LEN: usize = 1;

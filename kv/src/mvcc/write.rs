@@ -8,6 +8,9 @@ use crate::error::Error;
 use crate::mvcc::version::{Header, has_history, history_key};
 use crate::storage::{Lookup, Space, WriteBatch};
 
+/// A longer version fills most of its block in the engine.
+const COPIED_BYTES_MAX: usize = 8 << 10;
+
 /// A new version of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write {
@@ -83,7 +86,11 @@ pub fn stage(
                 );
                 Some(old.clone())
             }
-            Replaced::Unknown => versions.get(&write.key)?,
+            // Copied: a value from the engine is a part of its block, which would stay in memory with it.
+            Replaced::Unknown => (versions.get(&write.key)?).map(|old| match old.len() {
+                ..COPIED_BYTES_MAX => Bytes::copy_from_slice(&old),
+                _ => old,
+            }),
         },
     };
     let has_history = has_history(&write.key);

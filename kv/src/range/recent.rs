@@ -13,6 +13,8 @@ use crate::timestamp::Timestamp;
 
 /// Keys remembered.
 const KEYS_MAX: usize = 65_536;
+/// Bytes of the keys remembered.
+const BYTES_MAX: usize = 4 << 20;
 /// A commit with more keys is not remembered key by key.
 const COMMIT_KEYS_MAX: usize = 4_096;
 
@@ -22,6 +24,8 @@ pub(crate) struct RecentWrites {
     /// What of `order` has been looked for so far.
     newest: BTreeMap<Bytes, Timestamp>,
     order: VecDeque<(Bytes, Timestamp)>,
+    /// Bytes of the keys in `order`.
+    bytes: usize,
     /// So many at the front of `order` are in `newest`: who commits only notes, and who asks puts
     /// the notes into order.
     sorted: usize,
@@ -45,17 +49,20 @@ impl RecentWrites {
         if keys.len() > COMMIT_KEYS_MAX {
             self.newest.clear();
             self.order.clear();
-            self.sorted = 0;
+            (self.sorted, self.bytes) = (0, 0);
             self.since = Some(since.max(commit));
             return;
         }
-        // Copied: a key is a part of its command, which would stay in memory with it.
-        self.order
-            .extend(keys.map(|key| (Bytes::copy_from_slice(key), commit)));
-        while self.order.len() > KEYS_MAX {
+        for key in keys {
+            self.bytes += key.len();
+            // Copied: a key is a part of its command, which would stay in memory with it.
+            self.order.push_back((Bytes::copy_from_slice(key), commit));
+        }
+        while self.order.len() > KEYS_MAX || self.bytes > BYTES_MAX {
             let Some((key, commit)) = self.order.pop_front() else {
                 break;
             };
+            self.bytes -= key.len();
             if self.sorted > 0 {
                 self.sorted -= 1;
                 if self.newest.get(&key) == Some(&commit) {
@@ -142,6 +149,20 @@ mod tests {
         assert_eq!(recent.written_after(&point, Timestamp(1)), Some(true));
         drop(point);
         assert!(command.is_unique(), "the command is held by its key");
+    }
+
+    #[test]
+    fn long_keys_are_limited_by_their_bytes() {
+        let long = |n: u8| Bytes::from(vec![n; BYTES_MAX / 100]);
+        let mut recent = RecentWrites::default();
+        recent.begin(Timestamp(0));
+        for n in 1..=150 {
+            recent.note(Timestamp(n.into()), [long(n)].iter());
+        }
+        let mut written = |n, at| recent.written_after(&ReadSpan::Point(long(n)), Timestamp(at));
+        assert_eq!(written(50, 49), None);
+        assert_eq!(written(50, 50), Some(false));
+        assert_eq!(written(51, 50), Some(true));
     }
 
     #[test]

@@ -22,6 +22,8 @@ use crate::txn::{Span, after};
 
 /// Keys noted for one watch; with more it is lost.
 const KEYS_MAX: usize = 8_192;
+/// Bytes of those keys; with more it is lost, too.
+const BYTES_MAX: usize = 1 << 20;
 /// Watches of a replica; more are lost from the beginning.
 const WATCHES_MAX: usize = 16_384;
 
@@ -41,6 +43,8 @@ struct Entry {
 struct Written {
     /// Each key with the first commit that wrote it.
     keys: BTreeMap<Bytes, Timestamp>,
+    /// Bytes of `keys`.
+    bytes: usize,
     /// More was written than was noted.
     lost: bool,
 }
@@ -48,7 +52,29 @@ struct Written {
 impl Written {
     fn lose(&mut self) {
         self.keys.clear();
+        self.bytes = 0;
         self.lost = true;
+    }
+
+    fn note(&mut self, key: &Bytes, commit: Timestamp) {
+        if let Some(first) = self.keys.get(key) {
+            debug_assert!(*first <= commit, "versions of a key are applied in order");
+        } else if self.lost || self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX {
+            self.lose();
+        } else {
+            self.bytes += key.len();
+            // Copied: a key is a part of its command, which would stay in memory with it.
+            self.keys.insert(Bytes::copy_from_slice(key), commit);
+        }
+    }
+
+    /// Removes and returns the keys from `key` on.
+    fn split_off(&mut self, key: &Bytes) -> Self {
+        let keys = self.keys.split_off(key);
+        let bytes = keys.keys().map(Bytes::len).sum();
+        self.bytes -= bytes;
+        let lost = self.lost;
+        Self { keys, bytes, lost }
     }
 }
 
@@ -107,21 +133,8 @@ impl Watches {
             let Some((_, entry)) = below.filter(|(_, entry)| *key < entry.end) else {
                 continue;
             };
-            let Some(written) = entry.written.upgrade() else {
-                continue;
-            };
-            let mut written = written.lock();
-            if written.lost {
-                continue;
-            }
-            if written.keys.len() >= KEYS_MAX {
-                written.lose();
-            } else {
-                let first = written
-                    .keys
-                    .entry(Bytes::copy_from_slice(key))
-                    .or_insert(commit);
-                debug_assert!(*first <= commit, "versions of a key are applied in order");
+            if let Some(written) = entry.written.upgrade() {
+                written.lock().note(key, commit);
             }
         }
     }
@@ -155,11 +168,7 @@ impl Watch {
         debug_assert!(self.span.start < key && key < self.span.end, "not inside");
         let mut by_start = self.watches.by_start.write();
         let mut own = self.written.lock();
-        let rest = Written {
-            keys: own.keys.split_off(&key),
-            lost: own.lost,
-        };
-        let rest = Arc::new(Mutex::new(rest));
+        let rest = Arc::new(Mutex::new(own.split_off(&key)));
         let end = std::mem::replace(&mut self.span.end, key.clone());
         if !own.lost
             && let Some(entry) = by_start.get_mut(&self.span.start)
@@ -283,5 +292,19 @@ mod tests {
             .collect();
         watches.note(Timestamp(1), many.iter());
         assert_eq!(told(&wide, 9), None);
+    }
+
+    #[test]
+    fn long_keys_are_copied_and_limited_by_their_bytes() {
+        let watches = Arc::new(Watches::default());
+        let watch = watches.begin(span(0, 255), Timestamp(0));
+        let long = |n: u8| Bytes::from(vec![n; BYTES_MAX / 32]);
+        let keys: Vec<Bytes> = (0..32).map(long).collect();
+        watches.note(Timestamp(1), keys.iter());
+        watches.note(Timestamp(2), keys.iter());
+        assert!(keys.iter().all(Bytes::is_unique));
+        assert_eq!(told(&watch, 9).map(|keys| keys.len()), Some(32));
+        watches.note(Timestamp(3), [long(32)].iter());
+        assert!(told(&watch, 9).is_none());
     }
 }

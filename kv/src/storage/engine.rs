@@ -141,6 +141,16 @@ pub trait Engine: Send + Sync + 'static {
         self.persist()
     }
 
+    /// An upper bound of the bytes of flushed writes that are still in memory. May block on the disk.
+    fn stale_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Frees those of the [`Self::stale_bytes`] that no snapshot reads. Blocks on the disk.
+    fn release_stale(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Bytes on disk, roughly.
     fn disk_bytes(&self) -> u64;
 

@@ -8,7 +8,8 @@
 //! what flushes and merges may need, which commits then leave free.
 //!
 //! Memory: the block cache is capped; each keyspace has one active memtable of the configured size
-//! and few sealed ones (fjall slows writers down at four).
+//! and few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory until
+//! the next one is sealed, or until [`Engine::release_stale`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,15 +17,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::Readable;
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::config::{BloomConstructionPolicy, PinningPolicy};
+use fjall::{AbstractTree, Readable};
 use fjall::{CompressionType, Database, Guard, Keyspace, KeyspaceCreateOptions, PersistMode};
 
 use parking_lot::Mutex;
 
 use crate::error::Error;
-use crate::keys::ENGINE_KEY_BYTES_MAX;
+use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
 use crate::shell::disk::{JournalRoom, begin_journal_anew, forget_cached_journals, is_full};
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
@@ -342,6 +343,28 @@ impl Engine for FjallEngine {
             .is_needless
             .store(nothing_left, Ordering::Release);
         Ok(())
+    }
+
+    fn stale_bytes(&self) -> u64 {
+        let Spaces { kv, history, meta } = &self.spaces;
+        let stale = |space: &Keyspace| {
+            // Former versions of a tree hold its flushed memtables. fjall's sum counts a memtable once
+            // for each version that has it.
+            let versions = space.tree.get_version_history_lock();
+            let active = versions.latest_version().active_memtable.size();
+            versions.memtable_size_sum().saturating_sub(active)
+        };
+        [kv, history, meta].into_iter().map(stale).sum()
+    }
+
+    fn release_stale(&self) -> Result<(), Error> {
+        // fjall drops former versions of all keyspaces when it seals a memtable, which must not be
+        // empty, and only those that were replaced before the last write.
+        let mut batch = WriteBatch::default();
+        batch.remove(Space::Meta, keys::meta::UNUSED);
+        self.write(batch)?;
+        let sealed = self.spaces.meta.rotate_memtable().map(drop);
+        sealed.map_err(|error| storage_error(&self.path, "flush", &error))
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -215,6 +215,14 @@ impl Engine for RowCache {
         self.engine.flush()
     }
 
+    fn stale_bytes(&self) -> u64 {
+        self.engine.stale_bytes()
+    }
+
+    fn release_stale(&self) -> Result<(), Error> {
+        self.engine.release_stale()
+    }
+
     fn disk_bytes(&self) -> u64 {
         self.engine.disk_bytes()
     }

@@ -51,6 +51,25 @@ fn a_snapshot_does_not_see_later_batches() {
 }
 
 #[test]
+fn flushed_writes_are_freed_unless_a_snapshot_reads_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+    let value = Bytes::from(vec![7; 1 << 20]);
+    let mut batch = WriteBatch::default();
+    batch.put(Space::Kv, &b"a"[..], value.clone());
+    engine.write(batch).unwrap();
+    let snapshot = engine.snapshot();
+    engine.flush().unwrap();
+    engine.release_stale().unwrap();
+    assert!(snapshot.get(Space::Kv, b"a").unwrap().unwrap() == value);
+    drop(snapshot);
+    assert!(engine.stale_bytes() >= 1 << 20);
+    engine.release_stale().unwrap();
+    assert!(engine.stale_bytes() < 1 << 20);
+    assert!(engine.get(Space::Kv, b"a").unwrap().unwrap() == value);
+}
+
+#[test]
 fn keys_that_no_engine_takes_are_refused_and_may_bound_scans() {
     let directory = tempfile::tempdir().unwrap();
     let fjall = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
