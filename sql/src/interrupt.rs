@@ -106,6 +106,13 @@ impl Steps {
     }
 }
 
+/// [`check`] for code that [`caught`] runs.
+pub(crate) fn look() {
+    if let Err(error) = check() {
+        leave(error);
+    }
+}
+
 /// Leaves code that [`caught`] runs, by unwinding. Elsewhere it does nothing.
 pub(crate) fn leave(error: SqlError) {
     if CATCHES.get() {

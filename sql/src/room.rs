@@ -5,7 +5,7 @@
 //! stays below the limit that the node sets with [`limit`]:
 //!
 //! * [`take`] asks for a size that is known, and keeps it until the value is there;
-//! * [`made`] asks for what functions have made of many rows;
+//! * [`made`] asks for the values, keys and columns that are made for many rows;
 //! * [`Growth`] asks again and again for what grows in a loop, [`Buffer`] for a text, [`Written`] for
 //!   the output of values.
 //!
@@ -27,6 +27,8 @@ use crate::place;
 pub const LARGE: usize = 16 << 20;
 /// What one text may hold, as in PostgreSQL.
 pub(crate) const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
+/// A shorter value is not counted: the limit on the number of rows bounds those.
+const COUNTED_MIN: usize = 256;
 /// What is written between two looks.
 const PIECE: usize = 1 << 20;
 /// The text of a short value.
@@ -111,12 +113,16 @@ fn no_room(bytes: usize, used: usize, most: usize) -> SqlError {
         .with_hint("Make smaller values, or start the node with more --memory-bytes.")
 }
 
-/// Counts what functions have made for the statement of this thread, and asks for room now and then:
+/// Counts a value, key or column that the statement of this thread has made, and asks for room now and then:
 /// the rows that hold it may be many.
 ///
 /// # Errors
 /// Those of [`take`].
+#[inline]
 pub(crate) fn made(bytes: usize) -> Result<(), SqlError> {
+    if bytes < COUNTED_MIN {
+        return Ok(());
+    }
     let before = interrupt::count_made(bytes);
     counted(before, before + bytes)
 }

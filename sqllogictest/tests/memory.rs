@@ -1,6 +1,6 @@
 //! A node with little memory: what does not fit is refused, what fits is done, and it is given back.
 
-use std::fs;
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,8 @@ use pontoon_sqllogictest::wire::{Address, Client};
 const LIMIT_MIB: u64 = 400;
 /// What it uses beside: statements that run when the limit is reached go on until they ask.
 const BESIDE_MIB: u64 = 200;
+/// What the store may keep: its block cache, its active memtables and their overhead.
+const STORE_MIB: u64 = 300;
 /// How long an answer, and the return of the memory, may take on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -30,6 +32,34 @@ const LARGE: &[&str] = &[
     "SELECT jsonb_array_length(('[' || repeat('1,', 20000000) || '1]')::jsonb)",
 ];
 
+/// 3,000 short rows, and one value of 1 MB that statements repeat for each of them.
+const SHARED_TABLES: &str = "
+CREATE TABLE many AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
+CREATE TABLE one AS SELECT 1 AS id, repeat('x', 1000000) AS v";
+
+/// These need few copies of the value at a time, and count 3,000.
+const SHARED_STREAMED: &[&str] = &[
+    "SELECT count(v || s) FROM many, one",
+    "SELECT count(v) FROM many JOIN one ON one.id = least(many.id, 1)",
+    "SELECT count(v) FROM many LEFT JOIN one ON v > s",
+    "SELECT count(x) FROM (SELECT id, max((SELECT v FROM one)) OVER () AS x FROM many) w WHERE id > 0",
+];
+
+/// These make a copy for each row at once.
+const SHARED_HELD: &[&str] = &[
+    "SELECT count(*) FROM many WHERE s || (SELECT v FROM one) = 'a'",
+    "SELECT count(coalesce(nullif(s, s), repeat('x', 1000000))) FROM many",
+    "INSERT INTO one SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT DO NOTHING",
+    "SELECT count(*) FROM many GROUP BY repeat('x', 1000000), id",
+    "SELECT count(v), max(r) FROM (SELECT v, rank() OVER (ORDER BY s) AS r FROM many, one) w",
+    "SELECT max(length(x)) FROM (SELECT string_agg(repeat(s, 30), '') OVER (ORDER BY id) AS x FROM many) w",
+];
+
+fn start_with_limit(folder: &Path) -> PontoonNode {
+    let limit = (LIMIT_MIB << 20).to_string();
+    PontoonNode::start_with(folder, &["--memory-bytes", &limit]).unwrap()
+}
+
 fn connect(node: &PontoonNode) -> Client {
     let address = Address {
         patience: PATIENCE,
@@ -38,18 +68,16 @@ fn connect(node: &PontoonNode) -> Client {
     Client::connect(&address).unwrap()
 }
 
-fn memory_mib(node: &PontoonNode, figure: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(figure));
-    let kib = line.and_then(|line| line.split_whitespace().next());
-    kib.unwrap().parse::<u64>().unwrap() / 1024
+/// Waits until the node uses `mib` or less.
+fn wait_for_memory(node: &PontoonNode, mib: u64) {
+    let kept = node.wait_for_resident_kib(mib * 1024, PATIENCE).unwrap() / 1024;
+    assert!(kept <= mib, "the node keeps {kept} MiB, more than {mib}");
 }
 
 #[test]
 fn what_does_not_fit_into_memory_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let limit = (LIMIT_MIB << 20).to_string();
-    let node = PontoonNode::start_with(folder.path(), &["--memory-bytes", &limit]).unwrap();
+    let node = start_with_limit(folder.path());
     let mut client = connect(&node);
     for sql in LARGE {
         let since = Instant::now();
@@ -58,7 +86,7 @@ fn what_does_not_fit_into_memory_is_refused() {
         println!(
             "{:?} {} MiB: {sql}",
             since.elapsed(),
-            memory_mib(&node, "VmHWM:")
+            node.resident_kib_max().unwrap() / 1024
         );
         let done = client
             .query("SELECT length(repeat('x', 50000000))")
@@ -72,11 +100,71 @@ fn what_does_not_fit_into_memory_is_refused() {
             scope.spawn(move || assert!(client.query(sql).is_err()));
         }
     });
-    let peak = memory_mib(&node, "VmHWM:");
+    let peak = node.resident_kib_max().unwrap() / 1024;
     assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
-    let since = Instant::now();
-    while memory_mib(&node, "VmRSS:") > LIMIT_MIB / 2 {
-        assert!(since.elapsed() < PATIENCE, "the memory does not come back");
-        thread::sleep(Duration::from_millis(100));
+    wait_for_memory(&node, LIMIT_MIB / 2);
+}
+
+#[test]
+fn an_idle_node_frees_the_memory_of_a_large_transaction() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = PontoonNode::start_with(folder.path(), &["--column-cache-bytes", "0"]).unwrap();
+    let mut client = connect(&node);
+    let table = "CREATE TABLE large (id int PRIMARY KEY, v text)";
+    client.query(table).unwrap();
+    let before_mib = node.resident_kib().unwrap() / 1024;
+    for id in 0..400 {
+        let row = format!("INSERT INTO large VALUES ({id}, repeat('x', 1000000))");
+        client.query(&row).unwrap();
+    }
+    // One batch moves all rows to the history.
+    client.query("DELETE FROM large").unwrap();
+    wait_for_memory(&node, before_mib + STORE_MIB);
+}
+
+#[test]
+fn a_long_value_that_many_rows_share_stays_within_the_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with_limit(folder.path());
+    let mut client = connect(&node);
+    client.simple(SHARED_TABLES).unwrap();
+    for sql in SHARED_STREAMED {
+        let count = client.scalar(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
+        assert_eq!(count.as_deref(), Some("3000"), "{sql}");
+    }
+    for sql in SHARED_HELD {
+        let error = client.query(sql).map(drop).expect_err(sql);
+        assert_eq!(error.code(), Some("53200"), "{sql}: {error}");
+    }
+    let peak = node.resident_kib_max().unwrap() / 1024;
+    assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+}
+
+#[test]
+fn long_rows_are_written_a_few_at_a_time() {
+    /// What a transaction buffers before it spills, and the node beside that.
+    const PEAK_MIB: u64 = 800;
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut client = connect(&node);
+    let table = "CREATE TABLE long (id int, v text DEFAULT repeat('x', 1000000))";
+    client.query(table).unwrap();
+    let rows = "SELECT i, repeat('x', 1000000) FROM generate_series(1, 1000) i";
+    let lines = "1\n".repeat(1_000);
+    for (sql, table, input) in [
+        (format!("INSERT INTO long {rows}"), "long", None),
+        (format!("CREATE TABLE made AS {rows}"), "made", None),
+        (
+            "COPY long (id) FROM STDIN".to_owned(),
+            "long",
+            Some(lines.as_bytes()),
+        ),
+    ] {
+        client.query("BEGIN").unwrap();
+        client.simple_with_copy(&sql, input).unwrap();
+        let peak = node.resident_kib_max().unwrap() / 1024;
+        assert!(peak < PEAK_MIB, "{peak} MiB for {sql}");
+        let count = client.scalar(&format!("SELECT count(*) FROM {table}"));
+        assert_eq!(count.unwrap().as_deref(), Some("1000"), "{sql}");
+        client.query("ROLLBACK").unwrap();
     }
 }

@@ -1,7 +1,6 @@
 //! What those rely on who run a node: TLS, shutdown, limits, memory of idle sessions, the log, where
 //! tables are.
 
-use std::fs;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -283,17 +282,6 @@ fn one_connection_too_many_is_refused() {
     }
 }
 
-fn resident_kib(node: &PontoonNode) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-    line.unwrap()
-        .split_whitespace()
-        .nth(1)
-        .unwrap()
-        .parse()
-        .unwrap()
-}
-
 #[test]
 fn idle_sessions_are_cheap() {
     const SESSIONS: u64 = 2_000;
@@ -306,11 +294,11 @@ fn idle_sessions_are_cheap() {
         client
     };
     let warm: Vec<_> = (0..20).map(|_| open()).collect();
-    let before = resident_kib(&node);
+    let before = node.resident_kib().unwrap();
     let since = Instant::now();
     let mut clients: Vec<_> = (0..SESSIONS).map(|_| open()).collect();
     let taken = since.elapsed();
-    let each = resident_kib(&node).saturating_sub(before) / SESSIONS;
+    let each = node.resident_kib().unwrap().saturating_sub(before) / SESSIONS;
     println!(
         "{SESSIONS} sessions: {each} KiB each, opened in {} ms",
         taken.as_millis()

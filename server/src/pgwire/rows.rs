@@ -228,11 +228,25 @@ fn truth(b: bool) -> &'static [u8] {
 fn value(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), SqlError> {
     let length = i32::try_from(bytes.len()).map_err(|_| too_large())?;
     out.extend_from_slice(&length.to_be_bytes());
-    if bytes.len() >= room::LARGE {
-        let _room = room::take(out.len() + bytes.len())?;
-        out.reserve_exact(bytes.len());
-    }
+    reserve(out, bytes.len())?;
     out.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// Finds room before the buffer grows by `bytes`: a row may have one long value, or many.
+#[inline]
+fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
+    let needed = out.len() + bytes;
+    if needed < room::LARGE {
+        return Ok(());
+    }
+    if needed > i32::MAX as usize {
+        return Err(too_large());
+    }
+    if needed > out.capacity() {
+        let _room = room::take(needed)?;
+        out.reserve(bytes);
+    }
     Ok(())
 }
 
@@ -241,6 +255,10 @@ fn sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), SqlE
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
     write(out);
+    // For another value of this length.
+    if at >= room::LARGE {
+        reserve(out, out.len() - at)?;
+    }
     let length = i32::try_from(out.len() - at - 4).map_err(|_| too_large())?;
     if let Some(place) = out.get_mut(at..at + 4) {
         place.copy_from_slice(&length.to_be_bytes());

@@ -233,7 +233,9 @@ impl Binder<'_> {
         )?;
         let direct = args.len();
         if ordered_set {
-            args.extend(order.iter().map(|k| k.expr.clone()));
+            for key in &order {
+                args.push(self.copy(&key.expr)?);
+            }
             positions.extend(parts.within.iter().map(|k| position_of(&k.expr)));
         }
         let (found, args, ty) =

@@ -487,7 +487,8 @@ impl Binder<'_> {
         let right = self.expr(b, level)?;
         let left = self.computed_once(left);
         let (left_ty, right_type) = (left.ty(), right.ty().oid);
-        let test = self.apply_operator("=", Some(left.clone()), right, [parts.position, pa, pb])?;
+        let copy = self.copy(&left)?;
+        let test = self.apply_operator("=", Some(copy), right, [parts.position, pa, pb])?;
         // The result is the left operand as the operator took it.
         let value = match &test {
             Expr::Call { args, .. } => args.first().cloned().unwrap_or(left),

@@ -62,6 +62,8 @@ pub struct Binder<'a> {
     pub(crate) is_long: Cell<bool>,
     /// How many views are being expanded.
     pub(crate) views: usize,
+    /// What was copied and expanded so far.
+    pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
     pub(crate) records: HashMap<ColId, Arc<[(Arc<str>, PgType)]>>,
     /// The columns `tableoid` that scans would have.
@@ -90,6 +92,7 @@ impl<'a> Binder<'a> {
             steps: Steps::default(),
             is_long: Cell::new(false),
             views: 0,
+            size: super::size::TreeSize::default(),
             records: HashMap::new(),
             table_oids: TableOids::default(),
             presences: Presences::default(),
@@ -114,12 +117,14 @@ impl<'a> Binder<'a> {
                 Statement::Delete(d) => BoundStatement::Delete(self.delete(d)?),
                 _ => return Err(SqlError::internal("not a statement for the binder")),
             };
-            match &mut bound {
-                BoundStatement::Query(q) => self.supply(&mut q.rel),
-                BoundStatement::Insert(i) => self.supply(&mut i.source),
-                BoundStatement::Update(u) => self.supply(&mut u.source),
-                BoundStatement::Delete(d) => self.supply(&mut d.source),
-            }
+            let rel = match &mut bound {
+                BoundStatement::Query(q) => &mut q.rel,
+                BoundStatement::Insert(i) => &mut i.source,
+                BoundStatement::Update(u) => &mut u.source,
+                BoundStatement::Delete(d) => &mut d.source,
+            };
+            super::size::check_depth(rel)?;
+            self.supply(rel);
             if self.fold {
                 super::fold::statement(&mut bound);
             }
@@ -131,6 +136,7 @@ impl<'a> Binder<'a> {
     pub fn query(&mut self, query: &ast::Query) -> Result<super::tree::BoundQuery, SqlError> {
         crate::parse::depth::with_stack(|| {
             let mut bound = self.top_query(query)?;
+            super::size::check_depth(&bound.rel)?;
             self.supply(&mut bound.rel);
             if self.fold {
                 super::fold::rel(&mut bound.rel);

@@ -82,6 +82,7 @@ impl Binder<'_> {
         else {
             return Ok(0);
         };
+        self.count_chain(cte_tables.len())?;
         for (i, cte) in cte_tables.iter().enumerate() {
             let name = &cte.alias.name.value;
             if cte_tables
@@ -249,10 +250,13 @@ impl Binder<'_> {
 
     /// Takes `count` expressions out of scope and puts them around the query that used them:
     /// one that is used once becomes part of it, an unused one is left out.
-    pub(crate) fn leave_with(&mut self, count: usize, mut rel: Rel) -> Rel {
+    pub(crate) fn leave_with(&mut self, count: usize, mut rel: Rel) -> Result<Rel, SqlError> {
         for _ in 0..count {
             let Some(entry) = self.ctes.pop() else { break };
             let Some(query) = entry.query else { continue };
+            // Each query costs a pass over the tree, and makes it deeper.
+            crate::interrupt::check()?;
+            super::size::check_depth(&rel)?;
             // Not as often as it was named: expressions are copied, or fall away.
             let uses = uses_of(entry.id, &mut rel);
             if uses == 0 {
@@ -289,7 +293,7 @@ impl Binder<'_> {
                 body: Box::new(rel),
             };
         }
-        rel
+        Ok(rel)
     }
 
     /// One side of a set operation.

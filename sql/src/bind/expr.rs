@@ -25,7 +25,9 @@ impl Binder<'_> {
     /// Binds an expression.
     pub(crate) fn expr(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
         self.steps.step()?;
-        with_stack(|| self.expr_inner(e, level))
+        let bound = with_stack(|| self.expr_inner(e, level))?;
+        self.count_bound()?;
+        Ok(bound)
     }
 
     fn expr_inner(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
@@ -380,7 +382,8 @@ impl Binder<'_> {
         let high_bound = self.expr(high, level)?;
         let (ge, le) = if negated { ("<", ">") } else { (">=", "<=") };
         let places = |b: &Ast| [at, at, position_of(b)];
-        let first = self.apply_operator(ge, Some(value.clone()), low_bound, places(low))?;
+        let copy = self.copy(&value)?;
+        let first = self.apply_operator(ge, Some(copy), low_bound, places(low))?;
         let second = self.apply_operator(le, Some(value), high_bound, places(high))?;
         let parts = vec![first, second];
         Ok(if negated {
@@ -413,7 +416,10 @@ impl Binder<'_> {
             let at = position_of(condition);
             let test = self.expr(condition, level)?;
             tests.push(match &operand {
-                Some(o) => self.apply_operator("=", Some(o.clone()), test, [at, operand_at, at])?,
+                Some(operand) => {
+                    let copy = self.copy(operand)?;
+                    self.apply_operator("=", Some(copy), test, [at, operand_at, at])?
+                }
                 None => self.to_bool(test, "CASE/WHEN", at)?,
             });
             results.push(self.expr(result, level)?);

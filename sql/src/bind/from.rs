@@ -60,10 +60,12 @@ impl Binder<'_> {
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
     ) -> Result<Item, SqlError> {
+        self.count_chain(items.iter().map(|item| 1 + item.joins.len()).sum())?;
         self.queries += 1;
         let query = self.queries;
         let mut acc: Option<Item> = None;
         for item in items {
+            self.steps.steps(items.len())?;
             let (left_rel, left_ns) = match acc.take() {
                 Some((r, n)) => (Some(r), n),
                 None => (None, Namespace::default()),
@@ -95,6 +97,7 @@ impl Binder<'_> {
         let TableWithJoins { relation, joins } = item;
         let (mut rel, mut ns) = self.factor(relation, outer)?;
         for join in joins {
+            self.steps.steps(joins.len())?;
             let (kind, constraint) = match &join.join_operator {
                 JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => (JoinKind::Inner, c),
                 JoinOperator::LeftOuter(c) => (JoinKind::Left, c),
@@ -539,6 +542,7 @@ impl Binder<'_> {
         if self.views >= VIEWS_MAX {
             return Err(crate::parse::depth::too_deep());
         }
+        self.count_view()?;
         let query = crate::parse::query_text(text)?;
         let ctes = std::mem::take(&mut self.ctes);
         let keys = std::mem::replace(&mut self.with_keys, false);
@@ -553,6 +557,7 @@ impl Binder<'_> {
             e.0.position = None;
             e
         })?;
+        super::size::check_depth(&bound.rel)?;
         let mut columns = Vec::new();
         for ((_, desc), c) in t.live_columns().zip(&bound.columns) {
             columns.push(NamedColumn {

@@ -195,7 +195,7 @@ impl Binder<'_> {
 
     fn group_expr(&mut self, e: &Ast, items: &[Item], level: &Level<'_>) -> Result<Expr, SqlError> {
         let at = position_of(e);
-        let listed = |item: &Item| -> Result<Expr, SqlError> {
+        let mut listed = |item: &Item| -> Result<Expr, SqlError> {
             let collected = level.collected.borrow();
             let columns = item.expr.columns();
             let refuse = |what: &str| {
@@ -223,7 +223,7 @@ impl Binder<'_> {
                 )
                 .at(item.position));
             }
-            Ok(item.expr.clone())
+            self.copy(&item.expr)
         };
         if let Some(i) = output_position(e, items.len(), "GROUP BY")?
             && let Some(item) = items.get(i)

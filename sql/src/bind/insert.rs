@@ -46,7 +46,7 @@ impl Binder<'_> {
         }
         let (source, columns) =
             self.insert_source(&t, source.as_deref(), targets, explicit, *overriding)?;
-        let source = self.leave_with(ctes, source);
+        let source = self.leave_with(ctes, source)?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
         let on_conflict = match on_conflict {
             Some(c) => Some(self.on_conflict(&t, alias, &columns, c)?),

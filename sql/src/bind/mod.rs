@@ -22,6 +22,7 @@ mod query;
 mod resolve;
 pub(crate) mod same;
 mod select;
+mod size;
 mod stored;
 mod subquery;
 mod table_oid;

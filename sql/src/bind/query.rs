@@ -274,7 +274,7 @@ impl Binder<'_> {
                     return Err(e);
                 }
             };
-            bound.rel = self.leave_with(count, bound.rel);
+            bound.rel = self.leave_with(count, bound.rel)?;
             Ok(bound)
         })
     }

@@ -395,7 +395,7 @@ impl Binder<'_> {
         }
         for (index, (name, ty)) in fields.into_iter().enumerate() {
             let expr = Expr::Field {
-                record: Box::new(value.clone()),
+                record: Box::new(self.copy(&value)?),
                 index,
                 ty,
             };
@@ -450,7 +450,7 @@ impl Binder<'_> {
         if let Some(i) = output_position(e, items.len(), clause)?
             && let Some(item) = items.get(i)
         {
-            return Ok(item.expr.clone());
+            return self.copy(&item.expr);
         }
         if let Ast::Identifier(name) = bare(e) {
             let mut found: Option<&Item> = None;
@@ -467,7 +467,7 @@ impl Binder<'_> {
                 }
             }
             if let Some(item) = found {
-                return Ok(item.expr.clone());
+                return self.copy(&item.expr);
             }
         }
         let bound = self.expr(e, level)?;

@@ -336,7 +336,10 @@ impl Binder<'_> {
                 let Some(other) = row_items(item) else {
                     return Err(unequal_rows(position_of(item)));
                 };
-                parts.push(self.row_compare(name, items, other, at, level)?);
+                // The left row is bound once for each item.
+                let part = self.row_compare(name, items, other, at, level)?;
+                self.count_copy(&part)?;
+                parts.push(part);
             }
             return Ok(junction(parts));
         }
@@ -371,7 +374,8 @@ impl Binder<'_> {
         let mut parts = Vec::new();
         for (b, i) in bound.into_iter().zip(list) {
             let places = [at, at, position_of(i)];
-            parts.push(self.apply_operator(name, Some(left.clone()), b, places)?);
+            let copy = self.copy(&left)?;
+            parts.push(self.apply_operator(name, Some(copy), b, places)?);
         }
         Ok(junction(parts))
     }
@@ -393,12 +397,12 @@ impl Binder<'_> {
         if bound.columns.len() != left.len() {
             return Err(wrong_width(bound.columns.len(), left.len()).at(at));
         }
-        let right = self.row_of(bound);
+        let right = self.row_of(bound)?;
         self.row_compare_bound(name, left, right, at)
     }
 
     /// The values of the one row of a subquery, which is run once for all of them.
-    pub(crate) fn row_of(&mut self, bound: Bound) -> Vec<Expr> {
+    pub(crate) fn row_of(&mut self, bound: Bound) -> Result<Vec<Expr>, SqlError> {
         let types: Vec<PgType> = bound.columns.iter().map(|c| c.ty).collect();
         let row = Expr::Subquery(Box::new(Subquery {
             id: self.new_subquery(),
@@ -411,12 +415,11 @@ impl Binder<'_> {
             },
         }));
         if types.len() == 1 {
-            return vec![row];
+            return Ok(vec![row]);
         }
-        let field = |(index, ty)| Expr::Field {
-            record: Box::new(row.clone()),
-            index,
-            ty,
+        let field = |(index, ty)| {
+            let record = Box::new(self.copy(&row)?);
+            Ok(Expr::Field { record, index, ty })
         };
         types.into_iter().enumerate().map(field).collect()
     }
@@ -481,7 +484,10 @@ impl Binder<'_> {
         let each = |binder: &mut Self, name: &str, left: &[Expr], right: &[Expr]| {
             left.iter()
                 .zip(right)
-                .map(|(l, r)| binder.compare(name, l.clone(), r.clone(), at))
+                .map(|(l, r)| {
+                    let (l, r) = (binder.copy(l)?, binder.copy(r)?);
+                    binder.compare(name, l, r, at)
+                })
                 .collect::<Result<Vec<_>, _>>()
         };
         match name {
@@ -495,13 +501,11 @@ impl Binder<'_> {
                 let equal = each(self, "=")?;
                 let less = each(self, strict)?;
                 let mut last = each(self, name)?;
-                let Some(mut out) = last.pop() else {
+                let Some(last) = last.pop() else {
                     return Ok(Expr::Const(Datum::Null, PgType::new(Oid::BOOL)));
                 };
-                for (e, l) in equal.into_iter().zip(less).rev().skip(1) {
-                    out = Expr::Or(vec![l, Expr::And(vec![e, out])]);
-                }
-                Ok(out)
+                let leading = equal.into_iter().zip(less).take(left.len() - 1);
+                Ok(by_first_difference(leading.collect(), last))
             }
             _ => Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -511,4 +515,19 @@ impl Binder<'_> {
             .at(at)),
         }
     }
+}
+
+/// The order of two rows, from whether each leading field is equal and whether it decides, and the order
+/// of the last field. Its depth grows with the logarithm of the number of fields.
+fn by_first_difference(mut leading: Vec<(Expr, Expr)>, last: Expr) -> Expr {
+    /// So many fields are tested one within the other.
+    const CHAINED_MAX: usize = 32;
+    let link = |rest, (equal, decides)| Expr::Or(vec![decides, Expr::And(vec![equal, rest])]);
+    if leading.len() <= CHAINED_MAX {
+        return leading.into_iter().rev().fold(last, link);
+    }
+    let rest = by_first_difference(leading.split_off(leading.len() / 2), last);
+    let equal = Expr::And(leading.iter().map(|(equal, _)| equal.clone()).collect());
+    let undecided = Expr::Const(Datum::Bool(false), PgType::new(Oid::BOOL));
+    link(rest, (equal, by_first_difference(leading, undecided)))
 }

@@ -109,7 +109,7 @@ impl Binder<'_> {
                 "number of columns does not match number of values",
             ));
         }
-        let row = self.row_of(bound);
+        let row = self.row_of(bound)?;
         let mut out = Vec::with_capacity(names.len());
         for (name, value) in names.iter().zip(row) {
             let position = column_position(t, name)?;
@@ -175,7 +175,7 @@ impl Binder<'_> {
             input: Box::new(rel),
             exprs,
         };
-        let source = self.leave_with(ctes, source);
+        let source = self.leave_with(ctes, source)?;
         Ok(BoundUpdate {
             table: t,
             source,
@@ -253,7 +253,7 @@ impl Binder<'_> {
         }
         let level = Level::new(ns, None);
         rel = self.filtered(rel, filter.as_ref(), &level)?;
-        let source = self.leave_with(ctes, rel);
+        let source = self.leave_with(ctes, rel)?;
         let returning = self.returning(returning, level.ns)?;
         Ok(BoundDelete {
             table: t,

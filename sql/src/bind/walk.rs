@@ -226,6 +226,25 @@ pub(crate) fn every_rel_mut(rel: &mut Rel, f: &mut dyn FnMut(&mut Rel) -> bool) 
     });
 }
 
+/// Number of the expressions and operators in an expression, those of its subqueries included.
+pub(crate) fn node_count(e: &Expr) -> usize {
+    fn of_rel(rel: &Rel) -> usize {
+        let (mut own, mut below) = (1, 0);
+        crate::parse::depth::with_stack(|| {
+            parts(rel, &mut |e| own += node_count(e), &mut |input| {
+                below += of_rel(input)
+            });
+        });
+        own + below
+    }
+    let mut count = match e {
+        Expr::Subquery(query) => of_rel(&query.rel),
+        _ => 1,
+    };
+    children(e, &mut |child| count += node_count(child));
+    count
+}
+
 /// The columns that an expression uses, those of its subqueries' inside included.
 pub(crate) fn used_columns(e: &mut Expr, out: &mut Vec<ColId>) {
     if let Expr::Column(id, _) = e {

@@ -13,6 +13,7 @@ use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::rows::RowKind;
 use crate::ddl::{column_default, names};
 use crate::error::{SqlError, SqlState};
+use crate::exec::vector::batch_size::BATCH_BYTES;
 use crate::exec::{self, ExecContext, interp};
 use crate::parse::Statement;
 use crate::parse::statement::{Copy, CopySubject, Name};
@@ -50,6 +51,8 @@ struct CopyIn {
     /// Lines (number and text) and rows that wait for their insertion.
     lines: Vec<(u64, String)>,
     rows: Vec<Vec<Datum>>,
+    /// Bytes of `rows`.
+    rows_bytes: usize,
     tuples: u64,
     count: u64,
 }
@@ -238,7 +241,9 @@ impl CopyIn {
             .table
             .live_columns()
             .map(|(p, _)| row.get(p).cloned().unwrap_or_default());
-        self.rows.push(live.collect());
+        let live: Vec<Datum> = live.collect();
+        self.rows_bytes += live.iter().map(Datum::memory).sum::<usize>();
+        self.rows.push(live);
         self.lines.push((line, raw));
         Ok(())
     }
@@ -254,11 +259,16 @@ impl CopyIn {
         }
     }
 
+    fn has_batch(&self) -> bool {
+        self.rows.len() >= BATCH_ROWS || self.rows_bytes >= BATCH_BYTES
+    }
+
     async fn flush(&mut self) -> Result<(), SqlError> {
         if self.rows.is_empty() {
             return Ok(());
         }
         let rows = std::mem::take(&mut self.rows);
+        self.rows_bytes = 0;
         let lines = std::mem::take(&mut self.lines);
         match self.insert(rows.clone()).await {
             Ok(count) => {
@@ -298,7 +308,7 @@ impl CopyIn {
             }
             for tuple in tuples {
                 self.tuple(tuple)?;
-                if self.rows.len() >= BATCH_ROWS {
+                if self.has_batch() {
                     self.flush().await?;
                 }
             }
@@ -310,7 +320,7 @@ impl CopyIn {
             };
             for record in records {
                 self.record(record)?;
-                if self.rows.len() >= BATCH_ROWS {
+                if self.has_batch() {
                     self.flush().await?;
                 }
             }
@@ -450,6 +460,7 @@ impl Session {
             ));
         };
         Ok(Outcome::CopyOut(Box::new(CopyOut {
+            pending: Vec::new().into_iter(),
             source,
             columns,
             options,
@@ -526,6 +537,7 @@ impl Session {
             header_seen: false,
             lines: Vec::new(),
             rows: Vec::new(),
+            rows_bytes: 0,
             tuples: 0,
             count: 0,
             table,

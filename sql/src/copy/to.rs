@@ -9,6 +9,8 @@ use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
+use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
+use crate::room;
 use crate::session::api::{CopySource, RowSource};
 use crate::session::run::rows_of;
 use crate::types::registry::EvalContext;
@@ -20,6 +22,8 @@ pub(crate) struct CopyOut {
     pub(crate) columns: Arc<[OutputColumn]>,
     pub(crate) options: CopyOptions,
     pub(crate) eval: Arc<dyn EvalContext>,
+    /// Rows of the source that are not encoded yet.
+    pub(crate) pending: std::vec::IntoIter<Vec<Datum>>,
     pub(crate) count: u64,
     pub(crate) begun: bool,
     pub(crate) ended: bool,
@@ -54,6 +58,7 @@ impl CopyOut {
     }
 
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
+        let _room = room::take(row.iter().map(Datum::shallow_memory).sum())?;
         let mut line = Vec::with_capacity(16 * row.len());
         if self.options.format == CopyFormat::Binary {
             let count = i16::try_from(row.len()).map_err(SqlError::internal)?;
@@ -118,14 +123,19 @@ impl CopySource for CopyOut {
             if self.ended {
                 return Ok(None);
             }
-            let Some(batch) = self.source.next().await? else {
-                self.ended = true;
-                let trailer = (-1_i16).to_be_bytes().to_vec();
-                let binary = self.options.format == CopyFormat::Binary;
-                return Ok(binary.then(|| vec![trailer]));
-            };
+            self.eval.check_cancelled()?;
+            if self.pending.len() == 0 {
+                let Some(batch) = self.source.next().await? else {
+                    self.ended = true;
+                    let trailer = (-1_i16).to_be_bytes().to_vec();
+                    let binary = self.options.format == CopyFormat::Binary;
+                    return Ok(binary.then(|| vec![trailer]));
+                };
+                self.pending = rows_of(batch, &self.columns).into_iter();
+            }
+            let count = leading_rows(self.pending.as_slice(), BATCH_ROWS);
+            let rows: Vec<_> = self.pending.by_ref().take(count).collect();
             let mut text = String::new();
-            let rows = rows_of(batch, &self.columns);
             self.count += rows.len() as u64;
             rows.iter()
                 .map(|row| self.row(row, &mut text))

@@ -13,9 +13,6 @@ use crate::parse::Statement;
 use crate::parse::statement::CreateTableAs;
 use crate::session::run::{output_of, rows_of};
 
-/// Rows written at once.
-const BATCH_ROWS: usize = 2_000;
-
 impl Ddl {
     pub(crate) async fn create_table_as(
         &mut self,
@@ -80,19 +77,9 @@ impl Ddl {
         let (mut source, shown) = reader.stream_statement(&before, &query).await?;
         let context = self.runner.context(&after, Arc::from([]));
         let mut count = 0;
-        let mut pending = Vec::new();
-        loop {
-            let batch = source.next().await?;
-            let end = batch.is_none();
-            if let Some(batch) = batch {
-                pending.extend(rows_of(batch, &shown));
-            }
-            if pending.len() >= BATCH_ROWS || (end && !pending.is_empty()) {
-                count += exec::insert_rows(&table, std::mem::take(&mut pending), &context).await?;
-            }
-            if end {
-                return Ok(format!("SELECT {count}"));
-            }
+        while let Some(batch) = source.next().await? {
+            count += exec::insert_in_batches(&table, rows_of(batch, &shown), &context).await?;
         }
+        Ok(format!("SELECT {count}"))
     }
 }

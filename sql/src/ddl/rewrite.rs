@@ -10,9 +10,6 @@ use crate::exec;
 use crate::session::run::rows_of;
 use crate::types::{PgType, typmod};
 
-/// Rows written at once.
-const BATCH_ROWS: usize = 2_000;
-
 impl Ddl {
     /// Replaces `old` by `new` and copies the rows. `changed` are expressions over the old columns
     /// for columns of `new` by position; other columns keep their value, which by name they have in
@@ -51,7 +48,6 @@ impl Ddl {
             .filter(|(_, (position, _))| changed.iter().any(|(p, _)| p == position))
             .map(|(at, (_, column))| (at, column.ty))
             .collect();
-        let mut pending = Vec::new();
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);
             for (at, ty) in &limited {
@@ -59,15 +55,7 @@ impl Ddl {
                     *value = typmod::apply(std::mem::take(value), *ty, false)?;
                 }
             }
-            pending.extend(rows);
-            while pending.len() >= BATCH_ROWS {
-                let rest = pending.split_off(BATCH_ROWS);
-                let rows = std::mem::replace(&mut pending, rest);
-                exec::insert_rows(&new, rows, &context).await?;
-            }
-        }
-        if !pending.is_empty() {
-            exec::insert_rows(&new, pending, &context).await?;
+            exec::insert_in_batches(&new, rows, &context).await?;
         }
         self.change.drop_storage(old.storage)
     }

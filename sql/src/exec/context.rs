@@ -21,6 +21,7 @@ use crate::types::{Datum, Oid};
 use super::memory::QueryMemory;
 use super::remote::{Account, Fellows, Number};
 use super::spill::SpillFiles;
+use super::vector::batch_size::BATCH_ROWS;
 use super::vector::cache::ColumnCache;
 
 /// What one execution of a statement runs with. Cheap to clone.
@@ -118,7 +119,7 @@ impl Runtime {
             .map_err(super::error::from_datafusion)?;
         let config = SessionConfig::new()
             .with_target_partitions(1)
-            .with_batch_size(8_192)
+            .with_batch_size(BATCH_ROWS)
             .with_collect_statistics(false)
             // What a sort needs to merge its files is kept for it by `QueryMemory`.
             .with_sort_spill_reservation_bytes(0);
@@ -138,9 +139,19 @@ impl Runtime {
 
     /// A context for one execution by DataFusion.
     pub fn task_context(&self) -> Arc<TaskContext> {
+        self.task_context_for(BATCH_ROWS)
+    }
+
+    /// The same, with so many rows in a batch.
+    pub fn task_context_for(&self, batch_rows: usize) -> Arc<TaskContext> {
+        let mut config = self.config.clone();
+        // A change copies all options.
+        if batch_rows != config.batch_size() {
+            config = config.with_batch_size(batch_rows);
+        }
         Arc::new(
             TaskContext::default()
-                .with_session_config(self.config.clone())
+                .with_session_config(config)
                 .with_runtime(Arc::clone(&self.environment)),
         )
     }

@@ -7,6 +7,7 @@ use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 
 use crate::error::{SqlError, SqlState};
+use crate::types::column_builder::column_too_large;
 
 use super::memory::out_of_memory;
 
@@ -85,10 +86,7 @@ fn with_state(error: &(dyn Error + 'static)) -> Option<SqlError> {
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             "value out of range",
         )),
-        // Arrow addresses the text of a column with 32 bits.
-        ArrowError::OffsetOverflowError(bytes) => Some(out_of_memory(format!(
-            "Cannot hold {bytes} bytes of one column at once."
-        ))),
+        ArrowError::OffsetOverflowError(bytes) => Some(column_too_large(*bytes)),
         _ => None,
     }
 }

@@ -64,7 +64,7 @@ pub async fn explain(
         BoundStatement::Update(u) => (Some("Update"), Some(&u.table), &u.source, u.source.output()),
         BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
     };
-    let plan = build::plan(rel, &wanted, &|storage| cx.runtime.rows_of(storage));
+    let plan = build::plan(rel, &wanted, &|storage| cx.runtime.rows_of(storage))?;
     out.learn(&plan);
     let mut depth = 0;
     if let (Some(verb), Some(table)) = (verb, table) {

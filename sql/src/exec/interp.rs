@@ -15,6 +15,7 @@ use crate::bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{Steps, caught};
 use crate::room;
+use crate::types::array::check_items;
 use crate::types::elements::{Elements, Known, are_alike, are_many};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
 use crate::types::wire::with_blanks;
@@ -96,6 +97,7 @@ pub fn cast(
                 _ => caught(|| io::output(&value, from, cx, &mut text))?,
             }
             let _copy = room::take(text.len())?;
+            room::made(text.len())?;
             io::input(&text, ty, cx)
         }
         CastKind::Typmod => typmod::apply(value, ty, explicit),
@@ -345,6 +347,7 @@ impl Interpreter<'_> {
                         Ok((ty.oid, value))
                     })
                     .collect::<Result<Vec<_>, SqlError>>()?;
+                check_items(fields.iter().map(|(_, value)| value))?;
                 Ok(match names {
                     Some(names) => {
                         Datum::Record(Arc::new(RecordValue::named(fields, Arc::clone(names))))
@@ -478,6 +481,7 @@ impl Interpreter<'_> {
             .iter()
             .map(|i| self.eval(i))
             .collect::<Result<Vec<_>, _>>()?;
+        check_items(&values)?;
         if !nested {
             return Ok(Datum::Array(Arc::new(ArrayValue::vector(element, values))));
         }
@@ -554,6 +558,7 @@ impl Interpreter<'_> {
                 let element = registry()
                     .type_info(query.ty.oid)
                     .map_or(Oid::INVALID, |t| t.element);
+                check_items(found.rows.iter().filter_map(|row| row.first()))?;
                 let items = found
                     .rows
                     .iter()

@@ -31,7 +31,7 @@ pub use explain::{ExplainOptions, explain};
 pub use prepared::Executable;
 pub use spill::SpillFiles;
 pub use vector::cache::ColumnCache;
-pub use write::{backfill_index, delete_storage, insert_rows};
+pub use write::{backfill_index, delete_storage, insert_in_batches, insert_rows};
 
 use crate::error::SqlError;
 

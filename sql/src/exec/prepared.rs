@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
+use crate::error::SqlError;
 use crate::plan::build;
 use crate::plan::node::Plan;
 use crate::point::PointPlan;
@@ -46,16 +47,23 @@ impl Executable {
     }
 
     /// The plan of what the statement reads, for the parameters of an execution.
-    pub fn plan(&self, source: &StatementSource<'_>, cx: &ExecContext) -> Arc<Plan> {
+    pub fn plan(
+        &self,
+        source: &StatementSource<'_>,
+        cx: &ExecContext,
+    ) -> Result<Arc<Plan>, SqlError> {
         let sizes = |storage| cx.runtime.rows_of(storage);
         if !cx.params.is_empty()
             && *self.has_arrays.get_or_init(|| has_arrays(source.rel))
             && let Some(rel) = with_constant_arrays(source.rel, cx)
         {
-            return Arc::new(build::plan(&rel, &source.wanted, &sizes));
+            return build::plan(&rel, &source.wanted, &sizes).map(Arc::new);
         }
-        let made = || Arc::new(build::plan(source.rel, &source.wanted, &sizes));
-        Arc::clone(self.plan.get_or_init(made))
+        if let Some(plan) = self.plan.get() {
+            return Ok(Arc::clone(plan));
+        }
+        let made = build::plan(source.rel, &source.wanted, &sizes)?;
+        Ok(Arc::clone(self.plan.get_or_init(|| Arc::new(made))))
     }
 }
 

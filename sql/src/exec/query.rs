@@ -129,7 +129,7 @@ pub async fn run(
             wanted: wanted.clone(),
         },
         &cx,
-    );
+    )?;
     let tag = RowsTag::Counted("SELECT");
     let columns = query.output.clone();
     if !query.locks.is_empty() {

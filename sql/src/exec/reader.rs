@@ -6,10 +6,15 @@ use pontoon_kv::{Key, KvBatch, Scan, ScanOptions, Span, Txn, Value};
 
 use crate::error::SqlError;
 use crate::plan::access::Keys;
+use crate::room;
 use crate::table::key;
 
 /// Keys of one batched read.
 const GET_BATCH: usize = 1_024;
+/// Rows of the first read by keys, before their length is known.
+const FIRST_GET_ROWS: usize = 128;
+/// Bytes of the rows of later ones.
+const GET_BYTES: usize = 16 << 20;
 
 /// Some rows.
 pub enum Block {
@@ -48,7 +53,12 @@ pub struct RowReader {
     storage: u32,
     /// The keys name entries of an index, whose values name rows.
     through_index: bool,
-    points: VecDeque<Key>,
+    /// Keys of index entries that are still to be read.
+    entries: VecDeque<Key>,
+    /// Keys of rows that are still to be read; they come before `entries` and `spans`.
+    rows: VecDeque<Key>,
+    /// How many of `rows` the next read takes.
+    get_rows: usize,
     spans: VecDeque<Span>,
     running: Option<Scan>,
     met_newer: bool,
@@ -72,11 +82,17 @@ impl RowReader {
             points.make_contiguous().reverse();
             spans.make_contiguous().reverse();
         }
+        let (entries, rows) = match through_index {
+            true => (points, VecDeque::new()),
+            false => (VecDeque::new(), points),
+        };
         Self {
             txn,
             storage,
             through_index,
-            points,
+            entries,
+            rows,
+            get_rows: FIRST_GET_ROWS,
             spans,
             running: None,
             met_newer: false,
@@ -91,19 +107,19 @@ impl RowReader {
 
     /// The next rows, `None` at the end. A block may be empty.
     pub async fn next(&mut self) -> Result<Option<Block>, SqlError> {
-        if !self.points.is_empty() {
-            let count = self.points.len().min(GET_BATCH);
-            let keys: Vec<Key> = self.points.drain(..count).collect();
-            let values = self.get(&keys).await?;
-            return if self.through_index {
-                self.rows_of(values.iter().map(|v| v.as_ref()))
-                    .await
-                    .map(Some)
-            } else {
-                Ok(Some(Block::Values(values)))
-            };
-        }
         loop {
+            if !self.rows.is_empty() {
+                return self.next_by_keys().await.map(Some);
+            }
+            if !self.entries.is_empty() {
+                let count = self.entries.len().min(GET_BATCH);
+                let keys: Vec<Key> = self.entries.drain(..count).collect();
+                let entries = self.get(&keys).await?;
+                return self
+                    .rows_of(entries.iter().map(|v| v.as_ref()))
+                    .await
+                    .map(Some);
+            }
             if let Some(scan) = &mut self.running {
                 let batch = scan.next_batch().await?;
                 self.met_newer |= scan.met_newer();
@@ -139,13 +155,24 @@ impl RowReader {
             .collect())
     }
 
+    /// The first rows that index entries name; the others are read next.
     async fn rows_of<'a>(
-        &self,
+        &mut self,
         entries: impl Iterator<Item = &'a [u8]>,
     ) -> Result<Block, SqlError> {
-        let keys: Vec<Key> = entries
-            .map(|e| key::row_key_of_entry(self.storage, e))
-            .collect();
-        Ok(Block::Values(self.get(&keys).await?))
+        let storage = self.storage;
+        self.rows
+            .extend(entries.map(|entry| key::row_key_of_entry(storage, entry)));
+        self.next_by_keys().await
+    }
+
+    async fn next_by_keys(&mut self) -> Result<Block, SqlError> {
+        let count = self.rows.len().min(self.get_rows);
+        let keys: Vec<Key> = self.rows.drain(..count).collect();
+        let values = self.get(&keys).await?;
+        let bytes: usize = values.iter().map(|value| value.len()).sum();
+        room::made(bytes)?;
+        self.get_rows = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
+        Ok(Block::Values(values))
     }
 }

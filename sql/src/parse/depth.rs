@@ -23,6 +23,11 @@ pub fn with_stack<R>(f: impl FnOnce() -> R) -> R {
     stacker::maybe_grow(RED_ZONE_BYTES, STACK_BYTES, f)
 }
 
+/// [`with_stack`] for a step that also copies or walks the whole tree below it by plain recursion.
+pub fn with_ample_stack<R>(f: impl FnOnce() -> R) -> R {
+    stacker::maybe_grow(STACK_BYTES / 4, STACK_BYTES, f)
+}
+
 /// PostgreSQL's error for a statement that nests too deep.
 pub fn too_deep() -> SqlError {
     SqlError::new(
@@ -30,6 +35,13 @@ pub fn too_deep() -> SqlError {
         "stack depth limit exceeded",
     )
     .with_hint("Write the expression with fewer levels of nesting.")
+}
+
+/// The error for a statement whose operands are repeated too often when it is expanded.
+pub fn too_repetitive() -> SqlError {
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+        .with_detail("BETWEEN, CASE, NULLIF, IN and row comparisons repeat an operand at each level of nesting.")
+        .with_hint("Compute inner operands as columns of a subquery in FROM.")
 }
 
 #[derive(Clone, Copy, Default)]

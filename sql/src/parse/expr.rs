@@ -399,6 +399,8 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
             high: Box::new(high),
         });
     }
+    check_copies([&left, &low, &high], p.position().max(position))
+        .map_err(|error| raise(&error.at(position)))?;
     let side = |a: &Expr, b: &Expr| Expr::BinaryOp {
         left: Box::new(binary(left.clone(), ">=", position, a.clone())),
         op: BinaryOperator::And,
@@ -417,6 +419,19 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
     } else {
         either
     })
+}
+
+/// Fails when operands that are about to be copied are much longer than the statement up to `position`:
+/// they consist of copies then.
+fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
+    /// Operands up to this length are copied whatever they consist of.
+    const LETTERS_MAX: usize = 64 << 10;
+    let letters: usize = operands.iter().map(|e| e.to_string().len()).sum();
+    let copied = letters.saturating_sub(position.saturating_mul(8));
+    if copied > LETTERS_MAX {
+        return Err(super::depth::too_repetitive());
+    }
+    crate::room::made(letters.min(LETTERS_MAX) * size_of::<Expr>())
 }
 
 fn in_list(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {

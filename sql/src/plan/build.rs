@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use crate::bind::tree::{ColId, Column, Expr, JoinKind, Rel, SortKey};
 use crate::catalog::desc::TableDesc;
+use crate::error::SqlError;
+use crate::interrupt;
 use crate::parse::depth::with_stack;
 use crate::types::Datum;
 use crate::types::registry::Function;
@@ -20,16 +22,22 @@ use super::join::{equality, group, join};
 use super::node::{JoinKey, JoinType, Op, Plan, TableScan};
 use super::{prune, semi};
 
+/// Subqueries of one condition that become joins; each makes the plan a level deeper.
+const SEMI_JOINS_MAX: usize = 100;
+
 /// Number of rows of a table by its storage, if something is known of it.
 pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 
 /// Makes a plan that produces at least `wanted`.
-pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Plan {
-    let mut plan = build(rel, Vec::new(), sizes);
+///
+/// # Errors
+/// Those of [`interrupt::check`]: to order hundreds of joins takes seconds.
+pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, SqlError> {
+    let mut plan = interrupt::caught(|| build(rel, Vec::new(), sizes))?;
     let needed = wanted.iter().map(|c| c.id).collect();
     prune::prune(&mut plan, &needed);
     super::order::remove_sorts(&mut plan);
-    plan
+    Ok(plan)
 }
 
 /// Applies conditions to rows: subqueries as semi joins where that is possible, the rest by a
@@ -38,7 +46,9 @@ pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &Sizes<'_>) 
     let mut kept = Vec::with_capacity(conditions.len());
     let mut joins = Vec::new();
     for condition in conditions {
-        match semi::semi_join(&condition, &input.columns).and_then(|s| hashed(s, &input, sizes)) {
+        let semi =
+            (joins.len() < SEMI_JOINS_MAX).then(|| semi::semi_join(&condition, &input.columns));
+        match semi.flatten().and_then(|s| hashed(s, &input, sizes)) {
             Some(join) => joins.push(join),
             None => kept.push(condition),
         }
@@ -147,6 +157,7 @@ fn over(op: Op, columns: Vec<Column>, rows: f64, conditions: Vec<Expr>, sizes: &
 
 /// Builds `rel` with `conditions` applied; they name columns of `rel` or of enclosing rows.
 pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+    interrupt::look();
     with_stack(|| built(rel, conditions, sizes))
 }
 

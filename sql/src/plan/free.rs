@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::bind::tree::{ColId, Expr, Rel, Subquery};
 pub(crate) use crate::bind::walk::is_volatile;
+use crate::bind::walk::node_count;
 use crate::bind::walk::{children_mut, parts};
 use crate::parse::depth::with_stack;
 
@@ -111,13 +112,20 @@ pub fn conjuncts(expr: &Expr, out: &mut Vec<Expr>) {
     }
 }
 
-/// Replaces columns by expressions; `None` if it has a subquery that names one of them.
+/// Nodes that a substitution may add. Through subqueries that each name a column twice, a condition
+/// doubles at every level.
+const ADDED_NODES_MAX: usize = 2_000;
+
+/// Replaces columns by expressions; `None` if it has a subquery that names one of them, or would grow
+/// too much.
 pub fn substitute(expr: &Expr, by: &dyn Fn(ColId) -> Option<Expr>) -> Option<Expr> {
-    let mut failed = false;
+    let (mut failed, mut added) = (false, 0);
     let mut out = expr.clone();
     rewrite(&mut out, &mut |e| match e {
-        Expr::Column(id, _) => {
+        Expr::Column(id, _) if !failed => {
             if let Some(new) = by(*id) {
+                added += node_count(&new) - 1;
+                failed = added > ADDED_NODES_MAX;
                 *e = new;
             }
         }

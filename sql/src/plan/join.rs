@@ -9,6 +9,7 @@ use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
 use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
+use crate::interrupt;
 use crate::types::registry::Comparison;
 
 /// A group of inner joins and filters.
@@ -77,6 +78,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
     };
     let mut have = outputs.get(first).cloned().unwrap_or_default();
     while left.iter().any(Option::is_some) {
+        interrupt::look();
         let mut best: Option<(bool, f64, usize)> = None;
         for (i, entry) in left.iter().enumerate() {
             let (Some(_), Some(output)) = (entry, outputs.get(i)) else {
@@ -84,7 +86,9 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
             };
             let connected = pending.iter().any(|(c, used)| {
                 !used.is_disjoint(output)
-                    && used.is_subset(&(&have | output))
+                    && used
+                        .iter()
+                        .all(|id| have.contains(id) || output.contains(id))
                     && equality(c, &have, output).is_some()
             });
             let candidate = (!connected, rows(entry), i);
@@ -169,6 +173,7 @@ fn add_transitive(pending: &mut Vec<(Expr, BTreeSet<ColId>)>) {
         let [Expr::Column(id, ty), Expr::Const(..) | Expr::Param(..)] = args.as_slice() else {
             continue;
         };
+        interrupt::look();
         for (other, both) in pending.iter() {
             let Some((a, b)) = columns(other) else {
                 continue;

@@ -12,7 +12,7 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::types::registry::Function;
 
 /// An operator with its inputs.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Plan {
     /// What it does.
     pub op: Op,
@@ -20,6 +20,17 @@ pub struct Plan {
     pub columns: Vec<Column>,
     /// A guess of the number of rows.
     pub rows: f64,
+}
+
+impl Clone for Plan {
+    fn clone(&self) -> Self {
+        Self {
+            // A plan is as deep as its bound tree.
+            op: crate::parse::depth::with_stack(|| self.op.clone()),
+            columns: self.columns.clone(),
+            rows: self.rows,
+        }
+    }
 }
 
 /// How a join keeps rows without a partner.

@@ -3,10 +3,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{
-    ArrayRef, BinaryBuilder, BooleanBuilder, FixedSizeBinaryBuilder, PrimitiveBuilder,
-    StringBuilder,
-};
+use arrow::array::{ArrayRef, BooleanBuilder, FixedSizeBinaryBuilder, PrimitiveBuilder};
 use arrow::datatypes::{
     ArrowPrimitiveType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type,
     Time64MicrosecondType, TimestampMicrosecondType, UInt32Type,
@@ -14,6 +11,7 @@ use arrow::datatypes::{
 
 use crate::error::SqlError;
 use crate::types::Datum;
+use crate::types::column_builder::{BytesBuilder, TextBuilder};
 
 use super::layout::{Field, Layout, RowView};
 use super::stored::{Stored, damaged};
@@ -90,28 +88,20 @@ fn decode_column(
             Ok(Arc::new(b.finish()))
         }
         Stored::Text | Stored::Json => {
-            let mut b = StringBuilder::with_capacity(rows.len(), rows.len() * 16);
-            source.each(|v| {
-                match v {
-                    Some(v) => b.append_value(std::str::from_utf8(v).map_err(|_| damaged())?),
-                    None => b.append_null(),
-                }
-                Ok(())
-            })?;
-            Ok(Arc::new(b.finish()))
+            let mut b = TextBuilder::new(rows.len());
+            source.each(|v| b.push(v.map(text).transpose()?))?;
+            b.finish()
         }
         Stored::Bytea | Stored::Numeric | Stored::Array => {
-            let mut b = BinaryBuilder::with_capacity(rows.len(), rows.len() * 12);
-            source.each(|v| {
-                match v {
-                    Some(v) => b.append_value(v),
-                    None => b.append_null(),
-                }
-                Ok(())
-            })?;
-            Ok(Arc::new(b.finish()))
+            let mut b = BytesBuilder::new(rows.len());
+            source.each(|v| b.push(v))?;
+            b.finish()
         }
     }
+}
+
+fn text(bytes: &[u8]) -> Result<&str, SqlError> {
+    std::str::from_utf8(bytes).map_err(|_| damaged())
 }
 
 struct Source<'a> {

@@ -4,9 +4,31 @@ use super::datum::Datum;
 use super::oid::Oid;
 use super::record::RecordValue;
 use super::registry::registry;
+use crate::error::{SqlError, SqlState};
+use crate::room;
 
-/// Elements of an array that a function fills, at most: so many take a GiB of memory.
-pub(super) const FILLED_MAX: i64 = (1 << 30) / size_of::<Datum>() as i64;
+/// Bytes of the elements of an array, or of the fields of a row value.
+const ITEMS_BYTES_MAX: usize = 1 << 30;
+/// Elements of an array that a function fills, at most.
+pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64;
+
+/// Checks the size of the items of a new array or row value. Items may share one long value in memory,
+/// which has a copy for each of them when the whole is stored, compared or sent.
+///
+/// # Errors
+/// `54000` beyond PostgreSQL's limit; those of [`room::made`].
+pub(crate) fn check_items<'a>(items: impl IntoIterator<Item = &'a Datum>) -> Result<(), SqlError> {
+    let mut bytes = 0;
+    for item in items {
+        bytes += item.memory();
+        if bytes > ITEMS_BYTES_MAX {
+            let most = room::TEXT_BYTES_MAX;
+            let message = format!("array size exceeds the maximum allowed ({most})");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+    }
+    room::made(bytes)
+}
 
 /// An array of any number of dimensions.
 #[derive(Clone, Debug)]

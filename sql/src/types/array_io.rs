@@ -10,6 +10,7 @@ use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{Steps, push_escaped};
 use crate::room::{Growth, Written};
+use crate::{interrupt, room};
 
 const DIMS_MAX: usize = 6;
 
@@ -402,6 +403,8 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .bytes()
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs {
+            // Each level of nesting doubles the quotes.
+            let _room = room::take(text.len() * 4).map_err(interrupt::leave);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));
             push_escaped(text, escape, &mut escaped);

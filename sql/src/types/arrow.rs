@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, FixedSizeBinaryBuilder, NullArray,
-    PrimitiveBuilder, StringBuilder,
+    Array, ArrayRef, AsArray, BooleanBuilder, FixedSizeBinaryBuilder, NullArray, PrimitiveBuilder,
 };
+use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type,
     Int64Type, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type, UInt64Type,
@@ -13,11 +13,13 @@ use arrow::datatypes::{
 use bytes::Bytes;
 
 use super::array::{ArrayValue, read_record, write_record};
+use super::column_builder::{BytesBuilder, TextBuilder};
 use super::datum::{Datum, Interval};
 use super::numeric::Numeric;
 use super::oid::Oid;
 use super::registry::registry;
 use crate::error::SqlError;
+use crate::{interrupt, room};
 
 /// The Arrow type of a PostgreSQL type.
 pub fn arrow_type(ty: Oid) -> DataType {
@@ -108,6 +110,15 @@ pub fn datum_at(column: &dyn Array, row: usize, ty: Oid) -> Datum {
         DataType::Dictionary(_, _) => arrow::compute::cast(&column.slice(row, 1), &arrow_type(ty))
             .map_or(Datum::Null, |plain| datum_at(&plain, 0, ty)),
         _ => Datum::Null,
+    }
+}
+
+/// Where the values of a column begin and end, if their length varies.
+pub fn value_offsets(column: &ArrayRef) -> Option<&OffsetBuffer<i32>> {
+    match column.data_type() {
+        DataType::Utf8 => Some(column.as_string().offsets()),
+        DataType::Binary => Some(column.as_binary().offsets()),
+        _ => None,
     }
 }
 
@@ -223,15 +234,15 @@ pub fn build_array<'a>(
             _ => None,
         }),
         DataType::Utf8 => {
-            let mut builder = StringBuilder::new();
+            let mut builder = TextBuilder::new(values.size_hint().0);
             for value in values {
-                match value {
-                    Datum::Text(v) | Datum::Json(v) => builder.append_value(v),
-                    Datum::Null => builder.append_null(),
+                builder.push(match value {
+                    Datum::Text(v) | Datum::Json(v) => Some(v),
+                    Datum::Null => None,
                     other => return Err(mismatch(other)),
-                }
+                })?;
             }
-            Ok(Arc::new(builder.finish()))
+            builder.finish()
         }
         DataType::Binary => build_binary(values),
         DataType::FixedSizeBinary(width) => build_fixed(width, values),
@@ -240,27 +251,30 @@ pub fn build_array<'a>(
 }
 
 fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef, SqlError> {
-    let mut builder = BinaryBuilder::new();
+    let mut builder = BytesBuilder::new(values.size_hint().0);
     let mut buffer = Vec::new();
     for value in values {
+        buffer.clear();
         match value {
-            Datum::Null => builder.append_null(),
-            Datum::Bytea(v) => builder.append_value(v),
+            Datum::Null => builder.push(None)?,
+            Datum::Bytea(v) => builder.push(Some(v))?,
             Datum::Numeric(v) => {
-                buffer.clear();
                 v.append_bytes(&mut buffer);
-                builder.append_value(&buffer);
+                builder.push(Some(&buffer))?;
             }
-            Datum::Array(v) => builder.append_value(v.to_bytes()),
+            Datum::Array(v) => {
+                interrupt::check()?;
+                let _room = room::take(value.shallow_memory())?;
+                builder.push(Some(&v.to_bytes()))?;
+            }
             Datum::Record(fields) => {
-                buffer.clear();
                 write_record(fields, &mut buffer);
-                builder.append_value(&buffer);
+                builder.push(Some(&buffer))?;
             }
             other => return Err(mismatch(other)),
         }
     }
-    Ok(Arc::new(builder.finish()))
+    builder.finish()
 }
 
 fn build_fixed<'a>(

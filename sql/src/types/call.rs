@@ -1,5 +1,6 @@
 //! Calls of functions on single values.
 
+use super::array::check_items;
 use super::datum::Datum;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
@@ -30,8 +31,9 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     } else {
         eval(cx, args)?
     };
-    if is_large(&value) {
-        room::made(value.shallow_memory())?;
+    match &value {
+        Datum::Array(array) => check_items(&array.items)?,
+        other => room::made(other.shallow_memory())?,
     }
     Ok(value)
 }
@@ -54,7 +56,7 @@ fn is_large(value: &Datum) -> bool {
     match value {
         Datum::Text(text) | Datum::Json(text) => text.len() > LARGE,
         Datum::Bytea(bytes) => bytes.len() > LARGE,
-        Datum::Array(array) => array.items.len() > LARGE,
+        Datum::Array(_) | Datum::Record(_) => value.shallow_memory() > LARGE * size_of::<Datum>(),
         _ => false,
     }
 }

@@ -151,11 +151,18 @@ impl Datum {
             }
     }
 
-    /// Bytes that it takes in memory, without looking at each item of an array.
+    /// An estimate of [`Self::memory`] that looks at the first and the last item of an array only.
     pub(crate) fn shallow_memory(&self) -> usize {
         match self {
-            Self::Array(v) => v.items.len() * size_of::<Self>(),
-            Self::Record(_) => size_of::<Self>(),
+            Self::Array(v) => {
+                let ends = v
+                    .items
+                    .first()
+                    .into_iter()
+                    .chain(v.items.iter().skip(1).next_back());
+                v.items.len() * ends.map(Self::shallow_memory).min().unwrap_or(0)
+            }
+            Self::Record(v) => v.iter().map(|(_, field)| field.shallow_memory()).sum(),
             other => other.memory(),
         }
     }

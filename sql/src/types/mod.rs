@@ -14,6 +14,7 @@ pub mod arrow;
 pub mod binary;
 mod body;
 mod call;
+pub(crate) mod column_builder;
 mod compare;
 pub mod datetime;
 pub mod datum;

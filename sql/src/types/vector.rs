@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use arrow::array::{
     Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryBuilder, Int32Array, PrimitiveArray,
-    StringArray, StringBuilder,
+    StringArray,
 };
 use arrow::datatypes::{Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type};
 
 use super::body::Vector;
+use super::column_builder::TextBuilder;
 use super::fault::{division_by_zero, out_of_range};
 use super::numeric::Numeric;
 use super::registry::EvalContext;
@@ -251,29 +252,30 @@ fn length(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
     Ok(Arc::new(out))
 }
 fn lower(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
-    let out: StringArray = strings(c, 0)?
-        .iter()
-        .map(|v| v.map(super::text::lower))
-        .collect();
-    Ok(Arc::new(out))
+    let texts = strings(c, 0)?;
+    let mut out = TextBuilder::new(texts.len());
+    for text in texts {
+        out.push(text.map(super::text::lower).as_deref())?;
+    }
+    out.finish()
 }
 fn concat(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     let (a, b) = (strings(c, 0)?, strings(c, 1)?);
     let at = |len: usize, row: usize| if len == 1 { 0 } else { row };
-    let mut out = StringBuilder::with_capacity(rows, rows * 16);
+    let mut out = TextBuilder::new(rows);
     let mut text = String::new();
     for row in 0..rows {
         let (i, j) = (at(a.len(), row), at(b.len(), row));
         if a.is_null(i) || b.is_null(j) {
-            out.append_null();
+            out.push(None)?;
         } else {
             text.clear();
             text.push_str(a.value(i));
             text.push_str(b.value(j));
-            out.append_value(&text);
+            out.push(Some(&text))?;
         }
     }
-    Ok(Arc::new(out.finish()))
+    out.finish()
 }
 
 fn days_between(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {

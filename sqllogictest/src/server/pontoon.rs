@@ -311,6 +311,45 @@ impl PontoonNode {
         self.child.id()
     }
 
+    /// The resident memory of the process.
+    ///
+    /// # Errors
+    /// When the process has ended, or the system has no `/proc`.
+    pub fn resident_kib(&self) -> Result<u64, ServerFailure> {
+        self.status_kib("VmRSS:")
+    }
+
+    /// The most that [`Self::resident_kib`] has been, with the same errors.
+    pub fn resident_kib_max(&self) -> Result<u64, ServerFailure> {
+        self.status_kib("VmHWM:")
+    }
+
+    /// Waits until [`Self::resident_kib`] is `kib` or less, or `patience` is over; returns it then.
+    pub fn wait_for_resident_kib(
+        &self,
+        kib: u64,
+        patience: Duration,
+    ) -> Result<u64, ServerFailure> {
+        let since = Instant::now();
+        loop {
+            let resident = self.resident_kib()?;
+            if resident <= kib || since.elapsed() > patience {
+                return Ok(resident);
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    fn status_kib(&self, figure: &str) -> Result<u64, ServerFailure> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
+        let kib = status.and_then(|status| {
+            let line = status.lines().find_map(|line| line.strip_prefix(figure));
+            let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
+            kib.ok_or_else(|| std::io::Error::other("the process has ended"))
+        });
+        kib.map_err(ServerFailure::io("read the memory of a node"))
+    }
+
     /// The process still runs.
     pub fn is_alive(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))

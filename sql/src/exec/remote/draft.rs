@@ -38,6 +38,9 @@ use super::work::{Groups, Half, Joined, Keys, Rows, Shuffle, Source, Step, Top, 
 /// Bytes that a value is guessed to have at least.
 const VALUE_BYTES: f64 = 8.0;
 
+/// Operators above the scan of a draft. Of a deeper plan only lower parts are distributed.
+const DEPTH_MAX: usize = 64;
+
 /// More first rows than this are not worth being found in parts.
 const TOP_MAX: u64 = 100_000;
 
@@ -173,6 +176,9 @@ impl<'p> Draft<'p> {
     }
 
     fn drawn(at: &Branch<'p>, params: &[Datum], known: &Known) -> Option<Self> {
+        if at.place.len() > DEPTH_MAX {
+            return None;
+        }
         let plan = at.plan;
         match &plan.op {
             Op::Scan(scan) => {
@@ -321,6 +327,7 @@ impl<'p> Draft<'p> {
             columns: plan.columns.clone(),
         };
         let (of_left, of_right) = (at.below(0, left), at.below(1, right));
+        let mut has_local_side = false;
         for gives_left in ways(*kind, left, right) {
             let (spread, given) = if gives_left {
                 (&of_right, &of_left)
@@ -336,6 +343,11 @@ impl<'p> Draft<'p> {
                 let step = joined(given.plan, inlet, gives_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
+            has_local_side = true;
+        }
+        // A shuffle needs drafts of both sides. A second attempt would double the work at each join.
+        if has_local_side {
+            return None;
         }
         let sides = vec![
             Self::drawn(&of_left, params, known)?.shuffled(known, &keys, |key| key.left.clone())?,

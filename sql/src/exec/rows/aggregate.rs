@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use crate::bind::tree::{AggCall, Expr};
 use crate::error::SqlError;
 use crate::plan::node::{Op, Plan};
+use crate::room;
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext, Function, FunctionBody};
 use crate::types::{Datum, PgType};
 
@@ -124,6 +125,7 @@ impl Grouper {
                 let at = match index.get(&bytes) {
                     Some(at) => *at,
                     None => {
+                        room::made(bytes.len())?;
                         index.insert(bytes, groups.len());
                         executor.hold(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
@@ -222,6 +224,7 @@ impl Executor {
                 &mut order,
             );
         }
+        room::made(order.len())?;
         Ok(Some((order, args)))
     }
 }
@@ -259,6 +262,7 @@ fn take(
             for (value, arg) in args.iter().zip(&call.args) {
                 group_key(value, arg.ty().oid, &mut bytes);
             }
+            room::made(bytes.len())?;
             if !seen.insert(bytes.clone()) {
                 continue;
             }

@@ -449,6 +449,7 @@ impl Executor {
                     .map(|p| layout.datum(&view, *p))
                     .collect::<Result<Values, _>>()?;
                 if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
+                    room::made(row.iter().map(Datum::shallow_memory).sum())?;
                     out.push(row);
                     if out.len() >= wanted {
                         return Ok(out);

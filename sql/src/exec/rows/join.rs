@@ -7,6 +7,7 @@ use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::exec::vector::keys::widened;
 use crate::plan::node::{JoinKey, JoinType, Op, Plan};
+use crate::room;
 use crate::types::{Datum, sort_key};
 
 use super::Values;
@@ -172,6 +173,7 @@ impl Executor {
             let (value, oid) = widened(value, key.left.ty().oid, key.right.ty().oid);
             sort_key::append(&value, oid, &mut bytes);
         }
+        room::made(bytes.len())?;
         Ok(Some(bytes))
     }
 }

@@ -5,6 +5,7 @@ use crate::bind::tree::{Column, Expr, SortKey};
 use crate::error::SqlError;
 use crate::interrupt;
 use crate::plan::node::Plan;
+use crate::room;
 use crate::table::key::append_secondary;
 use crate::types::{Datum, Oid, sort_key};
 
@@ -122,6 +123,7 @@ impl Executor {
             for key in keys {
                 append_ordered(&self.eval(&key.expr, &env)?, key, &mut bytes);
             }
+            room::made(bytes.len())?;
             keyed.push((bytes, row));
         }
         Ok(keyed)
@@ -145,6 +147,7 @@ impl Executor {
         for expr in exprs {
             group_key(&self.eval(expr, env)?, expr.ty().oid, &mut key);
         }
+        room::made(key.len())?;
         Ok(key)
     }
 }

@@ -4,7 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use crate::bind::tree::{Column, Expr, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
+use crate::interrupt::Steps;
 use crate::plan::node::{Op, Plan};
+use crate::room;
 use crate::types::Datum;
 
 use super::Values;
@@ -12,12 +14,29 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use super::order::group_key;
 
-fn row_key(row: &[Datum], columns: &[Column]) -> Vec<u8> {
+fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlError> {
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
         group_key(value, column.ty.oid, &mut key);
     }
-    key
+    room::made(key.len())?;
+    Ok(key)
+}
+
+/// The rows for whose keys `keeps` is true.
+fn kept_by_key(
+    rows: Vec<Values>,
+    columns: &[Column],
+    mut keeps: impl FnMut(Vec<u8>) -> bool,
+) -> Result<Vec<Values>, SqlError> {
+    let (mut kept, mut steps) = (Vec::new(), Steps::default());
+    for row in rows {
+        steps.step()?;
+        if keeps(row_key(&row, columns)?) {
+            kept.push(row);
+        }
+    }
+    Ok(kept)
 }
 
 fn is_use_of(plan: &Plan, cte: u32) -> bool {
@@ -42,7 +61,7 @@ impl Executor {
         let needed = Subqueries::of(on);
         for row in rows {
             let key = if on.is_empty() {
-                row_key(&row, &input.columns)
+                row_key(&row, &input.columns)?
             } else {
                 let env = Env::new(&slots, &row, outer);
                 let results = needed.run(self, &env).await?;
@@ -151,17 +170,16 @@ impl Executor {
             rows.extend(others);
             if !all {
                 let mut seen = HashSet::with_capacity(rows.len());
-                rows.retain(|row| seen.insert(row_key(row, &left.columns)));
+                rows = kept_by_key(rows, &left.columns, |key| seen.insert(key))?;
             }
             return Ok(rows);
         }
         let mut counts: HashMap<Vec<u8>, usize> = HashMap::with_capacity(others.len());
         for row in &others {
-            *counts.entry(row_key(row, &right.columns)).or_default() += 1;
+            *counts.entry(row_key(row, &right.columns)?).or_default() += 1;
         }
         let mut emitted = HashSet::new();
-        rows.retain(|row| {
-            let key = row_key(row, &left.columns);
+        kept_by_key(rows, &left.columns, |key| {
             if all {
                 let left = counts.get_mut(&key).filter(|n| **n > 0);
                 let found = left.is_some();
@@ -171,8 +189,7 @@ impl Executor {
                 return found == (op == SetOp::Intersect);
             }
             counts.contains_key(&key) == (op == SetOp::Intersect) && emitted.insert(key)
-        });
-        Ok(rows)
+        })
     }
 
     /// How many rows of a recursive CTE its use can see: a LIMIT directly above it ends recursions
@@ -212,7 +229,7 @@ impl Executor {
         let mut seen = HashSet::new();
         let mut working = self.run(first, outer, None).await?;
         if !all {
-            working.retain(|row| seen.insert(row_key(row, &first.columns)));
+            working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
         }
         let mut out = working.clone();
         while !working.is_empty() && out.len() < enough {
@@ -221,7 +238,7 @@ impl Executor {
             self.set_cte(cte, std::mem::take(&mut working));
             working = self.run(step, outer, None).await?;
             if !all {
-                working.retain(|row| seen.insert(row_key(row, &first.columns)));
+                working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
             }
             out.extend(working.iter().cloned());
         }

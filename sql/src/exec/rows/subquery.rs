@@ -20,6 +20,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::interp::{Row, SubqueryRows};
 use crate::plan::node::Plan;
 use crate::plan::{build, free};
+use crate::room;
 use crate::types::registry::Comparison;
 use crate::types::{Datum, sort_key};
 
@@ -58,7 +59,7 @@ struct Remembered {
 impl SubPlan {
     fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
         let sizes = |storage| cx.runtime.rows_of(storage);
-        let plan = build::plan(&query.rel, &query.columns, &sizes);
+        let plan = build::plan(&query.rel, &query.columns, &sizes)?;
         let slots = Slots::new(&plan.columns);
         let order = query
             .columns
@@ -146,7 +147,7 @@ impl Executor {
                     .collect()
             })
             .collect();
-        let found = Arc::new(gathered(query, rows));
+        let found = Arc::new(gathered(query, rows)?);
         if subplan.remembers {
             let mut results = subplan.results.lock();
             results.renew(&generations);
@@ -275,7 +276,7 @@ impl Executor {
 }
 
 /// What a subquery gave, with the keys by which IN finds its rows.
-fn gathered(query: &Subquery, rows: Vec<Values>) -> SubqueryRows {
+fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlError> {
     let SubqueryKind::Compare {
         left,
         comparison,
@@ -283,10 +284,10 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> SubqueryRows {
         ..
     } = &query.kind
     else {
-        return SubqueryRows {
+        return Ok(SubqueryRows {
             rows,
             ..SubqueryRows::default()
-        };
+        });
     };
     let by_key = matches!(
         (comparison, all),
@@ -296,10 +297,10 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> SubqueryRows {
         .zip(&query.columns)
         .all(|(l, c)| l.ty().oid == c.ty.oid);
     if !by_key {
-        return SubqueryRows {
+        return Ok(SubqueryRows {
             rows,
             ..SubqueryRows::default()
-        };
+        });
     }
     let mut keys = HashSet::with_capacity(rows.len());
     let mut has_null = false;
@@ -312,13 +313,14 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> SubqueryRows {
         for (value, column) in row.iter().zip(&query.columns) {
             sort_key::append(value, column.ty.oid, &mut key);
         }
+        room::made(key.len())?;
         keys.insert(key);
     }
-    SubqueryRows {
+    Ok(SubqueryRows {
         rows,
         keys: Some(keys),
         has_null,
-    }
+    })
 }
 
 /// The expressions of an operator that have subqueries.

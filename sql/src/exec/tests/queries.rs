@@ -19,7 +19,7 @@ use super::writes::{filled, insert, row};
 /// Runs a relation by the row engine and through DataFusion; both must give `expected` (sorted).
 async fn both(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
     let cx = db.context(Vec::new()).await;
-    let plan = Arc::new(build::plan(&rel, columns, &|_| None));
+    let plan = Arc::new(build::plan(&rel, columns, &|_| None).unwrap());
     let rows = collect_by_rows(&plan, columns, &cx).await.expect("rows");
     let mut by_rows: Vec<String> = rows.iter().map(|r| row_text(r)).collect();
     by_rows.sort();
@@ -254,7 +254,7 @@ async fn order_of_keys_needs_no_sort() {
         offset: None,
         with_ties: None,
     };
-    let plan = build::plan(&top, &c[..1], &|_| None);
+    let plan = build::plan(&top, &c[..1], &|_| None).unwrap();
     assert!(!format!("{plan:?}").contains("Sort"), "{plan:#?}");
     let found = db.run(query(top, &c[..1])).await.expect("select");
     assert_eq!(found.rows, ["4", "3"]);
@@ -281,7 +281,7 @@ async fn correlated_exists_is_a_join() {
             (exists, &["3"])
         };
         let rel = filter(scan, condition);
-        let plan = format!("{:?}", build::plan(&rel, &c[..1], &|_| None));
+        let plan = format!("{:?}", build::plan(&rel, &c[..1], &|_| None).unwrap());
         assert!(
             plan.contains(if negated { "Anti" } else { "Semi" }),
             "{plan}"

@@ -80,7 +80,7 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
         out.push(shown.map(|s| s.rows).map_err(|e| e.to_string()));
     }
     let cx = db.context(Vec::new()).await;
-    let plan = Arc::new(build::plan(&query.rel, &query.columns, &|_| None));
+    let plan = Arc::new(build::plan(&query.rel, &query.columns, &|_| None).unwrap());
     let rows = collect_by_rows(&plan, &query.columns, &cx).await;
     let texts = |rows: Vec<Vec<crate::types::Datum>>| rows.iter().map(|r| row_text(r)).collect();
     out.push(rows.map(texts).map_err(|e| e.to_string()));
@@ -269,7 +269,7 @@ fn equalities_become_keys_of_joins() {
         let BoundStatement::Query(query) = &statement.statement else {
             panic!("{sql}")
         };
-        let plan = build::plan(&query.rel, &query.columns, &|_| None);
+        let plan = build::plan(&query.rel, &query.columns, &|_| None).unwrap();
         assert_eq!(loops(&plan), 0, "{sql}: {plan:#?}");
     }
 }

@@ -23,11 +23,9 @@ use crate::plan::node::{Op, Plan};
 use crate::types::Datum;
 use crate::types::arrow::build_array;
 
+use super::batch_size::{BATCH_ROWS, leading_rows};
 use super::leaf::{OwnExec, schema_of};
 use super::stream::rows_of;
-
-/// Rows of one batch that goes back to DataFusion.
-const BATCH_ROWS: usize = 8_192;
 
 /// Numbers of the CTEs that stand for inputs; the binder's count from the other end.
 static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
@@ -99,7 +97,8 @@ struct Running {
 impl Running {
     async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         loop {
-            let rows: Vec<Values> = self.out.by_ref().take(BATCH_ROWS).collect();
+            let count = leading_rows(self.out.as_slice(), BATCH_ROWS);
+            let rows: Vec<Values> = self.out.by_ref().take(count).collect();
             if !rows.is_empty() {
                 return batch_of(&rows, &self.plan.columns, &self.schema).map(Some);
             }

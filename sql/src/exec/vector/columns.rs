@@ -19,11 +19,10 @@ use crate::plan::access::Keys;
 use crate::plan::node::{Access, TableScan};
 use crate::table::{Layout, columns};
 
+use super::batch_size::BATCH_ROWS;
 use super::cache::Found;
 use super::chunk::{Change, Chunk, ChunkBuilder};
 
-/// Rows of one batch.
-const BATCH_ROWS: usize = 8_192;
 /// A chunk of which more than one row in so many has changed is read anew.
 const STALE_SHARE: usize = 8;
 /// Bytes of keys and values after which a chunk is closed whatever number of rows it has.

@@ -19,7 +19,9 @@ use crate::exec::error::from_arrow;
 use crate::exec::interp::{NoRow, Row, SubqueryRows, eval};
 use crate::exec::rows::Slots;
 use crate::parse::depth::with_stack;
+use crate::room;
 use crate::types::arrow::{arrow_type, build_array, datum_at};
+use crate::types::column_builder::BytesBuilder;
 use crate::types::registry::{Comparison, Function, FunctionBody};
 use crate::types::{Datum, Oid, sort_key};
 
@@ -106,19 +108,19 @@ impl Evaluator {
     pub fn sort_keys(&self, expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, SqlError> {
         let array = self.array(expr, batch)?;
         let oid = expr.ty().oid;
-        let mut out = arrow::array::BinaryBuilder::with_capacity(array.len(), array.len() * 12);
+        let mut out = BytesBuilder::new(array.len());
         let mut bytes = Vec::new();
         for row in 0..array.len() {
             match datum_at(array.as_ref(), row, oid) {
-                Datum::Null => out.append_null(),
+                Datum::Null => out.push(None)?,
                 value => {
                     bytes.clear();
                     sort_key::append(&value, oid, &mut bytes);
-                    out.append_value(&bytes);
+                    out.push(Some(&bytes))?;
                 }
             }
         }
-        Ok(Arc::new(out.finish()))
+        out.finish()
     }
 
     fn spread(&self, value: Value, oid: Oid, rows: usize) -> Result<ArrayRef, SqlError> {
@@ -265,7 +267,11 @@ impl Evaluator {
             row_args.clear();
             for (column, arg) in columns.iter().zip(args) {
                 row_args.push(match column {
-                    Value::Column(array) => datum_at(array.as_ref(), row, arg.ty().oid),
+                    Value::Column(array) => {
+                        let value = datum_at(array.as_ref(), row, arg.ty().oid);
+                        room::made(value.shallow_memory())?;
+                        value
+                    }
                     Value::Single(value) => value.clone(),
                 });
             }

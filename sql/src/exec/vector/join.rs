@@ -19,6 +19,7 @@ use crate::exec::rows::Executor;
 use crate::plan::node::{JoinKey, JoinType, Op, Plan};
 use crate::types::Oid;
 
+use super::batch_size::limited;
 use super::bridge::{Input, detach};
 use super::compact::compacted;
 use super::evaluate::Evaluator;
@@ -77,7 +78,8 @@ pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowere
         (left.exec, right.exec)
     };
     let kind = kind_of(*kind, builds_right);
-    let exec = exec(build, probe, on, filter, kind)?;
+    let make = move |[build, probe]: [_; 2]| exec(build, probe, on.clone(), filter.clone(), kind);
+    let exec = limited(&executor.cx.runtime, [build, probe], make)?;
     Ok(Lowered { exec, columns })
 }
 

@@ -8,11 +8,10 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as DfColumn;
 use datafusion::physical_expr::projection::ProjectionExpr;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, poll_fn};
 use futures::{FutureExt, StreamExt};
 use pontoon_kv::NodeId;
 
@@ -23,6 +22,7 @@ use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
 use crate::exec::query::{is_large, order_of};
 use crate::exec::remote::{self, Away, Distribution, Placed, Placement, Spread, Top, Wanted};
 use crate::exec::rows::{Env, Executor, Slots};
+use crate::parse::depth::with_ample_stack;
 use crate::plan::free;
 use crate::plan::node::{Op, Plan};
 use crate::types::{Oid, sort_key};
@@ -31,6 +31,7 @@ use super::aggregate::aggregate;
 use super::bridge::{Input, bridge, detach};
 use super::evaluate::{Evaluator, Results};
 use super::expr::{Form, VectorExpr};
+use super::filter::filter;
 use super::join::join;
 use super::leaf::{OwnExec, schema_of};
 use super::pass::pass;
@@ -52,7 +53,10 @@ pub fn lower<'a>(
     plan: &'a Plan,
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
-        let Lowered { exec, columns } = operator(executor, plan).await?;
+        executor.cx.eval.check_cancelled()?;
+        let mut lowering = operator(executor, plan);
+        let lowering = poll_fn(|cx| with_ample_stack(|| lowering.poll_unpin(cx)));
+        let Lowered { exec, columns } = lowering.await?;
         let exec = match plan.op {
             Op::Join { .. }
             | Op::Aggregate { .. }
@@ -92,10 +96,8 @@ fn operator<'a>(
                 match ready(executor, vec![all], &below.columns).await? {
                     Some((evaluator, conditions)) => {
                         let predicate = VectorExpr::new(evaluator, only(conditions)?, Form::Mask);
-                        let exec =
-                            FilterExec::try_new(predicate, below.exec).map_err(from_datafusion)?;
                         Ok(Lowered {
-                            exec: Arc::new(exec),
+                            exec: filter(below.exec, predicate),
                             columns: below.columns,
                         })
                     }

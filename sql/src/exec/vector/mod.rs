@@ -8,6 +8,7 @@
 //! the row engine, a batch at a time where the operator allows it ([`bridge`]).
 
 pub mod aggregate;
+pub mod batch_size;
 pub mod bridge;
 pub mod cache;
 pub mod chunk;
@@ -15,6 +16,7 @@ pub mod columns;
 mod compact;
 pub mod evaluate;
 pub mod expr;
+mod filter;
 pub mod join;
 pub mod keys;
 pub mod leaf;

@@ -14,6 +14,7 @@ use crate::exec::error::from_datafusion;
 use crate::exec::rows::Executor;
 use crate::plan::node::Plan;
 
+use super::batch_size::limited;
 use super::compact::compacted;
 use super::expr::{Form, VectorExpr};
 use super::lower::{Lowered, bridge_one, lower, physical, plain_key, ready};
@@ -68,9 +69,12 @@ pub(super) async fn sort_of(
     };
     let fetch = fetch.and_then(|rows| usize::try_from(rows).ok());
     let fetch = fetch.filter(|rows| *rows <= FIRST_ROWS_MAX);
-    let exec = SortExec::new(ordering, compacted(below.exec)).with_fetch(fetch);
+    let make = move |[input]: [_; 1]| {
+        let sort = SortExec::new(ordering.clone(), compacted(input));
+        Ok(Arc::new(sort.with_fetch(fetch)) as _)
+    };
     Ok(Lowered {
-        exec: Arc::new(exec),
+        exec: limited(&executor.cx.runtime, [below.exec], make)?,
         columns: below.columns,
     })
 }

@@ -15,9 +15,10 @@ use crate::exec::remote::is_lost;
 use crate::exec::rows::{Executor, Slots};
 use crate::place;
 use crate::plan::node::Plan;
+use crate::room;
 use crate::session::api::{RowBatch, RowSource};
 use crate::types::Datum;
-use crate::types::arrow::datum_at;
+use crate::types::arrow::{datum_at, value_offsets};
 
 use super::lower::lower;
 
@@ -136,6 +137,8 @@ pub fn rows_of(
     types: &[Column],
     out: &mut Vec<Vec<Datum>>,
 ) -> Result<(), SqlError> {
+    let offsets = columns.iter().filter_map(value_offsets);
+    room::made(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
     out.reserve(rows);
     for i in 0..rows {
         out.push(

@@ -9,6 +9,8 @@ use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::error::rerun;
+use crate::interrupt::Steps;
+use crate::room;
 use crate::table::key;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
@@ -77,17 +79,21 @@ pub async fn apply(
         removed.insert(row_key, None);
     }
     let mut added: Vec<(Key, Added)> = Vec::with_capacity(changes.len() * (1 + secondary.len()));
+    let mut steps = Steps::default();
     for (n, change) in changes.iter().enumerate() {
+        steps.steps(1 + secondary.len())?;
         let Some(new) = &change.new else { continue };
         let row_key = key::row_key(table, new)?;
         key::check_length(table, None, &row_key)?;
         for index in &secondary {
             let (entry, value) = key::index_entry(table, index, new, &row_key)?;
             key::check_length(table, Some(index), &entry)?;
+            room::made(entry.len())?;
             let exclusive = key::is_exclusive(index, new).then(|| (n, Some(Arc::clone(index))));
             added.push((entry, Added { value, exclusive }));
         }
         let value = Value::from(layout.encode(new)?);
+        room::made(row_key.len() + value.len())?;
         let exclusive = (!hidden).then_some((n, None));
         added.push((row_key, Added { value, exclusive }));
     }

@@ -33,7 +33,7 @@ pub async fn insert(
         rel: &insert.source,
         wanted: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx);
+    let plan = executable.plan(&source, &cx)?;
     let whole = insert.on_conflict.is_some();
     let mut pieces = Pieces::start(plan, &wanted, &cx, whole).await?;
     let mut returned = Returned::default();

@@ -15,5 +15,5 @@ pub use change::{Change, apply, lock, lock_wait};
 pub use constraint::{bind_checks, check_row};
 pub use insert::{insert, insert_all};
 pub use returning::{Returned, outcome};
-pub use storage::{backfill_index, delete_storage, insert_rows};
+pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows};
 pub use update::{delete, update};

@@ -17,6 +17,7 @@ use crate::exec::error::{is_rerun, rerun};
 use crate::exec::query;
 use crate::exec::rows::Executor;
 use crate::exec::vector;
+use crate::exec::vector::batch_size::{BATCH_BYTES, leading_rows};
 use crate::plan::node::{Op, Plan};
 use crate::session::api::{RowBatch, RowSource};
 use crate::table::key;
@@ -24,9 +25,8 @@ use crate::types::Datum;
 
 use super::change::{Change, apply, lock};
 
-/// Rows that are changed together, and their bytes: somewhat more, as they are read many at a time.
+/// Rows that are changed together, unless they are long: somewhat more, as they are read many at a time.
 const PIECE_ROWS: usize = 16_384;
-const PIECE_BYTES: usize = 16 << 20;
 
 /// Whether no row of a table can come twice out of a plan.
 pub(super) fn reads_once(plan: &Plan) -> bool {
@@ -43,8 +43,10 @@ pub(super) struct Pieces<'a> {
     wanted: &'a [Column],
     /// `None`: all rows were read.
     source: Option<Box<dyn RowSource>>,
-    /// Rows that were read and not given yet: all, of a short plan.
-    ahead: Vec<Vec<Datum>>,
+    /// The rows of a plan that was run at once, as far as they were not given yet.
+    collected: std::vec::IntoIter<Vec<Datum>>,
+    /// All rows are one piece.
+    whole: bool,
     /// Before the first piece, if there are several.
     before: Option<Savepoint>,
     /// A row has changed since it was read.
@@ -63,12 +65,13 @@ impl<'a> Pieces<'a> {
             cx,
             wanted,
             source: None,
-            ahead: Vec::new(),
+            collected: Vec::new().into_iter(),
+            whole,
             before: None,
             is_stale: false,
         };
         if whole || !query::is_large(&plan, &cx.runtime) {
-            pieces.ahead = query::collect(plan, wanted, cx).await?;
+            pieces.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
                 txn: cx.txn.as_written(),
@@ -82,29 +85,35 @@ impl<'a> Pieces<'a> {
 
     /// The next rows; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
+        let count = match self.whole {
+            true => self.collected.len(),
+            false => leading_rows(self.collected.as_slice(), usize::MAX),
+        };
+        let mut piece: Vec<_> = self.collected.by_ref().take(count).collect();
         let (mut counted, mut bytes) = (0, 0);
-        while self.ahead.len() < PIECE_ROWS
-            && bytes < PIECE_BYTES
+        while piece.len() < PIECE_ROWS
+            && bytes < BATCH_BYTES
             && let Some(source) = &mut self.source
         {
             match source.next().await? {
-                Some(RowBatch::Rows(rows)) => self.ahead.extend(rows),
+                Some(RowBatch::Rows(rows)) => piece.extend(rows),
                 Some(RowBatch::Columns { columns, rows }) => {
-                    vector::rows_of(&columns, rows, self.wanted, &mut self.ahead)?;
+                    vector::rows_of(&columns, rows, self.wanted, &mut piece)?;
                 }
                 None => self.source = None,
             }
-            let new = self.ahead.iter().skip(counted).flatten();
+            let new = piece.iter().skip(counted).flatten();
             bytes += new.map(Datum::memory).sum::<usize>();
-            counted = self.ahead.len();
+            counted = piece.len();
         }
-        if self.ahead.is_empty() {
+        if piece.is_empty() {
             return Ok(None);
         }
-        if self.source.is_some() && self.before.is_none() {
+        let has_more = self.source.is_some() || self.collected.len() > 0;
+        if has_more && self.before.is_none() {
             self.before = Some(self.cx.txn.savepoint());
         }
-        Ok(Some(std::mem::take(&mut self.ahead)))
+        Ok(Some(piece))
     }
 
     /// Applies the changes that were made of a piece.

@@ -8,6 +8,7 @@ use pontoon_kv::ScanOptions;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
+use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
 use crate::table::key;
 use crate::types::Datum;
 
@@ -42,6 +43,20 @@ pub async fn insert_rows(
     }
     apply(table, &changes, cx).await?;
     Ok(changes.len() as u64)
+}
+
+/// [`insert_rows`] for any number of rows of any length. After an error some of them may be written.
+pub async fn insert_in_batches(
+    table: &Arc<TableDesc>,
+    rows: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<u64, SqlError> {
+    let (mut rows, mut inserted) = (rows.into_iter(), 0);
+    while rows.len() > 0 {
+        let count = leading_rows(rows.as_slice(), BATCH_ROWS);
+        inserted += insert_rows(table, rows.by_ref().take(count).collect(), cx).await?;
+    }
+    Ok(inserted)
 }
 
 /// Writes the entries of a new secondary index for all rows of a table. `table` describes the

@@ -75,7 +75,7 @@ pub async fn update(
         rel: &update.source,
         wanted: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx);
+    let plan = executable.plan(&source, &cx)?;
     let mut seen = Seen((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.runtime.checks(table, &cx)?;
@@ -167,7 +167,7 @@ pub async fn delete(
         rel: &delete.source,
         wanted: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx);
+    let plan = executable.plan(&source, &cx)?;
     let mut seen = Seen((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let mut pieces = Pieces::start(plan, &wanted, &cx, false).await?;

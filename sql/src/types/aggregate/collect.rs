@@ -6,7 +6,7 @@ use super::State;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::caught;
 use crate::room::{self, Buffer, Growth};
-use crate::types::array::ArrayValue;
+use crate::types::array::{ArrayValue, check_items};
 use crate::types::datum::Datum;
 use crate::types::json::{Json, append_datum, datum_to_value, key_text, quote};
 use crate::types::oid::{Oid, PgType};
@@ -92,6 +92,7 @@ impl AggregateState for Collect {
                 Datum::Text(out.finish()?)
             }
             Into::Bytes => {
+                let _room = room::take(self.bytes)?;
                 let mut out = Vec::new();
                 for (i, row) in self.rows.iter().enumerate() {
                     if let (true, Datum::Bytea(v)) = (i > 0, value(row, 1)) {
@@ -172,6 +173,7 @@ impl AggregateState for Collect {
 
 /// An array of values, or an array of one more dimension of arrays.
 fn array_of(element: Oid, items: Vec<Datum>) -> Result<Datum, SqlError> {
+    check_items(&items)?;
     let Some(Datum::Array(first)) = items.first() else {
         return Ok(Datum::Array(Arc::new(ArrayValue::vector(element, items))));
     };

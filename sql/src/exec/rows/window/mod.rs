@@ -10,6 +10,7 @@ use crate::bind::tree::{Column, WindowCall};
 use crate::error::SqlError;
 use crate::interrupt;
 use crate::plan::node::Plan;
+use crate::room;
 use crate::types::Datum;
 use crate::types::registry::FunctionBody;
 
@@ -163,6 +164,7 @@ impl Executor {
                 );
                 first.get_or_insert(value);
             }
+            room::made(order.len())?;
             keyed.push(Keyed {
                 partition: self.key_of(&call.partition, &env)?,
                 order,
@@ -283,6 +285,7 @@ impl Executor {
             }
             covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
+            room::made(value.shallow_memory())?;
             out.push(value.clone());
             last = Some((frame, value));
         }

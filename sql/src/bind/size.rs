@@ -1,0 +1,127 @@
+//! Limits the size and the depth of bound trees, where the text of a statement does not.
+//!
+//! BETWEEN, CASE with an operand, NULLIF, IN and comparisons of rows repeat an operand, and a view is
+//! expanded wherever it is named. Nested, they double the bound tree at each level: a statement of a few
+//! hundred letters would fill the memory.
+//!
+//! The lists of FROM and WITH are flat in the text and chains in the tree, and a view adds its own depth.
+//!
+//! Invariant: a tree that leaves the binder is at most [`DEPTH_MAX`] deep, so recursion over it fits a stack.
+
+use super::context::Binder;
+use super::tree::{Expr, Rel};
+use super::walk::{children, node_count, parts};
+use crate::error::{SqlError, SqlState};
+use crate::parse::depth::{too_deep, too_repetitive, with_stack};
+use crate::room::{self, Growth};
+
+/// Nodes of all counted copies in a statement.
+const COPIED_NODES_MAX: usize = 1_000_000;
+/// Smaller copies are not counted: together they grow with the text of the statement only.
+const COUNTED_NODES_MIN: usize = 256;
+/// Expansions of views in a statement.
+const EXPANDED_VIEWS_MAX: usize = 10_000;
+/// Levels of operators and expressions of a tree.
+const DEPTH_MAX: usize = 3_000;
+/// Links of all chains in a statement; it bounds the depth while the tree is built.
+const LINKS_MAX: usize = 20_000;
+
+/// What the binder has copied for one statement.
+#[derive(Debug, Default)]
+pub(crate) struct TreeSize {
+    /// Nodes of counted copies.
+    nodes: usize,
+    views: usize,
+    links: usize,
+    /// Expressions that were bound.
+    bound: usize,
+    growth: Growth,
+}
+
+impl Binder<'_> {
+    /// A copy of an operand, with the errors of [`Self::count_copy`].
+    pub(crate) fn copy(&mut self, operand: &Expr) -> Result<Expr, SqlError> {
+        self.count_copy(operand)?;
+        Ok(operand.clone())
+    }
+
+    /// Counts an expression that stands in the tree once more.
+    ///
+    /// # Errors
+    /// `54001` beyond the limit; those of [`room::made`].
+    pub(crate) fn count_copy(&mut self, copy: &Expr) -> Result<(), SqlError> {
+        let nodes = node_count(copy);
+        if nodes >= COUNTED_NODES_MIN {
+            self.size.nodes += nodes;
+        }
+        if self.size.nodes > COPIED_NODES_MAX {
+            return Err(too_repetitive());
+        }
+        room::made(nodes * size_of::<Expr>())
+    }
+
+    /// Counts an expression that was bound: the definition of a window is bound for each use. Checks for
+    /// cancellation, too, since each level above a large copy takes time in proportion to it.
+    pub(crate) fn count_bound(&mut self) -> Result<(), SqlError> {
+        self.size.bound += 1;
+        self.size.growth.at(self.size.bound * size_of::<Expr>())?;
+        self.steps.steps(self.size.nodes)
+    }
+
+    /// Counts a list whose items become a chain.
+    ///
+    /// # Errors
+    /// `54001` beyond the limits.
+    pub(crate) fn count_chain(&mut self, items: usize) -> Result<(), SqlError> {
+        self.size.links += items.saturating_sub(1);
+        if items > DEPTH_MAX || self.size.links > LINKS_MAX {
+            return Err(too_deep());
+        }
+        Ok(())
+    }
+
+    /// Counts the expansion of a view.
+    ///
+    /// # Errors
+    /// `54001` beyond the limit.
+    pub(crate) fn count_view(&mut self) -> Result<(), SqlError> {
+        self.size.views += 1;
+        if self.size.views <= EXPANDED_VIEWS_MAX {
+            return Ok(());
+        }
+        Err(
+            SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
+                .with_detail(format!(
+                    "It expands views more than {EXPANDED_VIEWS_MAX} times."
+                ))
+                .with_hint("Name a view that is used several times once, in a WITH clause."),
+        )
+    }
+}
+
+/// Fails with `54001` for a tree that is too deep.
+pub(crate) fn check_depth(rel: &Rel) -> Result<(), SqlError> {
+    match rel_depth(rel) {
+        ..=DEPTH_MAX => Ok(()),
+        _ => Err(too_deep()),
+    }
+}
+
+fn rel_depth(rel: &Rel) -> usize {
+    let (mut own, mut below) = (0, 0);
+    with_stack(|| {
+        parts(rel, &mut |e| own = expr_depth(e).max(own), &mut |input| {
+            below = rel_depth(input).max(below)
+        })
+    });
+    1 + own.max(below)
+}
+
+fn expr_depth(e: &Expr) -> usize {
+    let mut below = match e {
+        Expr::Subquery(query) => rel_depth(&query.rel),
+        _ => 0,
+    };
+    with_stack(|| children(e, &mut |child| below = expr_depth(child).max(below)));
+    1 + below
+}

@@ -1,0 +1,142 @@
+//! Limits batches by bytes, those of DataFusion's joins and sorts included.
+//!
+//! DataFusion limits a batch by its rows. A join copies a value once for each row that it matches, so
+//! 8,192 rows that match one document of 1 MB take 8 GB. An operator therefore starts when the length of
+//! its rows is known: that of the whole build side, and of the first batch that it streams.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::common::Result;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+
+use crate::error::SqlError;
+use crate::exec::context::Runtime;
+use crate::exec::error::into_datafusion;
+use crate::types::Datum;
+use crate::types::arrow::value_offsets;
+
+use super::leaf::OwnExec;
+use super::lower::unexpected;
+
+/// Rows of a batch, unless they are long.
+pub const BATCH_ROWS: usize = 8_192;
+/// Bytes at which a batch of long rows ends.
+pub const BATCH_BYTES: usize = 16 << 20;
+
+type Operator = Arc<dyn ExecutionPlan>;
+
+/// How many of `rows` make the next batch. Rows may share a long value; a batch has a copy for each.
+pub fn leading_rows<'a>(rows: impl IntoIterator<Item = &'a Vec<Datum>>, rows_max: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |row: &&Vec<Datum>| {
+        let fits = bytes < BATCH_BYTES;
+        bytes += row.iter().map(Datum::memory).sum::<usize>();
+        fits
+    };
+    rows.into_iter().take(rows_max).take_while(fits).count()
+}
+
+/// The operator that `make` makes of `inputs`, with batches of about [`BATCH_BYTES`] at most. It streams
+/// its last input and keeps the others in memory.
+pub(super) fn limited<const N: usize>(
+    runtime: &Arc<Runtime>,
+    inputs: [Operator; N],
+    make: impl Fn([Operator; N]) -> Result<Operator, SqlError> + Send + Sync + 'static,
+) -> Result<Operator, SqlError> {
+    let unlimited = make(inputs.clone())?;
+    if !inputs.iter().any(|input| may_be_long(&input.schema())) {
+        return Ok(unlimited);
+    }
+    let schema = unlimited.schema();
+    let (runtime, make, own) = (Arc::clone(runtime), Arc::new(make), Arc::clone(&schema));
+    let start = move |streams| {
+        let (runtime, make) = (Arc::clone(&runtime), Arc::clone(&make));
+        let started = async move {
+            let (inputs, rows) = measure(&runtime, streams).await?;
+            let inputs = inputs.try_into().map_err(|_| unexpected());
+            let operator = inputs.and_then(&*make).map_err(into_datafusion)?;
+            operator.execute(0, runtime.task_context_for(rows))
+        };
+        let batches = stream::once(started).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+    };
+    Ok(OwnExec::new(
+        "limited",
+        schema,
+        inputs.into(),
+        Arc::new(start),
+    ))
+}
+
+fn may_be_long(schema: &SchemaRef) -> bool {
+    let mut fields = schema.fields().iter();
+    fields.any(|field| matches!(field.data_type(), DataType::Utf8 | DataType::Binary))
+}
+
+/// Reads ahead in the inputs. Returns operators that give all of their rows, and the rows of a batch.
+async fn measure(
+    runtime: &Runtime,
+    mut kept: Vec<SendableRecordBatchStream>,
+) -> Result<(Vec<Operator>, usize)> {
+    let streamed = kept.pop().ok_or_else(|| into_datafusion(unexpected()))?;
+    // Until the operator reserves the memory of these rows.
+    let reserved = MemoryConsumer::new("build side").register(runtime.task_context().memory_pool());
+    let (mut inputs, mut row_bytes, mut has_empty) = (Vec::new(), 0, false);
+    for mut input in kept {
+        let mut batches = Vec::new();
+        while let Some(batch) = input.try_next().await? {
+            for column in batch.columns() {
+                reserved.try_grow(column.to_data().get_slice_memory_size()?)?;
+            }
+            batches.push(batch);
+        }
+        has_empty |= batches.iter().all(|batch| batch.num_rows() == 0);
+        row_bytes += batches.iter().map(row_bytes_max).max().unwrap_or(0);
+        inputs.push(replay(input.schema(), stream::iter(batches).map(Ok)));
+    }
+    let schema = streamed.schema();
+    let mut streamed = streamed.fuse();
+    // A join with an empty side may never read the other one.
+    let first = match has_empty {
+        true => None,
+        false => streamed.try_next().await?,
+    };
+    row_bytes += first.as_ref().map_or(0, row_bytes_max);
+    let rows = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
+    // A nested loop joins a row with a whole batch of its input, whatever the size of its own batches.
+    let slices_rows = if inputs.is_empty() { usize::MAX } else { rows };
+    let batches = stream::iter(first).map(Ok).chain(streamed);
+    let batches = batches.map_ok(move |batch| stream::iter(slices(batch, slices_rows)));
+    inputs.push(replay(schema, batches.try_flatten()));
+    Ok((inputs, rows))
+}
+
+/// An upper bound of the bytes that the values of variable length take in one row.
+fn row_bytes_max(batch: &RecordBatch) -> usize {
+    let longest = |column| value_offsets(column)?.lengths().max();
+    batch.columns().iter().filter_map(longest).sum()
+}
+
+fn slices(batch: RecordBatch, rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+    let starts = (0..batch.num_rows()).step_by(rows);
+    starts.map(move |start| Ok(batch.slice(start, rows.min(batch.num_rows() - start))))
+}
+
+/// An operator that gives these batches, and can be started once.
+fn replay(
+    schema: SchemaRef,
+    batches: impl Stream<Item = Result<RecordBatch>> + Send + 'static,
+) -> Operator {
+    let batches = RecordBatchStreamAdapter::new(Arc::clone(&schema), batches);
+    let batches = Mutex::new(Some(Box::pin(batches) as SendableRecordBatchStream));
+    let twice = || into_datafusion(SqlError::internal("an input was started twice"));
+    let start = move |_| batches.lock().take().ok_or_else(twice);
+    OwnExec::new("replay", schema, Vec::new(), Arc::new(start))
+}

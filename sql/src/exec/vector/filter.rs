@@ -1,0 +1,32 @@
+//! The operator that keeps the rows for which a condition is true.
+//!
+//! It filters batch by batch. DataFusion's filter collects 8,192 rows first, however long they are.
+
+use std::sync::Arc;
+
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::batch_filter;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, TryStreamExt, future, stream};
+
+use super::leaf::OwnExec;
+
+/// The rows of `input` that satisfy `predicate`.
+pub(super) fn filter(
+    input: Arc<dyn ExecutionPlan>,
+    predicate: Arc<dyn PhysicalExpr>,
+) -> Arc<dyn ExecutionPlan> {
+    let schema = input.schema();
+    let own = Arc::clone(&schema);
+    let start = move |inputs: Vec<SendableRecordBatchStream>| {
+        let predicate = Arc::clone(&predicate);
+        let batches = stream::iter(inputs)
+            .flatten()
+            .map(move |batch| batch_filter(&batch?, &predicate))
+            .try_filter(|batch| future::ready(batch.num_rows() > 0));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+    };
+    OwnExec::new("filter", schema, vec![input], Arc::new(start))
+}

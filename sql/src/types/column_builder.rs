@@ -1,0 +1,87 @@
+//! [`ColumnBuilder`]: builds an Arrow column of values of variable length within the node's memory.
+//!
+//! Arrow's builders allocate whatever is appended and panic beyond 2 GiB. Every column whose values input
+//! can make long is built here.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, GenericByteBuilder};
+use arrow::datatypes::{BinaryType, ByteArrayType, Utf8Type};
+
+use crate::error::{SqlError, SqlState};
+use crate::room::{self, Room};
+
+/// Bytes of a column: Arrow addresses them with 31 bits.
+const COLUMN_BYTES_MAX: usize = i32::MAX as usize;
+/// Shorter columns do not count towards the bytes that a statement has made.
+const COUNTED_BYTES_MIN: usize = 1 << 20;
+
+/// Builds a column of texts.
+pub(crate) type TextBuilder = ColumnBuilder<Utf8Type>;
+/// Builds a column of byte strings.
+pub(crate) type BytesBuilder = ColumnBuilder<BinaryType>;
+
+/// A column that asks for room before its buffer doubles.
+pub(crate) struct ColumnBuilder<T: ByteArrayType> {
+    values: GenericByteBuilder<T>,
+    room: Option<Room>,
+}
+
+impl<T: ByteArrayType> ColumnBuilder<T> {
+    /// An empty column for about so many rows.
+    pub(crate) fn new(rows: usize) -> Self {
+        Self {
+            values: GenericByteBuilder::with_capacity(rows, rows * 16),
+            room: None,
+        }
+    }
+
+    /// Appends a value, or NULL.
+    ///
+    /// # Errors
+    /// `53200` when the column gets too large for Arrow; those of [`room::take`].
+    #[inline]
+    pub(crate) fn push(&mut self, value: Option<&T::Native>) -> Result<(), SqlError> {
+        let Some(value) = value else {
+            self.values.append_null();
+            return Ok(());
+        };
+        let bytes = self.values.values_slice().len() + size_of_val(value);
+        if bytes > self.values.values_capacity().min(COLUMN_BYTES_MAX) {
+            self.grow(bytes)?;
+        }
+        self.values.append_value(value);
+        Ok(())
+    }
+
+    #[cold]
+    fn grow(&mut self, bytes: usize) -> Result<(), SqlError> {
+        if bytes > COLUMN_BYTES_MAX {
+            return Err(column_too_large(bytes));
+        }
+        // The memory of the process includes the last grant by now.
+        self.room = None;
+        self.room = Some(room::take(bytes)?);
+        Ok(())
+    }
+
+    /// The column.
+    ///
+    /// # Errors
+    /// Those of [`room::made`]: a statement may hold many columns.
+    pub(crate) fn finish(mut self) -> Result<ArrayRef, SqlError> {
+        self.room = None;
+        let bytes = self.values.values_slice().len();
+        if bytes >= COUNTED_BYTES_MIN {
+            room::made(bytes)?;
+        }
+        Ok(Arc::new(self.values.finish()))
+    }
+}
+
+/// The error for a column of more bytes than Arrow can address.
+pub(crate) fn column_too_large(bytes: usize) -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .with_detail(format!("Cannot hold {bytes} bytes of one column at once."))
+        .with_hint("Compute shorter values, or compute them for fewer rows.")
+}
