@@ -9,7 +9,6 @@
 mod statements;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -37,6 +36,10 @@ const STATEMENT_TIMEOUT: &str = "SET statement_timeout = '3s'";
 const CACHES_KIB_MAX: u64 = 1 << 20;
 /// What the slowest statement of the honest client may take.
 const SLOWEST_MAX: Duration = Duration::from_secs(2);
+/// An honest statement that takes longer is printed, with the extreme statements beside it.
+const REPORTED_FROM: Duration = Duration::from_secs(1);
+/// The interval between two lines of progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(60);
 /// How long a client waits for the end of a statement that has timed out, where times are judged.
 const STATEMENT_MAX: Duration = Duration::from_secs(20);
 /// How long the memory may take to come back, and anything else that should happen soon.
@@ -56,26 +59,31 @@ fn connect(node: &PontoonNode, patience: Duration) -> Client {
     Client::connect(&address).unwrap_or_else(|e| panic!("{e}; {}", node.log_tail()))
 }
 
-/// A figure in KiB of `/proc/PID/status`.
-fn memory_kib(node: &PontoonNode, figure: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(figure));
-    let figure = line.and_then(|line| line.split_whitespace().next());
-    figure.unwrap().parse().unwrap()
-}
-
 /// What the clients have seen.
 #[derive(Default)]
 struct Seen {
     /// Statements by kind and outcome.
     outcomes: Mutex<BTreeMap<(&'static str, String), u64>>,
+    /// The beginning of the last statement of each client, and when it was sent.
+    running: Mutex<BTreeMap<u64, (String, Instant)>>,
     /// What no statement may lead to.
     faults: Mutex<Vec<String>>,
 }
 
 impl Seen {
+    fn begin(&self, client: u64, statement: &statements::Extreme) {
+        let sent = (statement.beginning(), Instant::now());
+        self.running.lock().unwrap().insert(client, sent);
+    }
+
+    fn report_slow(&self, sql: &str, took: Duration) {
+        println!("{took:.2?} for {sql}, beside:");
+        for (beginning, sent) in self.running.lock().unwrap().values() {
+            println!("    {:.2?} {beginning}", sent.elapsed());
+        }
+    }
+
     fn note(&self, statement: &statements::Extreme, result: Result<(), WireError>) {
-        let start: String = statement.sql.chars().take(150).collect();
         let outcome = match &result {
             Ok(()) => "done".to_owned(),
             Err(error) => error.code().unwrap_or("no answer").to_owned(),
@@ -86,7 +94,8 @@ impl Seen {
             Ok(()) => false,
         };
         if let (true, Err(error)) = (is_fault, result) {
-            let fault = format!("{}: {error}: {start}", statement.kind);
+            let fault = format!("{}: {error}: {}", statement.kind, statement.beginning());
+            println!("{fault}");
             self.faults.lock().unwrap().push(fault);
         }
         let mut outcomes = self.outcomes.lock().unwrap();
@@ -108,6 +117,7 @@ fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool)
     let mut client = start();
     while !stop.load(Ordering::Relaxed) {
         let statement = statements::draw(&mut random);
+        seen.begin(seed, &statement);
         let result = match &statement.parameters {
             None => client.simple(&statement.sql).map(drop),
             Some(values) => {
@@ -126,7 +136,7 @@ fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool)
 
 /// Moves money between accounts, and looks whether it is all there. Returns how many transactions it
 /// has done, and how long the slowest statement took.
-fn honest_client(node: &PontoonNode, seed: u64, stop: &AtomicBool) -> (u64, Duration) {
+fn honest_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) -> (u64, Duration) {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut client = connect(node, PATIENCE);
     let (mut done, mut slowest) = (0, Duration::ZERO);
@@ -145,7 +155,11 @@ fn honest_client(node: &PontoonNode, seed: u64, stop: &AtomicBool) -> (u64, Dura
         for sql in &statements {
             let since = Instant::now();
             let answer = client.query(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
-            slowest = slowest.max(since.elapsed());
+            let took = since.elapsed();
+            slowest = slowest.max(took);
+            if took > REPORTED_FROM {
+                seen.report_slow(sql, took);
+            }
             if sql.starts_with("SELECT") {
                 let sum = (ACCOUNTS * BALANCE).to_string();
                 assert_eq!(answer.rows, [[Some(sum)]]);
@@ -182,12 +196,16 @@ fn check_tables(node: &PontoonNode) {
     client.query("INSERT INTO plain VALUES (1, '')").unwrap();
 }
 
-/// Waits until the node has given back what the statements have used.
-fn wait_for_memory(node: &PontoonNode, before_kib: u64) {
+/// Prints the memory of the nodes until `duration` is over or the run has failed.
+fn show_progress(nodes: &[PontoonNode], duration: Duration, has_failed: impl Fn() -> bool) {
     let since = Instant::now();
-    while memory_kib(node, "VmRSS:") > before_kib + CACHES_KIB_MAX {
-        assert!(since.elapsed() < PATIENCE, "the memory does not come back");
-        thread::sleep(Duration::from_millis(200));
+    while let Some(left) = duration.checked_sub(since.elapsed())
+        && !has_failed()
+    {
+        thread::sleep(left.min(PROGRESS_EVERY));
+        let mib = |node: &PontoonNode| node.resident_kib().unwrap_or(0) / 1024;
+        let mib: Vec<_> = nodes.iter().map(mib).collect();
+        println!("after {} s: {mib:?} MiB", since.elapsed().as_secs());
     }
 }
 
@@ -198,7 +216,7 @@ fn run(nodes: &[PontoonNode]) {
     prepare(&nodes[0]);
     let before: Vec<_> = nodes
         .iter()
-        .map(|node| memory_kib(node, "VmRSS:"))
+        .map(|node| node.resident_kib().unwrap())
         .collect();
     let stop = AtomicBool::new(false);
     let seen = Seen::default();
@@ -207,8 +225,8 @@ fn run(nodes: &[PontoonNode]) {
             let (seen, stop) = (&seen, &stop);
             scope.spawn(move || extreme_client(node, seed * 1_000 + client, seen, stop));
         }
-        let honest = scope.spawn(|| honest_client(&nodes[0], seed, &stop));
-        thread::sleep(Duration::from_secs(seconds));
+        let honest = scope.spawn(|| honest_client(&nodes[0], seed, &seen, &stop));
+        show_progress(nodes, Duration::from_secs(seconds), || honest.is_finished());
         stop.store(true, Ordering::Relaxed);
         honest.join().unwrap()
     });
@@ -216,15 +234,21 @@ fn run(nodes: &[PontoonNode]) {
         println!("{kind:20} {outcome:10} {count}");
     }
     println!("seed {seed}: {done} honest transactions, slowest statement {slowest:?}");
-    let faults = seen.faults.lock().unwrap();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
     for (node, before) in nodes.iter().zip(before) {
         check_tables(node);
-        let peak = memory_kib(node, "VmHWM:");
+        let peak = node.resident_kib_max().unwrap();
         println!("{before} KiB before, {peak} at most");
         assert!(peak < MEMORY_KIB_MAX, "{}", node.log_tail());
-        wait_for_memory(node, before);
+        let kept = node.wait_for_resident_kib(before + CACHES_KIB_MAX, PATIENCE);
+        let kept = kept.unwrap();
+        println!("{kept} KiB afterwards");
+        assert!(
+            kept <= before + CACHES_KIB_MAX,
+            "the memory does not come back"
+        );
     }
+    let faults = seen.faults.lock().unwrap();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert!(
         given.is_none() || slowest < SLOWEST_MAX,
         "an honest statement took {slowest:?}"

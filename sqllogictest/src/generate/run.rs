@@ -14,6 +14,8 @@ use crate::wire::Address;
 
 /// Statements over the same tables.
 const STATEMENTS_A_ROUND: usize = 30;
+/// Rounds between two lines of progress.
+const PROGRESS_ROUNDS: u64 = 100;
 /// One table of so many rounds out of 100 is large.
 const LARGE_PERCENT: usize = 15;
 /// Time zones of a session, which change from round to round.
@@ -66,11 +68,18 @@ pub fn generate(plan: &Plan) -> Result<Findings, Stopped> {
         zone: ZONES[0],
     };
     let mut done = 0;
-    let mut round = 0;
+    let mut round = 0_u64;
     while done < plan.statements {
         let seed = plan.seed.wrapping_mul(1_000_003).wrapping_add(round);
         round += 1;
         done += run.round(seed, plan)?;
+        if round.is_multiple_of(PROGRESS_ROUNDS) {
+            let Findings {
+                different, slow, ..
+            } = run.findings;
+            let seconds = started.elapsed().as_secs();
+            eprintln!("{done} statements in {seconds} s: {different} different, {slow} slow");
+        }
     }
     run.findings.deaths = run.pair.deaths;
     let findings = run.findings;

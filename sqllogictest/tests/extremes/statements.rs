@@ -15,6 +15,13 @@ pub(crate) struct Extreme {
     pub(crate) parameters: Option<Vec<String>>,
 }
 
+impl Extreme {
+    /// As much of its text as a report shows.
+    pub(crate) fn beginning(&self) -> String {
+        self.sql.chars().take(150).collect()
+    }
+}
+
 /// Tables that the statements read and write, apart from those of the honest clients.
 pub(crate) const TABLES: &str = "
 CREATE TABLE long_keys (k text PRIMARY KEY, v text);
@@ -29,10 +36,12 @@ const KINDS: &[(&str, Draw)] = &[
     ("long name", long_name),
     ("many columns", many_columns),
     ("deep nesting", deep_nesting),
+    ("doubling", doubling),
     ("exploding pattern", exploding_pattern),
     ("cross join", cross_join),
     ("endless rows", endless_rows),
     ("huge value", huge_value),
+    ("shared value", shared_value),
     ("huge number", huge_number),
     ("large write", large_write),
     ("large sort", large_sort),
@@ -42,7 +51,7 @@ const KINDS: &[(&str, Draw)] = &[
 /// The next statement of a seed.
 pub(crate) fn draw(random: &mut SmallRng) -> Extreme {
     // As often as any other kind.
-    if random.random_ratio(1, 13) {
+    if random.random_range(0..=KINDS.len()) == 0 {
         return many_parameters(random);
     }
     let (kind, draw) = KINDS.choose(random).unwrap();
@@ -92,7 +101,7 @@ fn long_key(random: &mut SmallRng) -> String {
         ),
         _ => format!(
             "INSERT INTO long_keys SELECT repeat(chr(96 + i % 26), {n}), 'v' \
-             FROM generate_series(1, 50) i ON CONFLICT (k) DO UPDATE SET v = excluded.v"
+             FROM generate_series(1, 26) i ON CONFLICT (k) DO UPDATE SET v = excluded.v"
         ),
     }
 }
@@ -146,6 +155,27 @@ fn deep_nesting(random: &mut SmallRng) -> String {
     }
 }
 
+/// Short statements that double at each level when they are expanded.
+fn doubling(random: &mut SmallRng) -> String {
+    let levels = pick_number(random, &[8, 16, 40]);
+    let nested = |form: &str, inner: &str| {
+        (0..levels).fold(inner.to_owned(), |inner, _| form.replace('@', &inner))
+    };
+    let forms = [
+        "(@ BETWEEN 0 AND 5)::int",
+        "(@ BETWEEN SYMMETRIC 5 AND 0)::int",
+        "CASE @ WHEN 1 THEN 1 WHEN 2 THEN 2 END",
+        "nullif(@, 0)",
+    ];
+    match forms.get(random.random_range(0..=forms.len())) {
+        Some(form) => format!("SELECT {} FROM many WHERE id = 1", nested(form, "n")),
+        None => {
+            let from = nested("(SELECT n - n AS n FROM @) t", "many");
+            format!("SELECT count(*) FROM {from} WHERE n = 0")
+        }
+    }
+}
+
 fn exploding_pattern(random: &mut SmallRng) -> String {
     let n = pick_number(random, &[30, 1_000, 100_000, 1_000_000]);
     let text = format!("repeat('a', {n})");
@@ -190,7 +220,7 @@ fn endless_rows(random: &mut SmallRng) -> String {
             "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r) SELECT max(n) FROM r"
                 .to_owned()
         }
-        3 => "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n FROM r, many) \
+        3 => "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT r.n FROM r, many) \
               SELECT count(*) FROM r"
             .to_owned(),
         _ => format!("SELECT generate_series(1, {n}) ORDER BY 1 DESC LIMIT 1"),
@@ -215,6 +245,20 @@ fn huge_value(random: &mut SmallRng) -> String {
     match value.split_once(" FROM ") {
         Some((value, from)) => format!("SELECT length({value}) FROM {from}"),
         None => format!("SELECT length({value})"),
+    }
+}
+
+/// One long value for each of many rows.
+fn shared_value(random: &mut SmallRng) -> String {
+    let n = pick_number(random, &[10_000, 200_000, 1_000_000]);
+    let one = format!("(SELECT id, repeat(left(s, 1), {n}) AS v FROM many WHERE id = 1) one");
+    match random.random_range(0..6) {
+        0 => format!("SELECT max(length(v || s)) FROM many, {one}"),
+        1 => format!("SELECT count(DISTINCT v) FROM many JOIN {one} ON one.id = least(n, 1)"),
+        2 => format!("SELECT count(*) FROM many WHERE s || (SELECT v FROM {one}) = 'a'"),
+        3 => format!("SELECT count(*) FROM many GROUP BY repeat('x', {n}), n"),
+        4 => format!("SELECT rank() OVER (ORDER BY v, s) FROM many, {one} LIMIT 1"),
+        _ => "SELECT count(a) FROM (SELECT array_agg(s) OVER () AS a FROM many) w".to_owned(),
     }
 }
 
