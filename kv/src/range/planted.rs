@@ -1,6 +1,6 @@
 //! Faults of the protocol of transactions, planted to see that the simulator finds them.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// A fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,17 +32,21 @@ pub(crate) enum Fault {
 
 /// The fault that something has, if any.
 #[derive(Debug, Default)]
-pub(crate) struct Planted(AtomicU8);
+pub(crate) struct Planted {
+    fault: AtomicU8,
+    /// No fault: a commit pauses so long between taking its timestamp and deciding, as on a busy node.
+    pub(crate) decides_late_ms: AtomicU64,
+}
 
 impl Planted {
     /// From now on it has this one.
     pub(crate) fn plant(&self, fault: Fault) {
-        self.0.store(fault as u8, Ordering::Relaxed);
+        self.fault.store(fault as u8, Ordering::Relaxed);
     }
 
     /// Whether it has this one.
     pub(crate) fn has(&self, fault: Fault) -> bool {
-        self.0.load(Ordering::Relaxed) == fault as u8
+        self.fault.load(Ordering::Relaxed) == fault as u8
     }
 
     /// Whether it has one that does harm where the record of a transaction decides, and hardly ever where

@@ -329,6 +329,9 @@ impl Client {
         match what {
             What::Write { register, value } => {
                 txn.put(register_key(*register), encode(*value))?;
+                if self.cluster.stress() == Stress::Large {
+                    txn.spill().await?;
+                }
             }
             What::Read { register, value } => {
                 *value = match *register {

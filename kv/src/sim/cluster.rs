@@ -29,6 +29,9 @@ use crate::sim::clients::splits;
 use crate::storage::{MemoryEngine, MemoryScratch};
 use crate::txn::Key;
 
+/// Long enough for readers to meet the intents of a commit that has its timestamp.
+const DECIDES_LATE_MS: u64 = 80;
+
 /// A fault of the program, planted to see that it is found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Bug {
@@ -102,6 +105,8 @@ pub(super) enum Stress {
     Bounces,
     /// Messages are late and lost, while many transactions want the same rows.
     Storms,
+    /// Writes of registers commit as large transactions, and commits decide long after their timestamp.
+    Large,
 }
 
 impl Shape {
@@ -608,6 +613,10 @@ impl Cluster {
         let started = started.await?;
         let late = self.draw(0..CLOSES_LATE_MS);
         started.closes_late_ms.store(late, Ordering::Relaxed);
+        if self.stress() == Stress::Large {
+            let late = &started.planted.decides_late_ms;
+            late.store(DECIDES_LATE_MS, Ordering::Relaxed);
+        }
         for replica in started.replicas() {
             if matches!(self.stress(), Stress::Bounces | Stress::Storms) {
                 let lingers = &replica.state().lingers_ms;

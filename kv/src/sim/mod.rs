@@ -84,6 +84,11 @@ const THREE_STORMS: Shape = Shape {
     split: true,
     stress: Stress::Storms,
 };
+const THREE_LARGE: Shape = Shape {
+    nodes: 3,
+    split: true,
+    stress: Stress::Large,
+};
 const ONE: Shape = Shape {
     nodes: 1,
     split: false,
@@ -206,6 +211,11 @@ fn seeds_without_failure_while_leaders_change() {
 #[test]
 fn seeds_without_failure_in_bad_weather() {
     run_seeds(THREE_STORMS, seeds(6));
+}
+
+#[test]
+fn seeds_without_failure_with_large_transactions() {
+    run_seeds(THREE_LARGE, seeds(1).step_by(4));
 }
 
 #[test]
@@ -376,7 +386,7 @@ fn versions_that_are_collected_too_early_are_found() {
 
 #[test]
 fn large_transactions_that_are_taken_for_open_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::StaysOpen), 1_000);
+    is_found(THREE_LARGE, Bug::Protocol(Fault::StaysOpen), 60);
 }
 
 #[test]

@@ -171,7 +171,7 @@ async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
         let node = rng.random_range(0..cluster.nodes());
         let down = Duration::from_millis(rng.random_range(1..1_200));
         let (bounces, shuffles, storms) = match stress {
-            Stress::None => (0, 0, 0),
+            Stress::None | Stress::Large => (0, 0, 0),
             Stress::Moves => (2, 4, 0),
             Stress::Bounces => (9, 0, 0),
             Stress::Storms => (0, 0, 9),

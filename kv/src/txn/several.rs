@@ -314,6 +314,12 @@ impl Commit {
             let valid = node.validate(&reads, self.start, commit, true).await;
             valid.map_err(certain)?;
         }
+        #[cfg(test)]
+        if let late_ms @ 1.. = node.planted.decides_late_ms.load(Ordering::Relaxed) {
+            node.runtime
+                .sleep(std::time::Duration::from_millis(late_ms))
+                .await;
+        }
         let home = Arc::clone(&self.home.lock());
         let at = (self.start, commit);
         node.record_commit(&self.primary, at, &home, &self.spans())
