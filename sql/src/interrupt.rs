@@ -276,6 +276,7 @@ impl Bounds {
             return Err(timed_out());
         }
         self.cancel.look_for_client(now);
+        crate::place::vacate_when_long(now);
         Ok(())
     }
 

@@ -5,7 +5,9 @@
 //! most of the cost of a short statement otherwise. But a session that computes for long at home holds
 //! up the other sessions of that home, and no idle thread can help them. So work that may be long
 //! announces itself, with [`leave`], before it begins. Work that turns out to be long gives way, with
-//! [`pause_when_long`]: at home by leaving it, elsewhere by a look at the socket and the clock.
+//! [`pause_when_long`]: at home by leaving it, elsewhere by a look at the socket and the clock. Work
+//! that cannot pause, such as binding and planning, keeps its thread and has another take over the home
+//! ([`vacate_when_long`]).
 //!
 //! The executor of a session polls it through [`poll`], and carries the session's future over when
 //! told to. Without such an executor, as in tests, nothing here waits.
@@ -15,8 +17,14 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use tokio::runtime::{Handle, RuntimeFlavor};
+
 /// Work that has gone on for so long without a pause is long.
 const LONG: Duration = Duration::from_millis(1);
+/// Work that has not paused at home for so long cannot. A change of threads costs a small part of it.
+const VACATES_AFTER: Duration = Duration::from_millis(20);
+/// How long the next thread of a home may take to start.
+const TAKEOVER_MAX: Duration = Duration::from_millis(100);
 
 /// Where a session runs now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,12 +41,15 @@ struct State {
     place: Option<Place>,
     /// It wants to go to the other place.
     moves: bool,
+    /// Another thread serves its home until this poll ends.
+    has_vacated: bool,
     began: Option<Instant>,
 }
 
 const NOWHERE: State = State {
     place: None,
     moves: false,
+    has_vacated: false,
     began: None,
 };
 
@@ -61,6 +72,7 @@ pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) 
     let state = State {
         place: Some(place),
         moves: false,
+        has_vacated: false,
         began: Some(Instant::now()),
     };
     let _restore = Restore(STATE.replace(state));
@@ -93,6 +105,31 @@ pub async fn pause_when_long() {
             _ => tokio::task::yield_now().await,
         }
     }
+}
+
+/// Has another thread serve the home if this poll has been long already.
+///
+/// Tokio offers its worker to another thread during `block_in_place`, and takes it back afterwards unless
+/// that thread has it by then. It has when it has run a task.
+pub(crate) fn vacate_when_long(now: Instant) {
+    let state = STATE.get();
+    let is_long = |began| now.saturating_duration_since(began) >= VACATES_AFTER;
+    if state.place != Some(Place::Home) || state.has_vacated || !state.began.is_some_and(is_long) {
+        return;
+    }
+    let home = Handle::try_current().ok();
+    let Some(home) = home.filter(|home| home.runtime_flavor() == RuntimeFlavor::MultiThread) else {
+        return;
+    };
+    let has_vacated = tokio::task::block_in_place(|| {
+        let (runs, has_run) = std::sync::mpsc::channel();
+        home.spawn(async move { runs.send(()) });
+        has_run.recv_timeout(TAKEOVER_MAX).is_ok()
+    });
+    STATE.set(State {
+        has_vacated,
+        ..state
+    });
 }
 
 /// Goes on at home.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use pontoon_sqllogictest::server::PontoonNode;
-use pontoon_sqllogictest::wire::{Address, Client};
+use pontoon_sqllogictest::wire::{Address, Client, message};
 
 /// How long an answer may take without optimisation, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -183,4 +183,22 @@ fn many_joins_over_an_input_that_cannot_be_distributed_are_planned() {
     let joins = listed("LEFT JOIN one a# ON a#.n = t.n", " ", MANY);
     let sql = format!("SELECT count(*) FROM (TABLE many OFFSET 1) t {joins}");
     assert_eq!(answer(&mut client, &sql), "599");
+}
+
+#[test]
+fn statements_that_take_long_to_bind_hold_up_no_other_session() {
+    let (node, mut client) = start();
+    // Each level binds its window twice. The text is too short to announce long work.
+    let form = "(SELECT rank() OVER w + rank() OVER w WINDOW w AS (ORDER BY @))";
+    let endless = format!("SELECT {}\0", nested(form, "1", MANY));
+    // Enough for every thread that serves sessions.
+    let count = 4 * std::thread::available_parallelism().unwrap().get();
+    let connect = |_| Client::connect(&node.address()).unwrap();
+    let mut others: Vec<_> = (0..count).map(connect).collect();
+    for other in &mut others {
+        other.send(&message(b'Q', endless.as_bytes())).unwrap();
+    }
+    for _ in 0..20 {
+        assert_eq!(answer(&mut client, "SELECT n FROM one"), "1");
+    }
 }

@@ -168,3 +168,17 @@ fn long_rows_are_written_a_few_at_a_time() {
         client.query("ROLLBACK").unwrap();
     }
 }
+
+#[test]
+fn a_statement_whose_syntax_tree_does_not_fit_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with_limit(folder.path());
+    let mut client = connect(&node);
+    for rows in [400_000, 2_000_000, 10_000_000] {
+        let sql = format!("SELECT count(*) FROM (VALUES (1){}) v", ",(1)".repeat(rows));
+        let error = client.query(&sql).unwrap_err();
+        assert_eq!(error.code(), Some("53200"), "{rows} rows: {error}");
+    }
+    let peak = node.resident_kib_max().unwrap() / 1024;
+    assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+}

@@ -101,8 +101,13 @@ pub(crate) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
     subexpr(p, power::LOWEST, true)
 }
 
+/// Memory of an operand, with the spare capacity of the list that holds it.
+const EXPR_BYTES: usize = 2 * size_of::<Expr>();
+
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> {
     with_stack(|| {
+        // The syntax tree takes a hundred times the bytes of its text.
+        crate::room::made(EXPR_BYTES).map_err(|error| raise(&error))?;
         let mut left = prefix(p, narrow)?;
         // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
         let mut ceiling = u8::MAX;

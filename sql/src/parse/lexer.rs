@@ -8,6 +8,8 @@
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
 use crate::error::{SqlError, SqlState};
+use crate::interrupt::Steps;
+use crate::room;
 
 /// Longest identifier in bytes (NAMEDATALEN - 1).
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
@@ -25,19 +27,27 @@ pub(crate) struct Lexed {
 
 struct Lexer<'a> {
     text: &'a str,
-    chars: Vec<(usize, char)>,
+    chars: Vec<(u32, char)>,
     at: usize,
 }
 
 /// Cuts a text into tokens; comments and blanks are dropped.
 pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
-    let mut lexer = Lexer {
-        text,
-        chars: text.char_indices().collect(),
-        at: 0,
-    };
-    let mut out = Vec::with_capacity(text.len() / 4);
+    let count = text.chars().count();
+    let granted = room::take(count * size_of::<(u32, char)>())?;
+    let mut chars = Vec::with_capacity(count);
+    // No text is longer than 1 GiB.
+    let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
+    chars.extend(text.char_indices().map(narrow));
+    drop(granted);
+    let mut lexer = Lexer { text, chars, at: 0 };
+    let mut out = Vec::with_capacity((text.len() / 4).min(room::LARGE / size_of::<Lexed>()));
+    let mut steps = Steps::default();
     while let Some(lexed) = lexer.next()? {
+        steps.step()?;
+        if out.len() == out.capacity() {
+            room::take(size_of_val(out.as_slice()))?;
+        }
         out.push(lexed);
     }
     Ok(out)
@@ -95,7 +105,9 @@ impl Lexer<'_> {
     }
 
     fn byte(&self, at: usize) -> usize {
-        self.chars.get(at).map_or(self.text.len(), |(b, _)| *b)
+        self.chars
+            .get(at)
+            .map_or(self.text.len(), |(b, _)| *b as usize)
     }
 
     fn slice(&self, from: usize, to: usize) -> &str {
@@ -454,7 +466,7 @@ impl Lexer<'_> {
         };
         let content = self.text.get(body..body + found).unwrap_or("").to_owned();
         let stop = body + found + tag.len();
-        self.at = self.chars.partition_point(|(b, _)| *b < stop);
+        self.at = self.chars.partition_point(|(b, _)| (*b as usize) < stop);
         Ok(Token::SingleQuotedString(content))
     }
 

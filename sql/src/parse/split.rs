@@ -14,6 +14,7 @@ use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::{ObjectKind, Parsed, Prepare, Statement};
 use super::{dml, object, past, table, utility};
 use crate::error::{Severity, SqlError, SqlState};
+use crate::room;
 
 /// Statements of one query string, at most.
 const STATEMENTS_MAX: usize = 1_000_000;
@@ -38,6 +39,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
                 "too many statements in one query string",
             ));
         }
+        room::made(size_of::<Parsed>())?;
         depth::check(part)?;
         let past = past::take(sql, part)?;
         let tokens = past.as_ref().map_or(part, |(rest, _)| rest);
@@ -130,6 +132,7 @@ pub(super) fn run_some<T>(
     f: impl FnOnce(&mut Parser<'_>, &TextOf<'_>) -> Parse<T>,
 ) -> Result<T, SqlError> {
     let dialect = PostgreSqlDialect {};
+    room::take(size_of_val(tokens))?;
     let stream: Vec<TokenWithSpan> = tokens.iter().map(|l| l.token.clone()).collect();
     let text = |from: usize, to: usize| match (
         tokens.get(from),
