@@ -49,7 +49,7 @@ const RUNAWAYS: &[&str] = &[
     "SELECT max(gcd(repeat('9', 100000)::numeric, repeat('7', 99999)::numeric + n)) \
         FROM generate_series(1, 1000) n",
     "SELECT max(factorial(30000 + n)) FROM generate_series(1, 2000) n",
-    "SELECT max(power(1.0000001 + n, 5000.5)) FROM generate_series(1, 1000000) n",
+    "SELECT max(power(2.0000001 + n * 0.000001, 5000.5)) FROM generate_series(1, 1000000) n",
     // Statements that write.
     "CREATE TABLE made AS SELECT a.id FROM s a, s b, s c",
     "INSERT INTO w SELECT a.id + b.id + c.id FROM s a, s b, s c",
