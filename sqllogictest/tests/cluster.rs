@@ -22,6 +22,8 @@ mod ranges;
 mod restart;
 #[path = "cluster/roles.rs"]
 mod roles;
+#[path = "cluster/runaways.rs"]
+mod runaways;
 #[path = "cluster/verify.rs"]
 mod verify;
 

@@ -234,6 +234,10 @@ fn run(nodes: &[PontoonNode]) {
         println!("{kind:20} {outcome:10} {count}");
     }
     println!("seed {seed}: {done} honest transactions, slowest statement {slowest:?}");
+    for node in nodes {
+        let is_idle = node.wait_for_computing(false, PATIENCE);
+        assert!(is_idle, "a node computes for a statement that has ended");
+    }
     for (node, before) in nodes.iter().zip(before) {
         check_tables(node);
         let peak = node.resident_kib_max().unwrap();

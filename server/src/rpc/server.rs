@@ -213,6 +213,7 @@ impl StreamingService<Bytes> for Accept {
             outbox,
             in_work: Arc::new(Semaphore::new(IN_WORK_MAX as usize)),
             bytes_in_work: Arc::new(Semaphore::new(IN_WORK_BYTES_MAX as usize)),
+            ended: watch::Sender::new(false),
         };
         tokio::spawn(conversation.run(request.into_inner()));
         future::ready(Ok(Response::new(answers.boxed())))
@@ -235,6 +236,8 @@ struct Conversation {
     outbox: Answers,
     in_work: Arc<Semaphore>,
     bytes_in_work: Arc<Semaphore>,
+    /// Dropped with the stream.
+    ended: watch::Sender<bool>,
 }
 
 impl Conversation {
@@ -316,6 +319,7 @@ impl Conversation {
             in_work: Some(in_work),
         };
         let (front, class) = (Arc::clone(&self.front), self.hello.class);
+        let ended = self.ended.subscribe();
         tokio::spawn(async move {
             let Front {
                 handler, network, ..
@@ -324,7 +328,11 @@ impl Conversation {
             reply.send(&match question {
                 Question::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),
                 Question::Call(call) => Answer::Call(handler.call(call).await),
-                Question::Sql(question) => Answer::Sql(handler.sql(question).await),
+                // A part of a query has no deadline and no effect: it ends with its caller.
+                Question::Sql(question) => tokio::select! {
+                    answer = handler.sql(question) => Answer::Sql(answer),
+                    () = wait_for(ended) => Answer::Failed,
+                },
                 Question::Operate(operation) => Answer::Operate(handler.operate(operation).await),
                 Question::PassOn { to, question } => network.pass_on(to, class, *question).await,
             });

@@ -340,6 +340,31 @@ impl PontoonNode {
         }
     }
 
+    /// Whether a thread of long statements is runnable at this moment.
+    pub fn is_computing(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let stat = std::fs::read_to_string(thread.path().join("stat"));
+            stat.is_ok_and(|stat| stat.contains("(pontoon-long) R"))
+        })
+    }
+
+    /// Waits until [`Self::is_computing`] is `wanted` several times in a row; false when `patience` is
+    /// over first.
+    pub fn wait_for_computing(&self, wanted: bool, patience: Duration) -> bool {
+        const SAMPLES: usize = 10;
+        let (since, mut in_a_row) = (Instant::now(), 0);
+        while in_a_row < SAMPLES && since.elapsed() < patience {
+            in_a_row = if self.is_computing() == wanted {
+                in_a_row + 1
+            } else {
+                0
+            };
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        in_a_row == SAMPLES
+    }
+
     fn status_kib(&self, figure: &str) -> Result<u64, ServerFailure> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
         let kib = status.and_then(|status| {

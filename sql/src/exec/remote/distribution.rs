@@ -184,7 +184,7 @@ async fn small(executor: &Arc<Executor>, plan: &Plan) -> Result<Option<Bytes>, S
     while let Some(batch) = stream.next().await {
         executor.cx.eval.check_cancelled()?;
         let batch = batch.map_err(from_datafusion)?;
-        bytes += super::serve::bytes_of(&batch);
+        bytes += super::produce::bytes_of(&batch);
         if bytes > executor.cx.broadcast_max {
             return Ok(None);
         }

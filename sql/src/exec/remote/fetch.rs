@@ -22,6 +22,7 @@ use crate::exec::vector::leaf::OwnExec;
 
 use super::Fellows;
 use super::account::PartAccount;
+use super::lease::Renewal;
 use super::part::Part;
 use super::serve::{Number, Question};
 use super::spread::Spread;
@@ -191,7 +192,6 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
         }
         tracing::info!(node = %away.node, reason, "a part of a query is run here instead");
         if let Some(instead) = &away.instead {
-            cursor.open = false;
             return execute(reading, instead);
         }
         cursor.node = reading.fellows.me;
@@ -206,6 +206,10 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
     };
     let mut pages = Pages::of(cursor, reading.clone());
     pages.take(first)?;
+    if pages.cursor.open {
+        let part = (pages.cursor.node, pages.cursor.number);
+        pages.renewal = Some(Renewal::start(reading.fellows.clone(), vec![part]));
+    }
     Ok(pages.batches())
 }
 
@@ -289,6 +293,7 @@ pub(super) struct Pages {
     cursor: Cursor,
     ready: VecDeque<RecordBatch>,
     reading: Reading,
+    renewal: Option<Renewal>,
 }
 
 impl Pages {
@@ -297,6 +302,7 @@ impl Pages {
             cursor,
             ready: VecDeque::new(),
             reading,
+            renewal: None,
         }
     }
 

@@ -20,7 +20,7 @@ use crate::exec::error::{from_arrow, from_datafusion};
 use crate::exec::vector::evaluate::Evaluator;
 use crate::exec::vector::expr::VectorExpr;
 
-use super::serve::{PAGE_BYTES, Piece, bytes_of};
+use super::produce::{PAGE_BYTES, Piece, bytes_of};
 use super::wire::{Failure, Finished, Page, encode_batches};
 use super::work::{Keys, Shuffle};
 

@@ -1,38 +1,35 @@
-//! Running parts of queries for other nodes.
+//! The parts of queries that this node runs for others, and how long they live.
+//!
+//! Invariant: a part computes only while it is in the [`Registry`]. It is removed when its last page is
+//! fetched, when it is closed, when a request for its next page is dropped (the connection of the caller
+//! has ended), and when its lease expires.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use arrow::array::{Array, RecordBatch};
 use bytes::Bytes;
-use datafusion::execution::SendableRecordBatchStream;
 use futures::future::{AbortHandle, abortable};
-use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
-use crate::exec::error::from_datafusion;
-use crate::interrupt::Bounds;
+use crate::interrupt::{Bounds, CancelHandle};
 use crate::threads::LongThreads;
 
 use super::part::Part;
-use super::partitioner::Partitioner;
-use super::wire::{Failure, Finished, Page, Reply, decode, encode, encode_batches};
-use super::work::Shuffle;
+use super::produce::{Piece, Progress, produce};
+use super::wire::{Page, Reply, decode, encode};
 
 /// Parts that a node runs for others at one time; more are refused, and run where they came from.
 const CURSORS_MAX: usize = 1_024;
-/// Bytes of rows after which a page is sent.
-pub(super) const PAGE_BYTES: usize = 1 << 20;
-/// A part is given up when nobody has asked for its next page, or that it be kept, for so long.
-const ASKED_AFTER_MAX: Duration = Duration::from_secs(60);
-/// How often whoever shuffles out rows asks that a part be kept.
+/// A part ends when no request has named it for so long.
+const LEASE: Duration = Duration::from_secs(60);
+/// How often the node of the statement renews the lease.
 pub(super) const KEPT_EVERY: Duration = Duration::from_secs(15);
 
 /// What another node asks.
@@ -49,7 +46,7 @@ pub(super) enum Question {
     Take(Number, u32),
     /// Whoever has this partition needs no more of it.
     Leave(Number, u32),
-    /// Not to give up a part whose rows are shuffled.
+    /// To renew its lease.
     Keep(Number),
     /// What became of it, at the end; it is closed then.
     Finish(Number),
@@ -60,66 +57,60 @@ pub(super) enum Question {
 /// Names a part that is run, among all nodes.
 pub type Number = (u64, u64);
 
-/// A page of a part, or how it has failed.
-pub(super) type Piece = Result<Page, Failure>;
-
 /// The parts that a node runs for others.
 pub struct Cursors {
-    running: Arc<Mutex<HashMap<Number, Arc<Cursor>>>>,
+    registry: Arc<Mutex<Registry>>,
     threads: Arc<LongThreads>,
 }
 
+#[derive(Default)]
+struct Registry {
+    running: HashMap<Number, Running>,
+    /// The last parts that were closed and not running. Requests are handled concurrently, so a `Close`
+    /// can overtake its `Open`.
+    closed_early: VecDeque<Number>,
+}
+
+/// Ends a part when dropped, although requests may still hold its cursor.
+struct Running {
+    cursor: Arc<Cursor>,
+    /// Ends the task that makes the pages where it waits.
+    producer: AbortHandle,
+    /// A task of its own, since the producer may not yield.
+    expiry: JoinHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.cursor.cancel.cancel();
+        self.producer.abort();
+        self.expiry.abort();
+    }
+}
+
+/// What requests for a part share.
 struct Cursor {
     /// One for each partition, or one.
     outlets: Vec<tokio::sync::Mutex<mpsc::Receiver<Piece>>>,
     /// Its rows are shuffled: it stays until it is closed.
     shuffles: bool,
-    state: Arc<State>,
-    /// Ends the task that makes the pages, one ahead, where it waits.
-    task: AbortHandle,
-    /// Ends it where it computes.
-    bounds: Bounds,
+    progress: Arc<Progress>,
+    renewed: Mutex<Instant>,
+    /// Ends the producer where it computes, and the requests that wait for it.
+    cancel: CancelHandle,
 }
 
-/// What a cursor and its task share.
-struct State {
-    /// It may begin.
-    begin: Notify,
-    kept: Mutex<Instant>,
-    finished: Mutex<Finished>,
-    /// Whether there are few groups, when that is known.
-    few: watch::Sender<Option<bool>>,
+/// Removes a part when dropped, unless it has more pages for a reader.
+struct Removal<'a> {
+    registry: &'a Mutex<Registry>,
+    number: Option<Number>,
 }
 
-impl State {
-    /// Whether there are few groups.
-    async fn few(&self) -> Reply {
-        *self.kept.lock() = Instant::now();
-        self.begin.notify_one();
-        let mut few = self.few.subscribe();
-        let known = few.wait_for(Option::is_some).await;
-        match known.ok().and_then(|known| *known) {
-            Some(few) => Reply::Few(few),
-            None => given_up(),
-        }
-    }
-
-    /// Waits until nobody has wanted a part for long.
-    async fn abandoned(&self) {
-        loop {
-            let until = *self.kept.lock() + ASKED_AFTER_MAX;
-            if until <= Instant::now() {
-                return;
-            }
-            tokio::time::sleep_until(until).await;
-        }
-    }
-}
-
-impl Drop for Cursor {
+impl Drop for Removal<'_> {
     fn drop(&mut self) {
-        self.bounds.cancel.cancel();
-        self.task.abort();
+        if let Some(number) = self.number {
+            self.registry.lock().running.remove(&number);
+        }
     }
 }
 
@@ -127,7 +118,7 @@ impl Cursors {
     /// None yet; they will run on these threads.
     pub fn new(threads: Arc<LongThreads>) -> Self {
         Self {
-            running: Arc::default(),
+            registry: Arc::default(),
             threads,
         }
     }
@@ -141,18 +132,16 @@ impl Cursors {
         let reply = match decode(question)? {
             Question::Open(number, part) => match context(&part) {
                 Ok((cx, bounds)) => match self.open(number, part, cx, bounds) {
-                    Some(cursor) if cursor.shuffles => Reply::Page(Page::default()),
-                    Some(cursor) => self.next(number, Some(cursor), 0).await,
-                    None => Reply::Refused("it runs too many parts of queries".into()),
+                    Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
+                    Ok(_) => self.next(number, 0).await,
+                    Err(refusal) => refusal,
                 },
                 Err(error) => Reply::Failed(error.into()),
             },
-            Question::Next(number) => self.next(number, self.find(number), 0).await,
-            Question::Take(number, partition) => {
-                self.next(number, self.find(number), partition).await
-            }
+            Question::Next(number) => self.next(number, 0).await,
+            Question::Take(number, partition) => self.next(number, partition).await,
             Question::Close(number) => {
-                self.running.lock().remove(&number);
+                self.registry.lock().close(number);
                 Reply::Page(Page::default())
             }
             Question::Leave(number, partition) => {
@@ -166,16 +155,16 @@ impl Cursors {
             }
             Question::Keep(number) => {
                 if let Some(cursor) = self.find(number) {
-                    *cursor.state.kept.lock() = Instant::now();
+                    cursor.renew();
                 }
                 Reply::Page(Page::default())
             }
             Question::Few(number) => match self.find(number) {
-                Some(cursor) => cursor.state.few().await,
+                Some(cursor) => cursor.few().await.map_or_else(given_up, Reply::Few),
                 None => given_up(),
             },
-            Question::Finish(number) => match self.running.lock().remove(&number) {
-                Some(cursor) => Reply::Finished(*cursor.state.finished.lock()),
+            Question::Finish(number) => match self.registry.lock().running.remove(&number) {
+                Some(running) => Reply::Finished(*running.cursor.progress.finished.lock()),
                 None => given_up(),
             },
         };
@@ -183,7 +172,8 @@ impl Cursors {
     }
 
     fn find(&self, number: Number) -> Option<Arc<Cursor>> {
-        self.running.lock().get(&number).map(Arc::clone)
+        let registry = self.registry.lock();
+        Some(Arc::clone(&registry.running.get(&number)?.cursor))
     }
 
     fn open(
@@ -192,75 +182,59 @@ impl Cursors {
         part: Part,
         cx: ExecContext,
         bounds: Bounds,
-    ) -> Option<Arc<Cursor>> {
-        let mut running = self.running.lock();
-        if running.len() >= CURSORS_MAX {
-            return None;
+    ) -> Result<Arc<Cursor>, Reply> {
+        let mut registry = self.registry.lock();
+        if registry.running.len() >= CURSORS_MAX {
+            return Err(Reply::Refused("it runs too many parts of queries".into()));
+        }
+        if registry.closed_early.contains(&number) {
+            return Err(given_up());
         }
         let partitions = part.work.shuffle().map(|shuffle| shuffle.partitions);
         let channels = (0..partitions.unwrap_or(1)).map(|_| mpsc::channel(1));
         let (senders, outlets): (Vec<_>, Vec<_>) = channels.unzip();
-        let state = Arc::new(State {
-            begin: Notify::new(),
-            kept: Mutex::new(Instant::now()),
-            finished: Mutex::default(),
-            few: watch::Sender::new(None),
-        });
-        let (running_here, own) = (Arc::clone(&self.running), Arc::clone(&state));
-        let (work, task) = abortable(async move {
-            match part.work.shuffle() {
-                None => {
-                    if let Some(to) = senders.first() {
-                        to_one(&part, cx, to).await;
-                    }
-                    // Its pages are in the channel; who has it reads them.
-                    drop(senders);
-                    tokio::time::sleep(ASKED_AFTER_MAX).await;
-                }
-                Some(shuffle) => {
-                    let all = async {
-                        own.begin.notified().await;
-                        to_partitions(&part, shuffle, cx, senders, &own).await;
-                    };
-                    tokio::select! {
-                        () = all => own.abandoned().await,
-                        () = own.abandoned() => {}
-                    }
-                }
-            }
-            running_here.lock().remove(&number);
-        });
-        let watched = bounds.clone();
-        self.threads.spawn(async move {
-            // An error says that the part was given up.
-            let _ = watched.watched(work).await;
-        });
         let cursor = Arc::new(Cursor {
             outlets: outlets.into_iter().map(tokio::sync::Mutex::new).collect(),
             shuffles: partitions.is_some(),
-            state,
-            task,
-            bounds,
+            progress: Arc::default(),
+            renewed: Mutex::new(Instant::now()),
+            cancel: bounds.cancel.clone(),
         });
-        running.insert(number, Arc::clone(&cursor));
-        Some(cursor)
+        let (work, producer) = abortable(produce(part, cx, senders, Arc::clone(&cursor.progress)));
+        self.threads.spawn(async move {
+            // An error says that the part was given up.
+            let _ = bounds.watched(work).await;
+        });
+        let (all, leased) = (Arc::clone(&self.registry), Arc::clone(&cursor));
+        let expiry = tokio::spawn(async move {
+            leased.expired().await;
+            all.lock().running.remove(&number);
+        });
+        let running = Running {
+            cursor: Arc::clone(&cursor),
+            producer,
+            expiry,
+        };
+        registry.running.insert(number, running);
+        Ok(cursor)
     }
 
-    async fn next(&self, number: Number, cursor: Option<Arc<Cursor>>, partition: u32) -> Reply {
-        let shuffles = cursor.as_ref().is_some_and(|cursor| cursor.shuffles);
-        let page = match &cursor {
-            Some(cursor) => cursor.next(partition).await,
-            None => None,
+    async fn next(&self, number: Number, partition: u32) -> Reply {
+        let Some(cursor) = self.find(number) else {
+            return given_up();
         };
-        let reply = match page {
-            Some(Ok(page)) => Reply::Page(page),
+        let mut removal = Removal {
+            registry: &self.registry,
+            number: (!cursor.shuffles).then_some(number),
+        };
+        match cursor.next(partition).await {
+            Some(Ok(page)) => {
+                removal.number.take_if(|_| page.read.is_none());
+                Reply::Page(page)
+            }
             Some(Err(failure)) => Reply::Failed(failure),
             None => given_up(),
-        };
-        if !shuffles && !matches!(&reply, Reply::Page(page) if page.read.is_none()) {
-            self.running.lock().remove(&number);
         }
-        reply
     }
 }
 
@@ -268,134 +242,106 @@ fn given_up() -> Reply {
     Reply::Refused("the part of the query has been given up".into())
 }
 
+impl Registry {
+    fn close(&mut self, number: Number) {
+        if self.running.remove(&number).is_none() {
+            self.closed_early.push_front(number);
+            self.closed_early.truncate(CURSORS_MAX);
+        }
+    }
+}
+
 impl Cursor {
     fn outlet(&self, partition: u32) -> Option<&tokio::sync::Mutex<mpsc::Receiver<Piece>>> {
         self.outlets.get(usize::try_from(partition).ok()?)
     }
 
-    /// The next page of a partition; the first who asks has the part begin.
+    fn renew(&self) {
+        *self.renewed.lock() = Instant::now();
+    }
+
+    /// The next page of a partition.
     async fn next(&self, partition: u32) -> Option<Piece> {
-        *self.state.kept.lock() = Instant::now();
-        self.state.begin.notify_one();
-        self.outlet(partition)?.lock().await.recv().await
+        let mut outlet = self.outlet(partition)?.lock().await;
+        self.produced(outlet.recv()).await?
     }
-}
 
-/// The batches of a part.
-async fn batches_of(
-    part: &Part,
-    cx: &ExecContext,
-    read: &Arc<AtomicUsize>,
-) -> Result<SendableRecordBatchStream, SqlError> {
-    let exec = part.lowered(cx, read).await?;
-    let stream = exec.execute(0, cx.runtime.task_context());
-    stream.map_err(from_datafusion)
-}
-
-/// Runs a part, and partitions over its pages as they are asked for.
-async fn to_one(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) {
-    if let Err(error) = pages(part, cx, to).await {
-        // Nobody may be left to hear it.
-        let _ = to.send_timeout(Err(error.into()), ASKED_AFTER_MAX).await;
+    /// Whether there are few groups.
+    async fn few(&self) -> Option<bool> {
+        let mut few = self.progress.few.subscribe();
+        *self.produced(few.wait_for(Option::is_some)).await?.ok()?
     }
-}
 
-async fn pages(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) -> Result<(), SqlError> {
-    let read = Arc::new(AtomicUsize::new(0));
-    let mut stream = batches_of(part, &cx, &read).await?;
-    let (mut batches, mut bytes) = (Vec::new(), 0);
-    while let Some(batch) = stream.next().await {
-        for batch in pieces(batch.map_err(from_datafusion)?) {
-            bytes += bytes_of(&batch);
-            batches.push(batch);
-            if bytes >= PAGE_BYTES {
-                let page = Page {
-                    batches: encode_batches(&std::mem::take(&mut batches))?,
-                    read: None,
-                    reads: cx.txn.take_reads(),
-                };
-                bytes = 0;
-                if to.send_timeout(Ok(page), ASKED_AFTER_MAX).await.is_err() {
-                    return Ok(());
-                }
+    /// Has the part begin and waits for a result of it; `None` when the part ends first.
+    async fn produced<T>(&self, result: impl Future<Output = T>) -> Option<T> {
+        self.renew();
+        self.progress.begin.notify_one();
+        let result = tokio::select! {
+            result = result => Some(result),
+            () = self.cancel.raised() => None,
+        };
+        self.renew();
+        // The `57014` of a producer that was ended here is not the statement's error.
+        result.filter(|_| !self.cancel.is_raised())
+    }
+
+    /// Waits until the lease has expired. A waiting request renews it, if it comes from the node of the
+    /// statement: those for shuffled rows come from other parts, and can outlive that node.
+    async fn expired(&self) {
+        loop {
+            if !self.shuffles && self.outlets.iter().any(|outlet| outlet.try_lock().is_err()) {
+                self.renew();
             }
+            let until = *self.renewed.lock() + LEASE;
+            if until <= Instant::now() {
+                return;
+            }
+            tokio::time::sleep_until(until).await;
         }
     }
-    let page = Page {
-        batches: encode_batches(&batches)?,
-        read: Some(read.load(Ordering::Relaxed) as u64),
-        reads: cx.txn.take_reads(),
-    };
-    // As above.
-    let _ = to.send_timeout(Ok(page), ASKED_AFTER_MAX).await;
-    Ok(())
 }
 
-/// Runs a part, and shuffles its rows.
-async fn to_partitions(
-    part: &Part,
-    shuffle: &Shuffle,
-    cx: ExecContext,
-    to: Vec<mpsc::Sender<Piece>>,
-    state: &State,
-) {
-    let finished = &state.finished;
-    let mut partitioner = Partitioner::new(to, finished);
-    let all = async {
-        let read = Arc::new(AtomicUsize::new(0));
-        let mut stream = batches_of(part, &cx, &read).await?;
-        partitioner.shuffle_by(&cx, shuffle, &part.columns());
-        let (mut first, mut bytes, mut few) = (Vec::new(), 0, false);
-        while part.work.half().is_some() && bytes <= shuffle.few && !few {
-            match stream.next().await {
-                Some(batch) => {
-                    bytes += batch.as_ref().map_or(0, bytes_of);
-                    first.push(batch);
-                }
-                None => few = true,
-            }
-        }
-        state.few.send_replace(Some(few));
-        let mut stream = stream::iter(first).chain(stream);
-        let mut all = true;
-        while let Some(batch) = stream.next().await {
-            for batch in pieces(batch.map_err(from_datafusion)?) {
-                partitioner.take(&batch).await?;
-            }
-            if partitioner.is_alone() {
-                all = false;
-                break;
-            }
-        }
-        {
-            let mut finished = finished.lock();
-            finished.read = read.load(Ordering::Relaxed) as u64;
-            finished.all = all;
-        }
-        partitioner.end().await
-    };
-    if let Err(error) = all.await {
-        // Whoever asks for pages hears of it.
-        state.few.send_replace(Some(true));
-        partitioner.fail(error).await;
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    fn cursor(shuffles: bool) -> (mpsc::Sender<Piece>, Cursor) {
+        let (producer, outlet) = mpsc::channel(1);
+        let cursor = Cursor {
+            outlets: vec![outlet.into()],
+            shuffles,
+            progress: Arc::default(),
+            renewed: Mutex::new(Instant::now()),
+            cancel: CancelHandle::default(),
+        };
+        (producer, cursor)
     }
-}
 
-pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
-    let columns = batch.columns().iter();
-    let bytes = columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or_default());
-    bytes.sum()
-}
-
-/// A batch in pieces that fit into pages.
-fn pieces(batch: RecordBatch) -> Vec<RecordBatch> {
-    let (rows, bytes) = (batch.num_rows(), bytes_of(&batch));
-    if rows == 0 {
-        return Vec::new();
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_expires_unless_the_statement_waits_for_a_page() {
+        for shuffles in [false, true] {
+            let (_producer, cursor) = cursor(shuffles);
+            let (_, expired) = tokio::join!(
+                timeout(LEASE * 4, cursor.next(0)),
+                timeout(LEASE * 3, cursor.expired())
+            );
+            assert_eq!(expired.is_ok(), shuffles);
+            assert!(timeout(LEASE * 2, cursor.expired()).await.is_ok());
+        }
     }
-    let each = (rows / (bytes / PAGE_BYTES + 1)).max(1);
-    let starts = (0..rows).step_by(each);
-    starts
-        .map(|from| batch.slice(from, each.min(rows - from)))
-        .collect()
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_requests_end_with_their_part() {
+        let (producer, cursor) = cursor(true);
+        let end = async {
+            tokio::time::sleep(LEASE).await;
+            cursor.cancel.cancel();
+            let cancelled = Err(crate::interrupt::cancelled().into());
+            producer.send(cancelled).await.unwrap();
+        };
+        let (page, few, ()) = tokio::join!(cursor.next(0), cursor.few(), end);
+        assert!(page.is_none() && few.is_none());
+    }
 }

@@ -12,10 +12,9 @@ use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
 use pontoon_kv::NodeId;
-use tokio::task::JoinHandle;
 
 use crate::error::SqlError;
 use crate::exec::context::Runtime;
@@ -27,8 +26,9 @@ use super::Fellows;
 use super::account::PartAccount;
 use super::distribution::Shuffled;
 use super::fetch::{Away, Batches, Reading, ask, lost, open_later};
+use super::lease::Renewal;
 use super::part::{Inlet, Part};
-use super::serve::{KEPT_EVERY, Number, Question};
+use super::serve::{Number, Question};
 use super::spread::{Placement, Spread};
 use super::wire::{Reply, encode};
 use super::work::Half;
@@ -69,14 +69,11 @@ struct Begun {
 struct Sources {
     begun: Vec<Begun>,
     fellows: Fellows,
-    keeper: Option<JoinHandle<()>>,
+    renewal: Option<Renewal>,
 }
 
 impl Drop for Sources {
     fn drop(&mut self) {
-        if let Some(keeper) = &self.keeper {
-            keeper.abort();
-        }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
@@ -99,7 +96,7 @@ async fn open(
     let mut sources = Sources {
         begun: Vec::new(),
         fellows: fellows.clone(),
-        keeper: None,
+        renewal: None,
     };
     let mut from = Vec::new();
     for (number, side) in shuffled.sides.iter().enumerate() {
@@ -110,7 +107,7 @@ async fn open(
         sources.begun.extend(begun);
     }
     let kept: Vec<_> = from.iter().flatten().copied().collect();
-    sources.keeper = Some(tokio::spawn(keep(fellows.clone(), kept)));
+    sources.renewal = Some(Renewal::start(fellows.clone(), kept));
 
     let reading = Reading {
         fellows: fellows.clone(),
@@ -233,19 +230,6 @@ async fn begin(
         Ok((Reply::Failed(failure), _)) => Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(fellows.me, reason)),
         Ok(_) => Err(SqlError::internal("a part gives an odd answer")),
-    }
-}
-
-/// Keeps parts from being given up, as those that get their rows may be busy with others.
-async fn keep(fellows: Fellows, parts: Vec<(NodeId, Number)>) {
-    loop {
-        tokio::time::sleep(KEPT_EVERY).await;
-        let keep = |(node, number): &(NodeId, Number)| {
-            let question = encode(&Question::Keep(*number)).ok()?;
-            Some(fellows.others.ask(*node, question))
-        };
-        // Whoever does not hear it is asked again.
-        let _ = join_all(parts.iter().filter_map(keep)).await;
     }
 }
 

@@ -1,0 +1,169 @@
+//! Computing the pages of a part that this node runs for another.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use arrow::array::{Array, RecordBatch};
+use datafusion::execution::SendableRecordBatchStream;
+use futures::stream::{self, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, watch};
+
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::exec::error::from_datafusion;
+
+use super::part::Part;
+use super::partitioner::Partitioner;
+use super::wire::{Failure, Finished, Page, encode_batches};
+use super::work::Shuffle;
+
+/// Bytes of rows after which a page is sent.
+pub(super) const PAGE_BYTES: usize = 1 << 20;
+
+/// A page of a part, or how it has failed.
+pub(super) type Piece = Result<Page, Failure>;
+
+/// How far a part is whose rows are shuffled.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// It may begin.
+    pub(super) begin: Notify,
+    pub(super) finished: Mutex<Finished>,
+    /// Whether there are few groups, when that is known.
+    pub(super) few: watch::Sender<Option<bool>>,
+}
+
+/// Runs a part, one page ahead of its readers: `to` has one for each partition, or one.
+pub(super) async fn produce(
+    part: Part,
+    cx: ExecContext,
+    to: Vec<mpsc::Sender<Piece>>,
+    progress: Arc<Progress>,
+) {
+    if let Some(shuffle) = part.work.shuffle() {
+        progress.begin.notified().await;
+        to_partitions(&part, shuffle, cx, to, &progress).await;
+    } else if let Some(to) = to.first() {
+        to_one(&part, cx, to).await;
+    }
+}
+
+/// The batches of a part.
+async fn batches_of(
+    part: &Part,
+    cx: &ExecContext,
+    read: &Arc<AtomicUsize>,
+) -> Result<SendableRecordBatchStream, SqlError> {
+    let exec = part.lowered(cx, read).await?;
+    let stream = exec.execute(0, cx.runtime.task_context());
+    stream.map_err(from_datafusion)
+}
+
+/// Runs a part, and hands over its pages as they are asked for.
+async fn to_one(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) {
+    if let Err(error) = pages(part, cx, to).await {
+        // Nobody may be left to hear it.
+        let _ = to.send(Err(error.into())).await;
+    }
+}
+
+async fn pages(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) -> Result<(), SqlError> {
+    let read = Arc::new(AtomicUsize::new(0));
+    let mut stream = batches_of(part, &cx, &read).await?;
+    let (mut batches, mut bytes) = (Vec::new(), 0);
+    while let Some(batch) = stream.next().await {
+        for batch in pieces(batch.map_err(from_datafusion)?) {
+            bytes += bytes_of(&batch);
+            batches.push(batch);
+            if bytes >= PAGE_BYTES {
+                let page = Page {
+                    batches: encode_batches(&std::mem::take(&mut batches))?,
+                    read: None,
+                    reads: cx.txn.take_reads(),
+                };
+                bytes = 0;
+                if to.send(Ok(page)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+    let page = Page {
+        batches: encode_batches(&batches)?,
+        read: Some(read.load(Ordering::Relaxed) as u64),
+        reads: cx.txn.take_reads(),
+    };
+    // As above.
+    let _ = to.send(Ok(page)).await;
+    Ok(())
+}
+
+/// Runs a part, and shuffles its rows.
+async fn to_partitions(
+    part: &Part,
+    shuffle: &Shuffle,
+    cx: ExecContext,
+    to: Vec<mpsc::Sender<Piece>>,
+    progress: &Progress,
+) {
+    let finished = &progress.finished;
+    let mut partitioner = Partitioner::new(to, finished);
+    let all = async {
+        let read = Arc::new(AtomicUsize::new(0));
+        let mut stream = batches_of(part, &cx, &read).await?;
+        partitioner.shuffle_by(&cx, shuffle, &part.columns());
+        let (mut first, mut bytes, mut few) = (Vec::new(), 0, false);
+        while part.work.half().is_some() && bytes <= shuffle.few && !few {
+            match stream.next().await {
+                Some(batch) => {
+                    bytes += batch.as_ref().map_or(0, bytes_of);
+                    first.push(batch);
+                }
+                None => few = true,
+            }
+        }
+        progress.few.send_replace(Some(few));
+        let mut stream = stream::iter(first).chain(stream);
+        let mut all = true;
+        while let Some(batch) = stream.next().await {
+            for batch in pieces(batch.map_err(from_datafusion)?) {
+                partitioner.take(&batch).await?;
+            }
+            if partitioner.is_alone() {
+                all = false;
+                break;
+            }
+        }
+        {
+            let mut finished = finished.lock();
+            finished.read = read.load(Ordering::Relaxed) as u64;
+            finished.all = all;
+        }
+        partitioner.end().await
+    };
+    if let Err(error) = all.await {
+        // Whoever asks for pages hears of it.
+        progress.few.send_replace(Some(true));
+        partitioner.fail(error).await;
+    }
+}
+
+pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
+    let columns = batch.columns().iter();
+    let bytes = columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or_default());
+    bytes.sum()
+}
+
+/// A batch in pieces that fit into pages.
+fn pieces(batch: RecordBatch) -> Vec<RecordBatch> {
+    let (rows, bytes) = (batch.num_rows(), bytes_of(&batch));
+    if rows == 0 {
+        return Vec::new();
+    }
+    let each = (rows / (bytes / PAGE_BYTES + 1)).max(1);
+    let starts = (0..rows).step_by(each);
+    starts
+        .map(|from| batch.slice(from, each.min(rows - from)))
+        .collect()
+}
