@@ -6,12 +6,14 @@
 //!
 //! * [`take`] asks for a size that is known, and keeps it until the value is there;
 //! * [`made`] asks for the values, keys and columns that are made for many rows;
+//! * [`push`], [`push_row`] and [`rows`] ask for lists of short items;
 //! * [`Growth`] asks again and again for what grows in a loop, [`Buffer`] for a text, [`Written`] for
 //!   the output of values.
 //!
 //! The measure is the memory of the process, as the operating system tells it. Who finds no room waits
 //! a little while for others to end, and fails with `53200` then.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -74,10 +76,15 @@ impl Drop for Room {
 ///
 /// # Errors
 /// `53200` when there is none for a while; those of [`interrupt::check`].
+#[inline]
 pub fn take(bytes: usize) -> Result<Room, SqlError> {
     if bytes < LARGE {
         return Ok(Room(0));
     }
+    take_large(bytes)
+}
+
+fn take_large(bytes: usize) -> Result<Room, SqlError> {
     // What makes so much takes long.
     interrupt::check()?;
     let most = BYTES_MAX.load(Ordering::Relaxed);
@@ -123,6 +130,11 @@ pub(crate) fn made(bytes: usize) -> Result<(), SqlError> {
     if bytes < COUNTED_MIN {
         return Ok(());
     }
+    kept(bytes)
+}
+
+/// [`made`] for any size, where no limit on rows bounds their number: the inputs that aggregates keep.
+pub(crate) fn kept(bytes: usize) -> Result<(), SqlError> {
     let before = interrupt::count_made(bytes);
     counted(before, before + bytes)
 }
@@ -131,11 +143,47 @@ pub(crate) fn made(bytes: usize) -> Result<(), SqlError> {
 ///
 /// # Errors
 /// Those of [`take`].
+#[inline]
 pub(crate) fn counted(before: usize, now: usize) -> Result<(), SqlError> {
     if now / LARGE > before / LARGE {
         take(LARGE)?;
     }
     Ok(())
+}
+
+/// Appends an item to a list that input can make long. Each item owns about `owned` bytes.
+///
+/// # Errors
+/// Those of [`take`].
+#[inline]
+pub(crate) fn push<T>(items: &mut Vec<T>, item: T, owned: usize) -> Result<(), SqlError> {
+    let each = size_of::<T>() + owned;
+    counted(items.len() * each, (items.len() + 1) * each)?;
+    if items.len() == items.capacity() {
+        // The allocator copies a list that grows.
+        let _room = take(size_of_val(items.as_slice()))?;
+        items.reserve(1);
+    }
+    items.push(item);
+    Ok(())
+}
+
+/// [`push`] for rows.
+#[inline]
+pub(crate) fn push_row<T>(rows: &mut Vec<Vec<T>>, row: Vec<T>) -> Result<(), SqlError> {
+    let owned = row.capacity() * size_of::<T>();
+    push(rows, row, owned)
+}
+
+/// Collects rows with [`push_row`], and checks meanwhile whether the statement must end.
+pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>, SqlError> {
+    let mut out = Vec::with_capacity(rows.size_hint().0);
+    let mut steps = interrupt::Steps::default();
+    for row in rows {
+        steps.steps(row.len())?;
+        push_row(&mut out, row)?;
+    }
+    Ok(out)
 }
 
 /// What grows in a loop, and asks for room whenever it has grown by [`LARGE`].
@@ -207,6 +255,9 @@ impl Buffer {
     #[inline]
     pub(crate) fn push(&mut self, part: &str) -> Result<(), SqlError> {
         self.reserve(part.len())?;
+        // Capacity takes no memory until it is written, so other statements may have its room by now.
+        counted(self.text.len(), self.text.len() + part.len())?;
+        let _room = take(part.len())?;
         self.text.push_str(part);
         Ok(())
     }
@@ -218,14 +269,16 @@ impl Buffer {
     pub(crate) fn repeat(&mut self, part: &str, mut times: usize) -> Result<(), SqlError> {
         self.reserve(part.len().saturating_mul(times))?;
         let at_once = (PIECE / part.len().max(1)).clamp(1, times.max(1));
-        let piece = part.repeat(at_once);
+        let piece = match at_once {
+            1 => Cow::from(part),
+            _ => Cow::from(part.repeat(at_once)),
+        };
         while times > at_once {
             interrupt::check()?;
-            self.text.push_str(&piece);
+            self.push(&piece)?;
             times -= at_once;
         }
-        self.text.push_str(&part.repeat(times));
-        Ok(())
+        self.push(piece.get(..part.len() * times).unwrap_or_default())
     }
 
     /// Adds what `write` writes, which is one value.
@@ -235,13 +288,13 @@ impl Buffer {
     pub(crate) fn write(&mut self, write: impl FnOnce(&mut String)) -> Result<(), SqlError> {
         // Most values are short; others are seen below.
         self.reserve(SHORT)?;
-        let before = self.text.capacity();
+        let (length, capacity) = (self.text.len(), self.text.capacity());
         write(&mut self.text);
-        if self.text.capacity() > before {
+        if self.text.capacity() > capacity {
             self.check(0)?;
             take(self.text.capacity())?;
         }
-        Ok(())
+        counted(length, self.text.len())
     }
 
     /// The text.

@@ -32,6 +32,18 @@ const LARGE: &[&str] = &[
     "SELECT jsonb_array_length(('[' || repeat('1,', 20000000) || '1]')::jsonb)",
 ];
 
+/// Each holds gigabytes of short rows when nothing stops it. `WIDE` stands for 1,000 columns.
+const MANY_ROWS: &[&str] = &[
+    "SELECT generate_series(1, 30000000) ORDER BY 1 DESC LIMIT 1",
+    "SELECT max(n) FROM generate_series(1.0, 30000000) n",
+    "SELECT max(t) FROM generate_series(timestamp '2000-01-01', '2001-01-01', '1 s') t",
+    "SELECT max(n) FROM unnest(array_fill(1, ARRAY[6000000])) WITH ORDINALITY u (one, n)",
+    "SELECT WIDE FROM unnest(array_fill(1, ARRAY[100000])) n",
+    "SELECT w.* FROM generate_series(1, 300) a, \
+        LATERAL (SELECT WIDE FROM generate_series(a, a + 300) n OFFSET 0) w",
+    "SELECT cardinality(array_agg(n ORDER BY -n)) FROM generate_series(1, 20000000) n GROUP BY n % 1000",
+];
+
 /// 3,000 short rows, and one value of 1 MB that statements repeat for each of them.
 const SHARED_TABLES: &str = "
 CREATE TABLE many AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
@@ -103,6 +115,40 @@ fn what_does_not_fit_into_memory_is_refused() {
     let peak = node.resident_kib_max().unwrap() / 1024;
     assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
     wait_for_memory(&node, LIMIT_MIB / 2);
+}
+
+#[test]
+fn many_short_rows_stay_within_the_limit() {
+    let wide: Vec<_> = (0..1_000).map(|i| format!("n AS c{i}")).collect();
+    for sql in MANY_ROWS {
+        let folder = tempfile::tempdir().unwrap();
+        let node = start_with_limit(folder.path());
+        let answer = connect(&node).query(&sql.replace("WIDE", &wide.join(", ")));
+        assert_eq!(answer.map(drop).unwrap_err().code(), Some("53200"), "{sql}");
+        let peak = node.resident_kib_max().unwrap() / 1024;
+        println!("{peak} MiB: {sql}");
+        assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB: {sql}");
+    }
+}
+
+#[test]
+fn texts_that_fit_one_by_one_stay_within_the_limit_together() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with_limit(folder.path());
+    let clients: Vec<_> = (0..12).map(|_| connect(&node)).collect();
+    thread::scope(|scope| {
+        for mut client in clients {
+            scope.spawn(
+                move || match client.scalar("SELECT length(repeat('x', 150000000))") {
+                    Ok(length) => assert_eq!(length.as_deref(), Some("150000000")),
+                    Err(error) => assert_eq!(error.code(), Some("53200"), "{error}"),
+                },
+            );
+        }
+    });
+    // Each statement writes 16 MiB between two requests.
+    let peak = node.resident_kib_max().unwrap() / 1024;
+    assert!(peak < LIMIT_MIB + BESIDE_MIB + 100, "{peak} MiB at most");
 }
 
 #[test]

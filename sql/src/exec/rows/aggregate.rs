@@ -268,20 +268,26 @@ fn take(
             }
             // DISTINCT without ORDER BY comes sorted, as PostgreSQL does it.
             if call.order.is_empty() {
-                running.waiting.push((bytes, args.clone()));
+                running.keep(bytes, args)?;
                 continue;
             }
         }
         if call.order.is_empty() {
             running.state.update(args)?;
         } else {
-            running.waiting.push((order.clone(), args.clone()));
+            running.keep(order.clone(), args)?;
         }
     }
     Ok(())
 }
 
 impl Running {
+    /// Keeps an input until all can be sorted.
+    fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
+        room::kept(order.len() + size_of_val(args))?;
+        room::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))
+    }
+
     fn finish(mut self, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
         super::order::sort_rows(&mut self.waiting)?;
         for (_, args) in &self.waiting {

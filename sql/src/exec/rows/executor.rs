@@ -169,7 +169,9 @@ impl Executor {
                 let args = self.computed(args, &Slots::default(), &[], outer).await?;
                 let mut rows = self.call_set(function, &args).await?;
                 if *ordinality {
+                    let _room = room::take(rows.len() * size_of::<Datum>())?;
                     for (i, row) in rows.iter_mut().enumerate() {
+                        row.reserve_exact(1);
                         row.push(Datum::Int8(i64::try_from(i).unwrap_or(i64::MAX - 1) + 1));
                     }
                 }
@@ -186,15 +188,7 @@ impl Executor {
                     })
                     .collect();
                 if let Some(order) = simple {
-                    return Ok(rows
-                        .into_iter()
-                        .map(|row| {
-                            order
-                                .iter()
-                                .map(|i| row.get(*i).cloned().unwrap_or_default())
-                                .collect()
-                        })
-                        .collect());
+                    return room::rows(rows.into_iter().map(|row| columns_at(&row, &order)));
                 }
                 let needed = Subqueries::of(exprs);
                 let mut out = Vec::with_capacity(rows.len());
@@ -203,12 +197,11 @@ impl Executor {
                     let env = Env::new(&slots, row, outer);
                     let results = needed.run(self, &env).await?;
                     let env = env.with(&results);
-                    out.push(
-                        exprs
-                            .iter()
-                            .map(|e| self.eval(e, &env))
-                            .collect::<Result<Values, _>>()?,
-                    );
+                    let mut values = Vec::with_capacity(exprs.len());
+                    for expr in exprs {
+                        values.push(self.eval(expr, &env)?);
+                    }
+                    room::push_row(&mut out, values)?;
                 }
                 Ok(out)
             }
@@ -255,7 +248,7 @@ impl Executor {
                             continue 'rows;
                         }
                     }
-                    out.push(row);
+                    room::push_row(&mut out, row)?;
                 }
                 Ok(out)
             }
@@ -306,15 +299,7 @@ impl Executor {
             Op::CteRef { cte, positions } => {
                 let rows = self.ctes.lock().get(cte).map(|c| Arc::clone(&c.rows));
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
-                Ok(rows
-                    .iter()
-                    .map(|row| {
-                        positions
-                            .iter()
-                            .map(|p| row.get(*p).cloned().unwrap_or_default())
-                            .collect()
-                    })
-                    .collect())
+                room::rows(rows.iter().map(|row| columns_at(row, positions)))
             }
             Op::Inlet(_) => Err(SqlError::internal(
                 "what a part is given is not read by rows",
@@ -390,12 +375,13 @@ impl Executor {
             self.hold(longest, row.len() + sets.len())?;
             for i in 0..longest {
                 self.look(i)?;
-                let mut new = row.clone();
+                let mut new = Vec::with_capacity(row.len() + sets.len());
+                new.extend_from_slice(&row);
                 for (part, (function, _)) in parts.iter_mut().zip(sets) {
                     let value = part.get_mut(i).map(std::mem::take).unwrap_or_default();
                     new.push(one_value(function, value));
                 }
-                out.push(new);
+                room::push_row(&mut out, new)?;
             }
         }
         Ok(out)
@@ -450,7 +436,7 @@ impl Executor {
                     .collect::<Result<Values, _>>()?;
                 if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
                     room::made(row.iter().map(Datum::shallow_memory).sum())?;
-                    out.push(row);
+                    room::push_row(&mut out, row)?;
                     if out.len() >= wanted {
                         return Ok(out);
                     }
@@ -483,6 +469,11 @@ pub fn keys_of(
             None => resolve(&scan.table, access, &NoRow, cx.eval.as_ref(), &cx.params),
         },
     }
+}
+
+fn columns_at(row: &[Datum], positions: &[usize]) -> Values {
+    let value = |p: &usize| row.get(*p).cloned().unwrap_or_default();
+    positions.iter().map(value).collect()
 }
 
 /// A row of a set-returning function as one value.

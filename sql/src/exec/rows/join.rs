@@ -52,20 +52,20 @@ impl Executor {
                 self.pause().await?;
                 let env = Env::new(&left_slots, &row, outer);
                 let right_rows = self.run(right, Some(&env), None).await?;
-                let mut matched = false;
+                let (mut matched, before) = (false, out.len());
                 for other in right_rows {
                     let env = Env::new(&right_slots, &other, Some(&env));
                     let results = residual_subqueries.run(self, &env).await?;
                     if self.all_true(residual, &env.with(&results))? {
                         matched = true;
-                        if emit(*kind, &row, &other, &mut out) {
+                        if emit(*kind, &row, &other, &mut out)? {
                             break;
                         }
                     }
                 }
-                unmatched_left(*kind, matched, row, width, &mut out);
+                unmatched_left(*kind, matched, row, width, &mut out)?;
+                self.hold(out.len() - before, plan.columns.len())?;
             }
-            self.hold(out.len(), plan.columns.len())?;
             return Ok(out);
         }
         let right_rows =
@@ -136,12 +136,12 @@ impl Executor {
                     if let Some(flag) = used.get_mut(i) {
                         *flag = true;
                     }
-                    if emit(*kind, &row, other, &mut out) {
+                    if emit(*kind, &row, other, &mut out)? {
                         break;
                     }
                 }
             }
-            unmatched_left(*kind, matched, row, width, &mut out);
+            unmatched_left(*kind, matched, row, width, &mut out)?;
             self.hold(out.len() - before, plan.columns.len())?;
         }
         if matches!(kind, JoinType::Right | JoinType::Full) {
@@ -149,7 +149,7 @@ impl Executor {
                 if !used {
                     let mut new = vec![Datum::Null; left.columns.len()];
                     new.extend_from_slice(row);
-                    out.push(new);
+                    room::push_row(&mut out, new)?;
                 }
             }
         }
@@ -179,21 +179,18 @@ impl Executor {
 }
 
 /// Adds a pair; true when the left row needs no more partners.
-fn emit(kind: JoinType, left: &[Datum], right: &[Datum], out: &mut Vec<Values>) -> bool {
+fn emit(
+    kind: JoinType,
+    left: &[Datum],
+    right: &[Datum],
+    out: &mut Vec<Values>,
+) -> Result<bool, SqlError> {
     match kind {
-        JoinType::Semi => {
-            out.push(left.to_vec());
-            true
-        }
-        JoinType::Anti => true,
-        _ => {
-            let mut row = Vec::with_capacity(left.len() + right.len());
-            row.extend_from_slice(left);
-            row.extend_from_slice(right);
-            out.push(row);
-            false
-        }
+        JoinType::Semi => room::push_row(out, left.to_vec())?,
+        JoinType::Anti => {}
+        _ => room::push_row(out, [left, right].concat())?,
     }
+    Ok(matches!(kind, JoinType::Semi | JoinType::Anti))
 }
 
 fn unmatched_left(
@@ -202,16 +199,16 @@ fn unmatched_left(
     mut row: Values,
     right_width: usize,
     out: &mut Vec<Values>,
-) {
+) -> Result<(), SqlError> {
     if matched {
-        return;
+        return Ok(());
     }
     match kind {
         JoinType::Left | JoinType::Full => {
             row.resize(row.len() + right_width, Datum::Null);
-            out.push(row);
+            room::push_row(out, row)
         }
-        JoinType::Anti => out.push(row),
-        _ => {}
+        JoinType::Anti => room::push_row(out, row),
+        _ => Ok(()),
     }
 }

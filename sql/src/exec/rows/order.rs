@@ -124,7 +124,7 @@ impl Executor {
                 append_ordered(&self.eval(&key.expr, &env)?, key, &mut bytes);
             }
             room::made(bytes.len())?;
-            keyed.push((bytes, row));
+            room::push(&mut keyed, (bytes, row), keys.len() * 10)?;
         }
         Ok(keyed)
     }

@@ -33,7 +33,7 @@ fn kept_by_key(
     for row in rows {
         steps.step()?;
         if keeps(row_key(&row, columns)?) {
-            kept.push(row);
+            room::push_row(&mut kept, row)?;
         }
     }
     Ok(kept)
@@ -231,7 +231,8 @@ impl Executor {
         if !all {
             working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
         }
-        let mut out = working.clone();
+        let mut out = Vec::new();
+        copy_rows(&working, &mut out)?;
         while !working.is_empty() && out.len() < enough {
             self.pause().await?;
             self.hold(working.len(), first.columns.len())?;
@@ -240,8 +241,13 @@ impl Executor {
             if !all {
                 working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
             }
-            out.extend(working.iter().cloned());
+            copy_rows(&working, &mut out)?;
         }
         Ok(out)
     }
+}
+
+fn copy_rows(rows: &[Values], out: &mut Vec<Values>) -> Result<(), SqlError> {
+    rows.iter()
+        .try_for_each(|row| room::push_row(out, row.clone()))
 }

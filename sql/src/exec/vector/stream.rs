@@ -139,15 +139,10 @@ pub fn rows_of(
 ) -> Result<(), SqlError> {
     let offsets = columns.iter().filter_map(value_offsets);
     room::made(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
-    out.reserve(rows);
     for i in 0..rows {
-        out.push(
-            columns
-                .iter()
-                .zip(types)
-                .map(|(array, column)| datum_at(array.as_ref(), i, column.ty.oid))
-                .collect(),
-        );
+        let row = columns.iter().zip(types);
+        let row = row.map(|(array, column)| datum_at(array.as_ref(), i, column.ty.oid));
+        room::push_row(out, row.collect())?;
     }
     Ok(())
 }

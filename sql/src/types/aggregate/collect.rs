@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::State;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::caught;
-use crate::room::{self, Buffer, Growth};
+use crate::room::{self, Buffer};
 use crate::types::array::{ArrayValue, check_items};
 use crate::types::datum::Datum;
 use crate::types::json::{Json, append_datum, datum_to_value, key_text, quote};
@@ -29,7 +29,6 @@ struct Collect {
     rows: Vec<Vec<Datum>>,
     into: Into,
     bytes: usize,
-    growth: Growth,
 }
 
 impl AggregateState for Collect {
@@ -45,10 +44,10 @@ impl AggregateState for Collect {
             ));
         }
         if !skip {
-            self.bytes += args.iter().map(Datum::memory).sum::<usize>();
-            let rows = self.rows.len() * size_of::<Vec<Datum>>();
-            self.growth.at(self.bytes + rows)?;
-            self.rows.push(args.to_vec());
+            let bytes = args.iter().map(Datum::memory).sum::<usize>();
+            self.bytes += bytes;
+            room::kept(bytes)?;
+            room::push_row(&mut self.rows, args.to_vec())?;
         }
         Ok(())
     }
@@ -105,6 +104,7 @@ impl AggregateState for Collect {
                 Datum::Bytea(out.into())
             }
             Into::Array(element) => {
+                let _room = room::take(self.rows.len() * size_of::<Datum>())?;
                 let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
                 array_of(element, items)?
             }
@@ -219,7 +219,6 @@ fn collect(into: Into) -> State {
         rows: Vec::new(),
         into,
         bytes: 0,
-        growth: Growth::default(),
     })
 }
 fn string_agg(_: &[PgType]) -> State {

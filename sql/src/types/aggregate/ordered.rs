@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::error::{SqlError, SqlState};
+use crate::room;
 use crate::types::array::ArrayValue;
 use crate::types::compare::compare;
 use crate::types::datetime::arith;
@@ -85,7 +86,8 @@ impl AggregateState for Ordered {
             self.fraction = args.first().cloned().unwrap_or_default();
         }
         if let Some(value) = args.last().filter(|v| !v.is_null()) {
-            self.values.push(value.clone());
+            room::kept(value.memory())?;
+            room::push(&mut self.values, value.clone(), 0)?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::error::{SqlError, SqlState};
+use crate::room;
 use crate::types::body::{Args, Set};
 use crate::types::datetime::{INFINITY, NEG_INFINITY, arith};
 use crate::types::datum::{Datum, Interval};
@@ -33,7 +34,7 @@ fn integers(cx: &dyn EvalContext, a: &[Datum], make: fn(i64) -> Datum) -> Rows {
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }
-        out.push(vec![make(v)]);
+        room::push_row(&mut out, vec![make(v)])?;
         at = v.checked_add(step);
     }
     Ok(out)
@@ -83,7 +84,9 @@ fn numeric(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }
-        out.push(vec![Datum::Numeric(at.clone())]);
+        let value = Datum::Numeric(at.clone());
+        let owned = value.memory();
+        room::push(&mut out, vec![value], owned)?;
         at = at.add(&step)?;
     }
     Ok(out)
@@ -112,7 +115,7 @@ fn moments(
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }
-        out.push(vec![make(at)]);
+        room::push_row(&mut out, vec![make(at)])?;
         at = add(at, step)?;
     }
     Ok(out)

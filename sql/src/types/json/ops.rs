@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use crate::error::{SqlError, SqlState};
+use crate::room;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;
@@ -526,30 +527,28 @@ fn elements(_: &dyn EvalContext, a: &[Datum]) -> Rows {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    Ok(raw_items(&raw, "json_array_elements")?
-        .iter()
-        .map(|v| vec![raw_json(v)])
-        .collect())
+    let items = raw_items(&raw, "json_array_elements")?;
+    room::rows(items.iter().map(|v| vec![raw_json(v)]))
 }
 fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     if a.datum(0).is_null() {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    Ok(raw_items(&raw, "json_array_elements_text")?
-        .iter()
-        .map(|v| vec![raw_text(v)])
-        .collect())
+    let items = raw_items(&raw, "json_array_elements_text")?;
+    room::rows(items.iter().map(|v| vec![raw_text(v)]))
 }
 fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {
     if a.datum(0).is_null() {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    Ok(raw_pairs(&raw, function)?
-        .iter()
-        .map(|(k, v)| vec![Datum::text(k.as_str()), value(v)])
-        .collect())
+    let pairs = raw_pairs(&raw, function)?;
+    room::rows(
+        pairs
+            .iter()
+            .map(|(k, v)| vec![Datum::text(k.as_str()), value(v)]),
+    )
 }
 fn each(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     each_of(a, "json_each", raw_json)
@@ -568,10 +567,8 @@ fn keys_of(a: &[Datum], function: &str) -> Rows {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    Ok(raw_pairs(&raw, function)?
-        .iter()
-        .map(|(k, _)| vec![Datum::text(k.as_str())])
-        .collect())
+    let pairs = raw_pairs(&raw, function)?;
+    room::rows(pairs.iter().map(|(k, _)| vec![Datum::text(k.as_str())]))
 }
 fn keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "json_object_keys")

@@ -1,8 +1,7 @@
 //! Trimming and padding.
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
-use crate::room;
+use crate::room::Buffer;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
@@ -50,15 +49,15 @@ fn padded(a: &[Datum], left: bool) -> Value {
     if fill.is_empty() {
         return Ok(Datum::text(text));
     }
-    let _room = room::take(width * 2)?;
-    let mut steps = Steps::default();
-    let padding = fill.chars().cycle().take(width - have);
-    let padding: String = padding.inspect(|_| steps.look()).collect();
-    Ok(Datum::text(if left {
-        padding + text
-    } else {
-        text.to_owned() + &padding
-    }))
+    let (missing, each) = (width - have, char_count(fill));
+    let (times, rest) = (missing / each, slice(fill, 0, missing % each));
+    let (before, after) = if left { ("", text) } else { (text, "") };
+    let mut out = Buffer::with_capacity(text.len() + fill.len() * times + rest.len())?;
+    out.push(before)?;
+    out.repeat(fill, times)?;
+    out.push(rest)?;
+    out.push(after)?;
+    Ok(Datum::Text(out.finish()?))
 }
 fn lpad(_: &dyn EvalContext, a: &[Datum]) -> Value {
     padded(a, true)

@@ -113,7 +113,7 @@ impl Executor {
             for column in &mut results {
                 row.push(column.get_mut(i).map(std::mem::take).unwrap_or_default());
             }
-            out.push(row);
+            room::push_row(&mut out, row)?;
         }
         Ok(out)
     }
@@ -165,12 +165,14 @@ impl Executor {
                 first.get_or_insert(value);
             }
             room::made(order.len())?;
-            keyed.push(Keyed {
+            let owned = order.capacity();
+            let place = Keyed {
                 partition: self.key_of(&call.partition, &env)?,
                 order,
                 key: first.unwrap_or_default(),
                 row: i,
-            });
+            };
+            room::push(&mut keyed, place, owned)?;
         }
         Ok(keyed)
     }
