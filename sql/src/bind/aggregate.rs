@@ -116,7 +116,7 @@ impl Binder<'_> {
         let position = parts.position;
         // Where no aggregate may stand, what may not stand there either is refused first.
         let within = match level.clause.get() {
-            outer @ (Clause::Plain(_) | Clause::Having) => outer,
+            outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
         };
         let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
@@ -137,7 +137,7 @@ impl Binder<'_> {
             |message: String| Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
         match clause {
             // Within another aggregate: that one refuses it, once it is known to exist.
-            Clause::Target | Clause::Having | Clause::Window | Clause::Aggregate => {}
+            Clause::Target | Clause::Grouped(_) | Clause::Window | Clause::Aggregate => {}
             Clause::Plain(what) => {
                 return refuse(format!("aggregate functions are not allowed in {what}"));
             }
@@ -274,7 +274,7 @@ impl Binder<'_> {
         self.settle_keys(&mut order)?;
         let filter = match parts.filter {
             Some(f) => {
-                let bound = self.expr(f, level)?;
+                let bound = level.within(Clause::Plain("FILTER"), || self.expr(f, level))?;
                 Some(self.to_bool(bound, "FILTER", position_of(f))?)
             }
             None => None,

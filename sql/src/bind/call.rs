@@ -339,10 +339,9 @@ impl Binder<'_> {
                     FunctionBody::Set { columns, .. } => {
                         match level.clause.get() {
                             Clause::Target => {}
-                            Clause::Plain(what) => {
+                            Clause::Plain(what) | Clause::Grouped(what) => {
                                 return Err(set_not_allowed(what, position));
                             }
-                            Clause::Having => return Err(set_not_allowed("HAVING", position)),
                             Clause::Aggregate => {
                                 return Err(SqlError::new(
                                     SqlState::FEATURE_NOT_SUPPORTED,

@@ -8,7 +8,7 @@ use sqlparser::ast::{
 
 use super::coerce::Context;
 use super::context::Binder;
-use super::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
+use super::names::{Clause, Forbidden, Level, NamedColumn, NamedTable, Namespace};
 use super::position_of;
 use super::table_oid::TABLEOID;
 use super::tree::{Column, Expr, JoinKind, Rel};
@@ -60,9 +60,30 @@ impl Binder<'_> {
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
     ) -> Result<Item, SqlError> {
-        self.count_chain(items.iter().map(|item| 1 + item.joins.len()).sum())?;
         self.queries += 1;
-        let query = self.queries;
+        self.items_of(self.queries, items, parent)
+    }
+
+    /// The other tables of an UPDATE or DELETE, joined.
+    pub(crate) fn beside_target(
+        &mut self,
+        target: &Namespace,
+        items: &[TableWithJoins],
+    ) -> Result<Item, SqlError> {
+        self.queries += 1;
+        let mut level = Level::new(target.clone(), None);
+        level.lateral = Some(self.queries);
+        level.forbidden = Some(Forbidden::Target);
+        self.items_of(self.queries, items, Some(&level))
+    }
+
+    fn items_of(
+        &mut self,
+        query: u32,
+        items: &[TableWithJoins],
+        parent: Option<&Level<'_>>,
+    ) -> Result<Item, SqlError> {
+        self.count_chain(items.iter().map(|item| 1 + item.joins.len()).sum())?;
         let mut acc: Option<Item> = None;
         for item in items {
             self.steps.steps(items.len())?;
@@ -107,18 +128,11 @@ impl Binder<'_> {
             };
             let mut lateral = Level::new(ns.clone(), Some(outer));
             lateral.lateral = outer.lateral;
+            let keeps_right = matches!(kind, JoinKind::Right | JoinKind::Full);
+            lateral.forbidden = keeps_right.then_some(Forbidden::OuterJoin);
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (mut right, mut right_ns) = self.factor(&join.relation, &lateral)?;
             let used = lateral.used.get();
-            if used && matches!(kind, JoinKind::Right | JoinKind::Full) {
-                return Err(SqlError::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    "invalid reference to FROM-clause entry in a LATERAL item",
-                )
-                .with_detail(
-                    "The combining JOIN type must be INNER or LEFT for a LATERAL reference.",
-                ));
-            }
             self.reserve_presence(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
             let (on, merged) = self.constraint(constraint, kind, &ns, right_ns, outer)?;
             rel = Rel::Join {

@@ -105,8 +105,8 @@ impl Namespace {
 pub(crate) enum Clause {
     /// Select list, ORDER BY, DISTINCT ON: aggregates, window and set-returning functions.
     Target,
-    /// HAVING: aggregates only.
-    Having,
+    /// HAVING, and FILTER of a window function, by its name: aggregates only.
+    Grouped(&'static str),
     /// Within the arguments of an aggregate.
     Aggregate,
     /// Within a window definition or the arguments of a window function: aggregates only.
@@ -123,6 +123,15 @@ pub(crate) struct Collected {
     pub(crate) sets: Vec<(&'static Function, Vec<Expr>, Column)>,
     /// GROUPING(...) calls by their arguments.
     pub(crate) groupings: Vec<(Vec<Expr>, Column)>,
+}
+
+/// Why a LATERAL item finds the names of a level and may not use them.
+#[derive(Clone, Copy)]
+pub(crate) enum Forbidden {
+    /// They are the left side of a RIGHT or FULL join.
+    OuterJoin,
+    /// They are the target of an UPDATE or DELETE.
+    Target,
 }
 
 /// One query level.
@@ -143,6 +152,7 @@ pub(crate) struct Level<'p> {
     /// Number of the query whose FROM this is a part of: the level only passes names on to LATERAL
     /// items and is no query level of its own.
     pub(crate) lateral: Option<u32>,
+    pub(crate) forbidden: Option<Forbidden>,
 }
 
 impl<'p> Level<'p> {
@@ -174,6 +184,7 @@ impl<'p> Level<'p> {
             in_window: RefCell::default(),
             used: Cell::new(false),
             lateral: None,
+            forbidden: None,
         }
     }
 
@@ -188,6 +199,25 @@ impl<'p> Level<'p> {
         let out = f();
         self.clause.set(before);
         out
+    }
+
+    /// `42P10` where the tables of this level may not be used.
+    fn check_allowed(&self, alias: &str) -> Result<(), SqlError> {
+        let Some(forbidden) = self.forbidden else {
+            return Ok(());
+        };
+        let error = SqlError::new(
+            SqlState::INVALID_COLUMN_REFERENCE,
+            format!("invalid reference to FROM-clause entry for table \"{alias}\""),
+        );
+        Err(match forbidden {
+            Forbidden::OuterJoin => error
+                .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."),
+            Forbidden::Target => error.with_hint(format!(
+                "There is an entry for table \"{alias}\", but it cannot be referenced from this part \
+                 of the query."
+            )),
+        })
     }
 
     fn find(&self, name: &str, position: usize) -> Result<Option<Expr>, SqlError> {
@@ -239,6 +269,7 @@ impl<'p> Level<'p> {
                         format!("table reference \"{alias}\" is ambiguous"),
                     ));
                 }
+                self.check_allowed(alias)?;
                 found = Some(t);
             }
         }
@@ -251,6 +282,11 @@ impl<'p> Level<'p> {
         let mut level = Some(self);
         while let Some(l) = level {
             if let Some(e) = l.find(&ident.value, position)? {
+                let alias = match l.ns.tables.as_slice() {
+                    [only] => &only.alias,
+                    _ => "unnamed_join",
+                };
+                l.check_allowed(alias).map_err(|e| e.at(position))?;
                 return Ok(e);
             }
             level = l.parent;
@@ -258,7 +294,7 @@ impl<'p> Level<'p> {
         // A table's alias: the whole row.
         let mut level = Some(self);
         while let Some(l) = level {
-            if let Some(t) = l.table(None, &ident.value)? {
+            if let Some(t) = l.table(None, &ident.value).map_err(|e| e.at(position))? {
                 return Ok(l.whole_row(t, position));
             }
             level = l.parent;

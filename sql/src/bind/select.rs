@@ -137,7 +137,7 @@ impl Binder<'_> {
         }
         let having_bound = match having {
             Some(h) => {
-                let bound = level.within(Clause::Having, || self.expr(h, &level))?;
+                let bound = level.within(Clause::Grouped("HAVING"), || self.expr(h, &level))?;
                 Some(self.to_bool(bound, "HAVING", position_of(h))?)
             }
             None => None,

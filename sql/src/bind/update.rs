@@ -193,7 +193,7 @@ impl Binder<'_> {
         ns: &mut Namespace,
         items: &[TableWithJoins],
     ) -> Result<(Rel, Namespace), SqlError> {
-        let (right, others) = self.from_list(items, None)?;
+        let (right, others) = self.beside_target(ns, items)?;
         ns.add(others.clone())?;
         let rel = Rel::Join {
             kind: JoinKind::Inner,

@@ -49,9 +49,6 @@ impl Binder<'_> {
             |message: String| Err(SqlError::new(SqlState::WINDOWING_ERROR, message).at(position));
         match level.clause.get() {
             Clause::Target => {}
-            Clause::Having => {
-                return refuse("window functions are not allowed in HAVING".to_owned());
-            }
             Clause::Aggregate => {
                 return Err(SqlError::new(
                     SqlState::GROUPING_ERROR,
@@ -60,7 +57,7 @@ impl Binder<'_> {
                 .at(position));
             }
             Clause::Window => return refuse("window function calls cannot be nested".to_owned()),
-            Clause::Plain(what) => {
+            Clause::Plain(what) | Clause::Grouped(what) => {
                 return refuse(format!("window functions are not allowed in {what}"));
             }
         }
@@ -112,7 +109,7 @@ impl Binder<'_> {
                     .at(position));
                 }
                 Some(f) => {
-                    let bound = self.expr(f, level)?;
+                    let bound = level.within(Clause::Grouped("FILTER"), || self.expr(f, level))?;
                     Some(self.to_bool(bound, "FILTER", position_of(f))?)
                 }
                 None => None,
