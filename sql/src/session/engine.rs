@@ -1,29 +1,24 @@
-//! What all sessions of a node share: the store, the catalog cache, sequences, DataFusion's
-//! runtime, and the removal of what dropped tables left behind.
+//! What all sessions of a node share: the store, the catalog cache, sequences and DataFusion's
+//! runtime.
 
 use std::sync::Arc;
 
-use pontoon_kv::{Db, Key, ScanOptions, Span, TxnOptions, keys};
+use pontoon_kv::{Db, TxnOptions};
 use tokio::sync::Notify;
 
 use super::eval::{DATABASE, DATABASE_OWNER, Shared};
 use super::sequences::Sequences;
 use super::session::Session;
 use super::settings::Settings;
+use crate::catalog::CatalogCache;
 use crate::catalog::cache::bootstrap;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::oids::OidAllocator;
 use crate::catalog::virtual_tables::VirtualTable;
-use crate::catalog::{CatalogCache, rows};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::threads::LongThreads;
 use crate::types::{Datum, Oid};
-
-/// For so long it is remembered which tables were dropped.
-const REMEMBERED_MS: u64 = 90 * 86_400_000;
-/// Rows that one transaction of the removal deletes.
-const REMOVAL_ROWS: u64 = 2_000;
 
 /// How an engine is opened.
 #[derive(Clone, Debug)]
@@ -100,17 +95,8 @@ impl Engine {
             })
             .await?;
         engine.catalog.load(&txn).await?;
-        // Ends with the engine: the task holds no strong reference while it waits.
-        let (weak, removal) = (Arc::downgrade(&engine), Arc::clone(&engine.removal));
-        tokio::spawn(async move {
-            while let Some(engine) = weak.upgrade() {
-                if let Err(error) = engine.remove_dropped().await {
-                    tracing::warn!(%error, "removal of dropped tables failed, will be tried again");
-                }
-                drop(engine);
-                removal.notified().await;
-            }
-        });
+        let wake = Arc::clone(&engine.removal);
+        tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
         engine.removal.notify_one();
         Ok(engine)
     }
@@ -153,86 +139,6 @@ impl Engine {
     /// Wakes the removal of dropped storages; called after a commit that dropped some.
     pub(crate) fn wake_removal(&self) {
         self.removal.notify_one();
-    }
-
-    /// Deletes the keys of all storages marked as dropped, in bounded transactions.
-    async fn remove_dropped(&self) -> Result<(), SqlError> {
-        let txn = self
-            .db
-            .begin(TxnOptions {
-                read_only: true,
-                ..TxnOptions::default()
-            })
-            .await?;
-        let mut marks = Vec::new();
-        let mut scan = txn.scan(rows::dropped_span(), ScanOptions::default());
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, value) in batch.iter() {
-                if let Some(what) = rows::dropped_storage(key) {
-                    marks.push((Key::from(key.to_vec()), what, value.first().copied()));
-                }
-            }
-        }
-        for (key, (storage, index), what) in marks {
-            let span = match (what, index) {
-                (Some(rows::DROPPED_TABLE), _) => Some(keys::table_span(storage)),
-                (Some(rows::DROPPED_INDEX), Some(index)) => Some(keys::index_span(storage, index)),
-                _ => None,
-            };
-            if let Some(span) = span {
-                while self.remove_some(span.clone()).await? {}
-            }
-            let txn = self.db.begin(TxnOptions::default()).await?;
-            if what == Some(rows::DROPPED_SEQUENCE) {
-                self.sequences.forget(storage);
-                txn.delete(rows::sequence_key(storage))?;
-            }
-            txn.delete(key)?;
-            txn.commit().await?;
-        }
-        self.forget_gone().await
-    }
-
-    /// Forgets tables that were dropped so long ago that their rows are gone for certain.
-    async fn forget_gone(&self) -> Result<(), SqlError> {
-        let txn = self.db.begin(TxnOptions::default()).await?;
-        let now = self.db.now().await?.millis();
-        let mut scan = txn.scan(rows::gone_span(), ScanOptions::default());
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, _) in batch.iter() {
-                let key = Key::copy_from_slice(key);
-                let dropped = txn.written_at(&key).await?;
-                if dropped.is_some_and(|at| at.millis() + REMEMBERED_MS < now) {
-                    txn.delete(key)?;
-                }
-            }
-        }
-        if txn.has_writes() {
-            txn.commit().await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes some keys of a span; whether there may be more.
-    async fn remove_some(&self, span: Span) -> Result<bool, SqlError> {
-        let txn = self.db.begin(TxnOptions::default()).await?;
-        let options = ScanOptions {
-            limit: Some(REMOVAL_ROWS),
-            ..ScanOptions::default()
-        };
-        let mut scan = txn.scan(span, options);
-        let mut count = 0;
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, _) in batch.iter() {
-                txn.delete(key.to_vec().into())?;
-                count += 1;
-            }
-        }
-        if count == 0 {
-            return Ok(false);
-        }
-        txn.commit().await?;
-        Ok(true)
     }
 }
 

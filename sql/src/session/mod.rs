@@ -16,6 +16,7 @@ mod parts;
 mod past;
 mod prepared;
 mod ranges;
+mod removal;
 pub(crate) mod run;
 pub(crate) mod sequences;
 mod session;
