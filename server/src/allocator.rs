@@ -1,33 +1,53 @@
-//! The allocator, and what it is told: memory of large values goes back to the system at once.
+//! The allocator, and the thread that has it return freed memory to the system.
 //!
-//! mimalloc keeps freed memory for a second and longer, of values up to 2 GiB. It reads its options from
-//! the environment, before `main`; its functions that set them are not safe code.
+//! Statements are granted memory by what the process holds ([`room`]), so freed memory must not linger.
+//! mimalloc's functions that set options and purge are not safe code, hence the detours here.
+//!
+//! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
+//! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
 
-use std::env;
-use std::ffi::OsString;
+use std::thread;
+use std::time::Duration;
+
+use pontoon_sql::room;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Size in KiB from which on memory comes from the system and goes back to it.
-const OPTION: (&str, &str) = ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "16384");
+/// The interval between two purges; a statement waits several times as long for memory.
+const PURGE_EVERY: Duration = Duration::from_millis(200);
 
-/// Starts this program anew, as the same process, when its allocator has not been told. Goes on when
-/// that does not work: the node uses more memory then.
-#[cfg(unix)]
+/// Sets the allocator's options and starts the purges. The node uses more memory where that fails.
 pub(crate) fn prepare() {
+    #[cfg(unix)]
+    restart_with_options();
+    let purger = thread::Builder::new().name("pontoon-purge".to_owned());
+    let _ = purger.spawn(|| {
+        let mut peak = 0;
+        loop {
+            thread::sleep(PURGE_EVERY);
+            let used = room::used_bytes().unwrap_or(0);
+            peak = used.max(peak);
+            keep_returned(peak - used);
+            purge();
+        }
+    });
+}
+
+/// Executes this program anew, as the same process: mimalloc reads the environment before `main`.
+#[cfg(unix)]
+fn restart_with_options() {
+    use std::env;
     use std::os::unix::process::CommandExt;
-    let (name, value) = OPTION;
-    let Ok(program) = env::current_exe() else {
+
+    /// Milliseconds for which freed memory is kept for reuse; 1,000 by default.
+    const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "200");
+    let (name, value) = PURGE_DELAY;
+    let (Ok(program), None) = (env::current_exe(), env::var_os(name)) else {
         return;
     };
-    if env::var_os(name).is_some() {
-        return;
-    }
     let mut arguments = env::args_os();
-    let itself = arguments
-        .next()
-        .unwrap_or_else(|| OsString::from("pontoon"));
+    let itself = arguments.next().unwrap_or_else(|| "pontoon".into());
     // Returns only when it fails.
     let _ = std::process::Command::new(program)
         .arg0(itself)
@@ -36,6 +56,26 @@ pub(crate) fn prepare() {
         .exec();
 }
 
-/// Elsewhere it keeps its defaults.
-#[cfg(not(unix))]
-pub(crate) fn prepare() {}
+/// Returns the memory whose delay has passed. mimalloc has no timer for that; it purges all arenas when a
+/// thread ends that has allocated.
+fn purge() {
+    let allocate = || drop(std::hint::black_box(Box::new(0_u8)));
+    if let Ok(thread) = thread::Builder::new().spawn(allocate) {
+        // It cannot panic.
+        let _ = thread.join();
+    }
+}
+
+/// Ends the use of huge pages once many returned bytes are holes in the heap. Linux fills each hole beside
+/// a live block to make a huge page, and mimalloc does not return that memory again.
+#[cfg(target_os = "linux")]
+fn keep_returned(bytes: usize) {
+    const REFILLED_BYTES_MAX: usize = 512 << 20;
+    if bytes > REFILLED_BYTES_MAX {
+        // An error says that the system has no huge pages.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn keep_returned(_: usize) {}
