@@ -1,9 +1,11 @@
 //! The two engines a suite can run against, and a server of either kind.
 
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::process::Child;
 use std::str::FromStr;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::pontoon::PontoonNode;
@@ -164,6 +166,10 @@ const DRAWS_MAX: usize = 1_000;
 /// A loopback port that nobody uses, below those of outgoing connections: one of them might take it
 /// before a server does, or while that is down.
 pub(super) fn free_port() -> Result<u16, ServerFailure> {
+    /// Ports that were drawn last: their servers may not listen yet.
+    static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+    const RECENT_MAX: usize = 64;
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     let outgoing = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok();
     let outgoing = outgoing.and_then(|range| range.split_whitespace().next()?.parse().ok());
     let below = outgoing.unwrap_or(OUTGOING_FROM);
@@ -173,8 +179,15 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
         // A hasher of its own has a random key: tests draw side by side, in many processes.
         let random = RandomState::new().hash_one(draw);
         let port = PORTS_FROM + u16::try_from(random % u64::from(count)).unwrap_or_default();
+        if recent.contains(&port) {
+            continue;
+        }
         match TcpListener::bind(("127.0.0.1", port)) {
-            Ok(_) => return Ok(port),
+            Ok(_) => {
+                recent.push_front(port);
+                recent.truncate(RECENT_MAX);
+                return Ok(port);
+            }
             Err(error) => last = Some(error),
         }
     }
