@@ -5,6 +5,7 @@ use super::dice::Dice;
 use super::table::Table;
 use super::tree::{Role, Tree};
 use super::types::{Expression, Type, literal, quoted};
+use super::write::LARGE_KEY_BITS;
 
 /// Rows that all levels of a statement may multiply to: keeps every plan short.
 pub(super) const ROWS_MAX: u64 = 5_000;
@@ -29,6 +30,8 @@ pub(super) struct Generator<'a> {
     /// The types of the statement's parameters; `None` where it has none.
     pub(super) parameters: Option<Vec<Type>>,
     names: usize,
+    /// Writes may have moved the keys far beyond the number of rows.
+    pub(super) has_large_keys: bool,
 }
 
 /// A member of FROM.
@@ -62,6 +65,7 @@ impl<'a> Generator<'a> {
             room: ROWS_MAX,
             parameters: None,
             names: 0,
+            has_large_keys: false,
         }
     }
 
@@ -93,17 +97,27 @@ impl<'a> Generator<'a> {
             }
         }
         match self.dice.pick(&found) {
-            Some(&leaf) => leaf.clone(),
+            Some(&leaf) => self.after_writes(leaf),
             None if !from_outside || self.dice.chance(30) => self.constant(ty),
             None => self.innermost(ty),
         }
+    }
+
+    /// A leaf with the bits that it may have by now: any of them may stand for a key.
+    fn after_writes(&self, leaf: &Expression) -> Expression {
+        let least = if self.has_large_keys {
+            LARGE_KEY_BITS
+        } else {
+            0
+        };
+        leaf.clone().with_bits(leaf.bits.max(least))
     }
 
     fn innermost(&mut self, ty: Type) -> Expression {
         let leaves = self.scopes.last().map(Vec::as_slice).unwrap_or_default();
         let found: Vec<&Expression> = leaves.iter().filter(|leaf| leaf.ty == ty).collect();
         match self.dice.pick(&found) {
-            Some(&leaf) => leaf.clone(),
+            Some(&leaf) => self.after_writes(leaf),
             None => self.constant(ty),
         }
     }

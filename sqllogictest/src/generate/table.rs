@@ -65,7 +65,7 @@ impl Column {
     }
 }
 
-/// The column `k` counts the rows, so it never exceeds this many bits.
+/// The column `k` counts the rows, so it has at most this many bits until a script writes.
 const KEY_BITS: u32 = 12;
 
 impl Table {

@@ -15,10 +15,13 @@ use super::types::{Expression, Type};
 const FIRST_KEY: usize = 10_000;
 /// Updates move keys up by this, which keeps them apart.
 const KEY_STEP: usize = 100_000_000;
+/// Bits of a key after the writes of a script.
+pub(super) const LARGE_KEY_BITS: u32 = 29;
 
 impl Generator<'_> {
     /// Several statements in a row, in a transaction or not, with what the tables hold in between.
     pub(super) fn script(&mut self) -> Tree {
+        self.has_large_keys = true;
         let mut steps = Vec::new();
         let is_transaction = self.dice.chance(45);
         if is_transaction {
