@@ -223,14 +223,9 @@ impl Binder<'_> {
         }
         let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
         let mut positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
-        let mut order = self.unsettled_order(
-            if ordered_set {
-                parts.within
-            } else {
-                parts.order
-            },
-            level,
-        )?;
+        // PostgreSQL's order of errors: arguments, WITHIN GROUP, FILTER, the function, ORDER BY.
+        let mut order = self.unsettled_order(parts.within, level)?;
+        let filter = level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
         let direct = args.len();
         if ordered_set {
             for key in &order {
@@ -244,6 +239,8 @@ impl Binder<'_> {
             for (key, arg) in order.iter_mut().zip(args.iter().skip(direct)) {
                 key.expr = arg.clone();
             }
+        } else {
+            order = self.unsettled_order(parts.order, level)?;
         }
         let mut args = args;
         if parts.distinct {
@@ -272,13 +269,6 @@ impl Binder<'_> {
             }
         }
         self.settle_keys(&mut order)?;
-        let filter = match parts.filter {
-            Some(f) => {
-                let bound = level.within(Clause::Plain("FILTER"), || self.expr(f, level))?;
-                Some(self.to_bool(bound, "FILTER", position_of(f))?)
-            }
-            None => None,
-        };
         let mut call = AggCall {
             function: found.function,
             args,
@@ -295,6 +285,19 @@ impl Binder<'_> {
             used_columns(&mut k.expr, &mut columns);
         }
         Ok((call, columns))
+    }
+
+    /// The condition of FILTER, if the call has one.
+    pub(crate) fn call_filter(
+        &mut self,
+        parts: &Parts<'_>,
+        level: &Level<'_>,
+    ) -> Result<Option<Expr>, SqlError> {
+        let Some(filter) = parts.filter else {
+            return Ok(None);
+        };
+        let bound = self.expr(filter, level)?;
+        self.to_bool(bound, "FILTER", position_of(filter)).map(Some)
     }
 
     /// The aggregate of that name for these arguments.

@@ -87,6 +87,8 @@ impl Binder<'_> {
         }
         let call = level.within(Clause::Window, || -> Result<WindowCall, SqlError> {
             let args = self.bind_all(&parts.args, level)?;
+            let filter =
+                level.within(Clause::Grouped("FILTER"), || self.call_filter(parts, level))?;
             let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
             let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
             let found = match self.function(&parts.name, &types, parts.variadic, position)? {
@@ -100,20 +102,13 @@ impl Binder<'_> {
                 return Err(not_window(parts));
             }
             let (args, ty) = self.arguments(&parts.name, &found, args, &positions, position)?;
-            let filter = match parts.filter {
-                Some(_) if matches!(found.function.body, FunctionBody::Window { .. }) => {
-                    return Err(SqlError::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        "FILTER is not implemented for non-aggregate window functions",
-                    )
-                    .at(position));
-                }
-                Some(f) => {
-                    let bound = level.within(Clause::Grouped("FILTER"), || self.expr(f, level))?;
-                    Some(self.to_bool(bound, "FILTER", position_of(f))?)
-                }
-                None => None,
-            };
+            if filter.is_some() && matches!(found.function.body, FunctionBody::Window { .. }) {
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "FILTER is not implemented for non-aggregate window functions",
+                )
+                .at(position));
+            }
             let window = match self.window(over, level) {
                 Err(fault) if fault.state.0.starts_with(b"42") && !names_nothing(over, level) => {
                     level.in_window.borrow_mut().get_or_insert(fault);
