@@ -98,6 +98,16 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     None
 }
 
+/// A cast to `bpchar` that removes trailing blanks, as the cast from it does: kernels, hashes and keys
+/// compare such values by their bytes.
+fn trimming(kind: CastKind) -> CastKind {
+    match kind {
+        CastKind::Binary => pathway(Oid::BPCHAR, Oid::TEXT, Context::Implicit).unwrap_or(kind),
+        CastKind::Array(element) => CastKind::Array(Box::new(trimming(*element))),
+        other => other,
+    }
+}
+
 fn known(oid: Oid) -> bool {
     oid == Oid::RECORD || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
 }
@@ -151,7 +161,20 @@ impl Binder<'_> {
                 let Some(kind) = pathway(from.oid, target.oid, context) else {
                     return Err(cannot_cast(from.oid, target.oid, position));
                 };
-                self.cast(e, kind, target.oid, explicit)
+                match (target.oid, target.typmod, context) {
+                    (Oid::BPCHAR, -1, Context::Explicit) if matches!(kind, CastKind::Binary) => {
+                        Expr::Cast {
+                            arg: Box::new(e),
+                            kind,
+                            ty: PgType::with_typmod(Oid::BPCHAR, OWN_BLANKS),
+                            explicit,
+                        }
+                    }
+                    (Oid::BPCHAR | Oid::BPCHAR_ARRAY, -1, Context::Implicit) => {
+                        self.cast(e, trimming(kind), target.oid, explicit)
+                    }
+                    _ => self.cast(e, kind, target.oid, explicit),
+                }
             }
         };
         self.apply_typmod(typed, target, explicit)
