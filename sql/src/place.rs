@@ -41,15 +41,15 @@ struct State {
     place: Option<Place>,
     /// It wants to go to the other place.
     moves: bool,
-    /// Another thread serves its home until this poll ends.
-    has_vacated: bool,
+    /// When this poll last had another thread serve its home.
+    vacated: Option<Instant>,
     began: Option<Instant>,
 }
 
 const NOWHERE: State = State {
     place: None,
     moves: false,
-    has_vacated: false,
+    vacated: None,
     began: None,
 };
 
@@ -72,7 +72,7 @@ pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) 
     let state = State {
         place: Some(place),
         moves: false,
-        has_vacated: false,
+        vacated: None,
         began: Some(Instant::now()),
     };
     let _restore = Restore(STATE.replace(state));
@@ -110,24 +110,26 @@ pub async fn pause_when_long() {
 /// Has another thread serve the home if this poll has been long already.
 ///
 /// Tokio offers its worker to another thread during `block_in_place`, and takes it back afterwards unless
-/// that thread has it by then. It has when it has run a task.
+/// that thread has it by then. It has when it has run a task, unless it offers the worker in turn at that
+/// moment and this thread gets it back. So the offer is repeated; without the worker it has no effect.
 pub(crate) fn vacate_when_long(now: Instant) {
     let state = STATE.get();
     let is_long = |began| now.saturating_duration_since(began) >= VACATES_AFTER;
-    if state.place != Some(Place::Home) || state.has_vacated || !state.began.is_some_and(is_long) {
+    if state.place != Some(Place::Home) || !state.vacated.or(state.began).is_some_and(is_long) {
         return;
     }
     let home = Handle::try_current().ok();
     let Some(home) = home.filter(|home| home.runtime_flavor() == RuntimeFlavor::MultiThread) else {
         return;
     };
-    let has_vacated = tokio::task::block_in_place(|| {
+    tokio::task::block_in_place(|| {
         let (runs, has_run) = std::sync::mpsc::channel();
         home.spawn(async move { runs.send(()) });
-        has_run.recv_timeout(TAKEOVER_MAX).is_ok()
+        // After a timeout the next offer follows.
+        let _ = has_run.recv_timeout(TAKEOVER_MAX);
     });
     STATE.set(State {
-        has_vacated,
+        vacated: Some(Instant::now()),
         ..state
     });
 }
