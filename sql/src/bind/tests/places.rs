@@ -25,7 +25,7 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
 
 #[test]
 fn constants_are_computed_no_longer_than_their_statement_may_run() {
-    let sql = "select lpad('x', 1000000)";
+    let sql = "select lpad('x', 3000000)";
     assert_eq!(bound(sql, Place::Away), (false, false));
     let over = Bounds {
         cancel: CancelHandle::default(),
