@@ -88,7 +88,7 @@ impl Binder<'_> {
         let call = level.within(Clause::Window, || -> Result<WindowCall, SqlError> {
             let args = self.bind_all(&parts.args, level)?;
             let filter =
-                level.within(Clause::Grouped("FILTER"), || self.call_filter(parts, level))?;
+                level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
             let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
             let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
             let found = match self.function(&parts.name, &types, parts.variadic, position)? {
