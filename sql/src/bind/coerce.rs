@@ -170,9 +170,11 @@ impl Binder<'_> {
                             explicit,
                         }
                     }
-                    (Oid::BPCHAR | Oid::BPCHAR_ARRAY, -1, Context::Implicit) => {
-                        self.cast(e, trimming(kind), target.oid, explicit)
-                    }
+                    (
+                        Oid::BPCHAR | Oid::BPCHAR_ARRAY,
+                        -1,
+                        Context::Implicit | Context::Assignment,
+                    ) => self.cast(e, trimming(kind), target.oid, explicit),
                     _ => self.cast(e, kind, target.oid, explicit),
                 }
             }
