@@ -33,6 +33,7 @@ pub(super) struct Column {
     pub(super) declared: &'static str,
     /// NOT NULL, DEFAULT, PRIMARY KEY and the like, each of which may be left out.
     pub(super) rules: Vec<String>,
+    pub(super) is_indexed: bool,
 }
 
 impl Column {
@@ -76,6 +77,7 @@ impl Table {
             ty: Type::Int4,
             declared: "int4",
             rules: key_rules(dice),
+            is_indexed: false,
         }];
         for _ in 0..1 + dice.below(6) {
             let ty = dice.one(TYPES);
@@ -85,11 +87,13 @@ impl Table {
         }
         let mut indexes = Vec::new();
         if dice.chance(35) {
-            let indexed: Vec<&Column> = columns
-                .iter()
+            let mut indexable: Vec<&mut Column> = columns
+                .iter_mut()
                 .filter(|column| is_indexable(column.ty))
                 .collect();
-            if let Some(column) = dice.pick(&indexed) {
+            let chosen = dice.below(indexable.len());
+            if let Some(column) = indexable.get_mut(chosen) {
+                column.is_indexed = true;
                 indexes.push(format!("CREATE INDEX ON {name} ({})", column.name));
             }
         }
@@ -106,6 +110,11 @@ impl Table {
             indexes,
             rows,
         }
+    }
+
+    /// It has thousands of rows.
+    pub(super) fn is_large(&self) -> bool {
+        self.rows.len() >= LARGE_ROWS.start
     }
 
     /// ON CONFLICT (k) has an index to go by.
@@ -205,6 +214,7 @@ fn column(ty: Type, dice: &mut Dice) -> Column {
         ty,
         declared,
         rules,
+        is_indexed: false,
     }
 }
 

@@ -294,7 +294,10 @@ impl Generator<'_> {
 
     /// A value that the column takes without an error.
     fn assigned(&mut self, column: &Column) -> Tree {
-        let value = self.value(column.ty, 1);
+        // A subquery can collect a large table into one value. PostgreSQL's indexes refuse entries of
+        // more than 2,704 bytes, and Pontoon's limit is higher on purpose.
+        let must_be_short = column.is_indexed && self.tables.iter().any(Table::is_large);
+        let value = self.value(column.ty, if must_be_short { 0 } else { 1 });
         let form = match column.ty {
             Type::Numeric if column.declared.contains('(') => "({} % 1000)".to_owned(),
             Type::Varchar | Type::Char => format!("{{}}::{}", column.declared),
