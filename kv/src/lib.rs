@@ -24,12 +24,13 @@ pub mod txn;
 pub use db::{DataStats, DbConfig};
 pub use error::{ConflictReason, Error};
 pub use pontoon_raft::NodeId;
-pub use range::{RowWanted, Watch};
+pub use range::{AheadLock, RowWanted, Watch};
 pub use storage::RoomStats;
 pub use timestamp::Timestamp;
 pub use txn::{
     Asked, CommitInfo, Db, IsolationLevel, Key, KvBatch, LastingLock, Led, LockStrength, LockWait,
-    Remembered, RowNumbers, Savepoint, Scan, ScanOptions, Span, Txn, TxnOptions, Value,
+    Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan, ScanOptions, Span, SpanGuard,
+    Txn, TxnOptions, Value,
 };
 
 /// The result of an operation of this crate.

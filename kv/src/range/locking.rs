@@ -60,8 +60,36 @@ pub struct RowWanted {
     pub key: Bytes,
     /// That is an entry of an index: the row has this key and, behind it, what the entry says.
     pub through: Option<Bytes>,
-    /// It is to be locked for an update.
-    pub locks: bool,
+    /// How it is to be locked.
+    pub lock: AheadLock,
+}
+
+impl RowWanted {
+    /// Whether it is to be locked.
+    pub fn locks(&self) -> bool {
+        self.lock != AheadLock::None
+    }
+}
+
+/// How a row is locked ahead. The order of the variants is an encoding between nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum AheadLock {
+    /// It is only read.
+    None,
+    /// For any change.
+    Update,
+    /// For a change that keeps its keys: other transactions can add children to it meanwhile.
+    NoKeyUpdate,
+}
+
+impl AheadLock {
+    pub(crate) fn strength(self) -> Option<LockStrength> {
+        match self {
+            Self::None => None,
+            Self::Update => Some(LockStrength::Update),
+            Self::NoKeyUpdate => Some(LockStrength::NoKeyUpdate),
+        }
+    }
 }
 
 /// A row, or an entry of an index, that was read, and perhaps locked, ahead.
@@ -191,12 +219,7 @@ impl Replica {
             self.lead().await?;
         }
         let (mut found, mut bytes) = (Vec::with_capacity(asked.rows.len()), 0);
-        for RowWanted {
-            key,
-            through,
-            locks,
-        } in &asked.rows
-        {
+        for RowWanted { key, through, lock } in &asked.rows {
             let mut row = key.clone();
             if let Some(prefix) = through {
                 let Ok(entry) = self.get(key, asked.at).await else {
@@ -210,7 +233,7 @@ impl Replica {
                 let Some(entry) = entry else { continue };
                 row = [&prefix[..], &entry].concat().into();
             }
-            let Some(read) = self.read_one_ahead(asked, row, *locks).await? else {
+            let Some(read) = self.read_one_ahead(asked, row, lock.strength()).await? else {
                 break;
             };
             bytes += read.key.len() + read.value.as_ref().map_or(0, Bytes::len);
@@ -227,14 +250,14 @@ impl Replica {
         &self,
         asked: &AheadRequest,
         key: Bytes,
-        locks: bool,
+        strength: Option<LockStrength>,
     ) -> Result<Option<RowAhead>, Refusal> {
         let (txn, mut is_new) = (asked.owner.txn, false);
-        if locks {
+        if let Some(strength) = strength {
             let Some(table) = self.locks_of(&key) else {
                 return Ok(None);
             };
-            match table.acquire_as_guest(asked.owner, &key, LockStrength::Update, false) {
+            match table.acquire_as_guest(asked.owner, &key, strength, false) {
                 Ok(outcome) => is_new = matches!(outcome, LockOutcome::Granted),
                 Err(_) => return Ok(None),
             }
@@ -246,7 +269,7 @@ impl Replica {
         if is_new && value.is_none() {
             let table = self.locks_of(&key).ok_or(Refusal::Moved)?;
             table.release(txn, [&key]);
-        } else if locks {
+        } else if strength.is_some() {
             let Ok(written) = self.last_written(&key, Timestamp::MAX).await else {
                 return Ok(None);
             };

@@ -54,7 +54,7 @@ pub use held::HeldRanges;
 pub(crate) use install::{NONE_EVER, finish as finish_installing, remove_rows};
 pub use intents::Foreign;
 pub use load::User;
-pub use locking::{AheadRequest, LockRequest, Locked, RowAhead, RowWanted, Unlock};
+pub use locking::{AheadLock, AheadRequest, LockRequest, Locked, RowAhead, RowWanted, Unlock};
 pub use machine::RangeMachine;
 pub use push::{Push, Status, Trace};
 pub use replica::{Refusal, Replica};

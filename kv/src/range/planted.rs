@@ -28,6 +28,10 @@ pub(crate) enum Fault {
     ClosesEarly,
     /// Of an async commit only the intent at the primary key is looked for.
     LooksNowhere,
+    /// The commit of a child does not validate that its parent was not removed.
+    IgnoresRemovals,
+    /// The commit that removes a parent does not validate that it has no new children.
+    IgnoresChildren,
 }
 
 /// The fault that something has, if any.

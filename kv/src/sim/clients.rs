@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::error::Error;
 use crate::keys;
-use crate::range::RowWanted;
+use crate::range::{AheadLock, RowWanted};
 use crate::sim::cluster::{Cluster, Stress};
 use crate::sim::kept::{self, Kept};
 use crate::timestamp::Timestamp;
@@ -170,7 +170,11 @@ pub(super) async fn ask_ahead(txn: &Txn, rows: &[(Key, bool)]) {
     let rows = rows.iter().map(|(key, locks)| RowWanted {
         key: key.clone(),
         through: None,
-        locks: *locks,
+        lock: if *locks {
+            AheadLock::Update
+        } else {
+            AheadLock::None
+        },
     });
     if let Some(asked) = txn.ask_ahead(rows) {
         asked.await;

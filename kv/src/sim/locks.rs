@@ -306,7 +306,7 @@ fn what_is_asked_for_ahead_is_read_and_locked_up_to_what_is_not_free() {
         let wanted = RowWanted {
             key: entry.clone(),
             through: Some(row.clone()),
-            locks: true,
+            lock: crate::AheadLock::Update,
         };
         by_index.ask_ahead([wanted]).unwrap().await;
         let third = lock(&begin(leader, 3).await, &behind, LockWait::NoWait).await;

@@ -33,6 +33,7 @@ mod lasting;
 mod locks;
 mod panics;
 mod past;
+mod references;
 mod run;
 mod watcher;
 

@@ -60,6 +60,11 @@ const HEALING_MS: u64 = 30_000;
 
 /// Runs one seed; the error says what was found.
 pub(super) fn run_seed(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
+    simulate(run(shape, seed, bug))
+}
+
+/// Runs on a paused clock. A panic of any task is an error.
+pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -71,7 +76,7 @@ pub(super) fn run_seed(shape: Shape, seed: u64, bug: Bug) -> Result<Report, Stri
             biased;
             // Told below.
             () = panics.happen() => Err(String::new()),
-            outcome = run(shape, seed, bug) => outcome,
+            outcome = run => outcome,
         }
     });
     // Tasks of crashed nodes may be left; they must not reach into the next run.
@@ -82,7 +87,12 @@ pub(super) fn run_seed(shape: Shape, seed: u64, bug: Bug) -> Result<Report, Stri
     }
 }
 
-async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
+/// A cluster that answers, and the history of its first rows.
+pub(super) async fn started(
+    shape: Shape,
+    seed: u64,
+    bug: Bug,
+) -> Result<(Cluster, History), String> {
     let cluster = Cluster::new(shape, seed, bug);
     cluster.weather(0.0, 3);
     for node in 0..cluster.nodes() {
@@ -100,6 +110,11 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    Ok((cluster, history))
+}
+
+async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
+    let (cluster, history) = started(shape, seed, bug).await?;
     let until = Instant::now() + Duration::from_millis(WORK_MS);
     let clients: Vec<_> = (0..CLIENTS)
         .map(|n| Client::new(&cluster, &history, seed.wrapping_mul(97).wrapping_add(n)))
@@ -161,7 +176,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
 }
 
 /// Lets things go wrong until the clients are done.
-async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
+pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0xfa17);
     while Instant::now() < until {
         let stress = cluster.stress();
@@ -232,7 +247,7 @@ async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
     }
 }
 
-async fn heal(cluster: &Cluster) {
+pub(super) async fn heal(cluster: &Cluster) {
     cluster.heal();
     cluster.weather(0.0, 3);
     for node in 0..cluster.nodes() {

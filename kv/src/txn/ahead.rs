@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use crate::range::{AheadRequest, RowAhead, RowWanted};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{IsolationLevel, Key, Span, Value};
+use crate::txn::api::{IsolationLevel, Key, LockStrength, Span, Value};
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
 
@@ -31,8 +31,8 @@ pub(super) struct Ahead {
     /// As of when the values are.
     read: Timestamp,
     values: BTreeMap<Key, Option<Value>>,
-    /// Rows that are locked for an update, with when they were last written, if ever.
-    locked: BTreeMap<Key, Option<Timestamp>>,
+    /// Rows that are locked: how strongly at least, and when they were last written, if ever.
+    locked: BTreeMap<Key, (LockStrength, Option<Timestamp>)>,
 }
 
 impl Ahead {
@@ -42,15 +42,17 @@ impl Ahead {
         known.then(|| self.values.get(key).cloned()).flatten()
     }
 
-    /// When a row was last written that was locked ahead. It is told once.
-    pub(super) fn take_lock(&mut self, key: &Key) -> Option<Option<Timestamp>> {
-        match self.locked.is_empty() {
-            true => None,
-            false => self.locked.remove(key),
-        }
+    /// When a row was last written that was locked ahead with this strength. It is told once.
+    pub(super) fn take_lock(
+        &mut self,
+        key: &Key,
+        strength: LockStrength,
+    ) -> Option<Option<Timestamp>> {
+        let (held, written) = self.locked.remove(key)?;
+        (held >= strength).then_some(written)
     }
 
-    fn note(&mut self, read: Timestamp, rows: Vec<RowAhead>) {
+    fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<RowAhead>) {
         if self.read != read || self.values.len() > ROWS_MAX {
             self.values.clear();
             self.read = read;
@@ -59,8 +61,8 @@ impl Ahead {
             self.locked.clear();
         }
         for RowAhead { key, value, locked } in rows {
-            if let Some(written) = locked {
-                self.locked.insert(key.clone(), written);
+            if let Some(lock) = weakest.zip(locked) {
+                self.locked.insert(key.clone(), lock);
             }
             self.values.insert(key, value);
         }
@@ -89,7 +91,7 @@ impl Txn {
         }
         let span = route.span();
         // Not under the lock: whoever gives the rows may ask this transaction.
-        let next = rows.take_while(|row| span.contains(&row.key) || !row.locks);
+        let next = rows.take_while(|row| span.contains(&row.key) || !row.locks());
         let next: Vec<_> = next.take(ROWS_MAX).collect();
         let request = self.wanted_of(&span, first, next);
         Some(self.ask_for(route, request).boxed())
@@ -112,7 +114,7 @@ impl Txn {
             let is_known = state.known(key).is_some()
                 || state.ahead.locked.contains_key(key)
                 || !matches!(self.own_write(&state, key), Ok(None));
-            let is_useful = span.contains(key) && (row.locks || !moves) && !is_known;
+            let is_useful = span.contains(key) && (row.locks() || !moves) && !is_known;
             if is_useful && seen.insert(key.clone()) {
                 rows.push(row);
             }
@@ -125,14 +127,19 @@ impl Txn {
     }
 
     async fn ask_for(&self, route: Route, request: AheadRequest) {
-        if request.rows.iter().any(|row| row.locks) {
+        let weakest = request
+            .rows
+            .iter()
+            .filter_map(|row| row.lock.strength())
+            .min();
+        if weakest.is_some() {
             // Before: whatever becomes of this call, they are given back.
             self.inner.state.lock().note_away(&route);
         }
         let read = request.at;
         // Whoever needs them and does not have them asks again, and hears what is wrong.
         if let Ok(found) = self.node().ask_ahead(&route, request).await {
-            self.inner.state.lock().ahead.note(read, found);
+            self.inner.state.lock().ahead.note(read, weakest, found);
         }
     }
 }

@@ -130,9 +130,9 @@ pub enum LockStrength {
     KeyShare,
     /// FOR SHARE.
     Share,
-    /// FOR NO KEY UPDATE.
+    /// FOR NO KEY UPDATE, and writes that remove no key.
     NoKeyUpdate,
-    /// FOR UPDATE, and every write.
+    /// FOR UPDATE, and writes that remove a key.
     Update,
 }
 

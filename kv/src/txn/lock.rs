@@ -140,6 +140,17 @@ impl Txn {
         strength: LockStrength,
         wait: LockWait,
     ) -> Result<Vec<Key>, Error> {
+        let (read, held) = self.acquire(keys, strength, wait).await?;
+        self.compare(read, held).await
+    }
+
+    /// Locks keys, and returns them with the read timestamp, which stays.
+    pub(super) async fn acquire(
+        &self,
+        keys: &[Key],
+        strength: LockStrength,
+        wait: LockWait,
+    ) -> Result<(Timestamp, Vec<Held>), Error> {
         let read = {
             let state = self.inner.state.lock();
             if state.finished {
@@ -168,7 +179,7 @@ impl Txn {
                 left = rest;
                 continue;
             }
-            if let Some(written) = self.locked_ahead(first) {
+            if let Some(written) = self.locked_ahead(first, strength) {
                 held.push((first.clone(), Some(written)));
                 left = rest;
                 continue;
@@ -181,12 +192,12 @@ impl Txn {
             let done = self.lock_some(left, wish, &mut held).boxed().await?;
             left = left.get(done..).unwrap_or_default();
         }
-        self.compare(read, held).await
+        Ok((read, held))
     }
 
-    /// When a row was last written that was locked ahead, for an update: there is nothing stronger.
-    fn locked_ahead(&self, key: &Key) -> Option<Option<Timestamp>> {
-        self.inner.state.lock().ahead.take_lock(key)
+    /// When a row was last written that was locked ahead, at least as strongly.
+    fn locked_ahead(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
+        self.inner.state.lock().ahead.take_lock(key, strength)
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.

@@ -9,7 +9,8 @@
 //!
 //! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED moves its read
 //! timestamp with every statement. Write conflicts are found at every level, and so are changes of
-//! what a caller says its writes rest on ([`Txn::require_catalog`], [`Txn::validate_reads`]).
+//! what a caller says its writes rest on ([`Txn::require_catalog`], [`Txn::validate_reads`],
+//! [`references`]).
 
 mod ahead;
 mod api;
@@ -25,6 +26,7 @@ mod newest;
 mod numbers;
 mod read;
 mod reads;
+mod references;
 mod remembered;
 mod rests;
 mod run;
@@ -43,6 +45,7 @@ pub(crate) use lasting::Entry;
 pub use lasting::LastingLock;
 pub use numbers::RowNumbers;
 pub(crate) use reads::after;
+pub use references::{Referred, Relationship, SpanGuard};
 pub use remembered::Remembered;
 pub use scan::Scan;
 pub use transaction::Txn;

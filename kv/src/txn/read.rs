@@ -34,7 +34,7 @@ impl Txn {
             Some(value) => value,
             None => self.get_stored(key, read).await?,
         };
-        if self.inner.notes_reads() {
+        if self.notes_reads() {
             self.inner.state.lock().reads.add_point(key, read);
         }
         Ok(value)
@@ -124,7 +124,7 @@ impl Txn {
 
     /// Notes what another transaction has read for this one.
     pub fn note_reads(&self, entries: Vec<ReadEntry>) -> Result<(), Error> {
-        if !self.inner.notes_reads() {
+        if !self.notes_reads() {
             return Ok(());
         }
         let mut state = self.inner.state.lock();
@@ -162,7 +162,7 @@ impl Txn {
 
     /// Notes that keys were read, but those that were written here: these are checked anyway.
     pub(super) fn note_gets(&self, keys: &[Key], own: &[bool], read: Timestamp) {
-        if !self.inner.notes_reads() {
+        if !self.notes_reads() {
             return;
         }
         let mut state = self.inner.state.lock();
@@ -302,7 +302,7 @@ impl Txn {
 
     /// Notes that a scan at `at` has passed `span`, wherever it was done.
     pub fn note_scan(&self, span: Span, at: Timestamp) -> Result<(), Error> {
-        if self.inner.notes_reads() {
+        if self.notes_reads() {
             let mut state = self.inner.state.lock();
             if state.finished {
                 return Err(Error::Finished);

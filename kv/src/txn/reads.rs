@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::concurrency::ReadSpan;
+use crate::keys::decode_table_prefix;
 use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
@@ -109,8 +110,19 @@ impl ReadSet {
         self.end_statement();
     }
 
-    fn end_statement(&mut self) {
+    /// What the current statement has read is no longer given up.
+    pub(crate) fn end_statement(&mut self) {
         self.before.append(&mut self.statement);
+        self.bound_before();
+    }
+
+    /// Notes reads that stay when the current statement is run again.
+    pub(crate) fn keep(&mut self, mut entries: Vec<ReadEntry>) {
+        self.before.append(&mut entries);
+        self.bound_before();
+    }
+
+    fn bound_before(&mut self) {
         if self.before.len() >= ENTRIES_MAX {
             join_neighbours(&mut self.before);
         }
@@ -150,10 +162,15 @@ impl ReadSet {
     }
 }
 
-/// Joins entries two by two, in key order.
+/// Joins entries two by two, in key order. Entries of different indexes stay apart while there are few
+/// indexes: a span between them would cover tables that were never read.
 fn join_neighbours(entries: &mut Vec<ReadEntry>) {
     entries.sort_by(|a, b| first(a).cmp(first(b)));
-    let joined = entries.chunks(2).map(|pair| match pair {
+    let index = |entry: &ReadEntry| decode_table_prefix(&mut first(entry).as_ref()).ok();
+    let are_many = entries.chunk_by(|a, b| index(a) == index(b)).count() > ENTRIES_MAX / 4;
+    let groups = entries.chunk_by(|a, b| are_many || index(a) == index(b));
+    let pairs = groups.flat_map(|group| group.chunks(2));
+    let joined = pairs.map(|pair| match pair {
         [a, b] => {
             let span = Span {
                 start: first(a).clone(),
@@ -204,6 +221,18 @@ mod tests {
                 "{n}"
             );
         }
+    }
+
+    #[test]
+    fn joined_reads_cover_no_other_table() {
+        let key =
+            |table, n: u32| [&crate::keys::table_prefix(table, 1)[..], &n.to_be_bytes()].concat();
+        let mut reads = ReadSet::default();
+        reads.add_point(&key(1, 0), Timestamp(1));
+        for n in 0..20_000 {
+            reads.add_point(&key(3, n), Timestamp(1));
+        }
+        assert!(!covers(&reads.take(), &key(2, 0), Timestamp(1)));
     }
 
     #[test]

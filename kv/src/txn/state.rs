@@ -49,6 +49,8 @@ pub(super) struct State {
     pub(super) away: Vec<Route>,
     pub(super) unwritten: Unwritten,
     pub(super) ahead: Ahead,
+    /// Parent keys whose rows are locked and whose removal the commit validates.
+    pub(super) referenced: BTreeSet<Key>,
     pub(super) numbers: Numbers,
     pub(super) finished: bool,
 }

@@ -1,6 +1,7 @@
 //! [`Txn`]: a transaction, its life but for what it reads ([`super::read`]), locks ([`super::lock`]) and
 //! commits ([`super::commit`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -39,6 +40,8 @@ pub struct Txn {
     pub(super) inner: Arc<Inner>,
     /// Its own writes that this handle sees; `None`: all of them.
     pub(super) seen: Option<Arc<WriteView>>,
+    /// Reads through this handle are validated, where those of the transaction are.
+    pub(super) is_validated: bool,
 }
 
 impl Txn {
@@ -94,6 +97,7 @@ impl Txn {
         Ok(Self {
             inner: Arc::new(inner),
             seen: None,
+            is_validated: true,
         })
     }
 
@@ -135,6 +139,7 @@ impl Txn {
             away: Vec::new(),
             unwritten: Unwritten::default(),
             ahead: Ahead::default(),
+            referenced: BTreeSet::new(),
             numbers: Numbers::of(start),
             finished: false,
         };
@@ -153,6 +158,7 @@ impl Txn {
         Self {
             inner: Arc::new(inner),
             seen: None,
+            is_validated: true,
         }
     }
 
@@ -163,6 +169,7 @@ impl Txn {
         Self {
             inner: Arc::clone(&self.inner),
             seen: Some(Arc::new(seen)),
+            is_validated: self.is_validated,
         }
     }
 
@@ -298,7 +305,7 @@ impl Txn {
 
     /// Whether what it reads is noted, to be validated at commit.
     pub fn notes_reads(&self) -> bool {
-        self.inner.notes_reads()
+        self.is_validated && self.inner.notes_reads()
     }
 
     /// Whose its locks are.
@@ -436,6 +443,7 @@ impl Txn {
             return Err(Error::Finished);
         };
         state.writes.restore(&saved.writes);
+        state.referenced.clear();
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
         drop(guard);
         self.inner.release(&released);

@@ -357,7 +357,10 @@ impl Binder<'_> {
                 .iter()
                 .any(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
                 || t.presence.as_ref().is_some_and(|p| p.id() == id);
-            let Some(primary) = table.primary_key().filter(|_| has) else {
+            let Some(primary) = table
+                .primary_key()
+                .filter(|key| has && key.is_always_unique())
+            else {
                 return false;
             };
             primary.columns.iter().all(|k| {

@@ -87,7 +87,14 @@ impl Binder<'_> {
         what: &str,
     ) -> Result<Arc<TableDesc>, SqlError> {
         match self.relation(name)? {
-            Relation::Table(t) if t.kind == RelationKind::Table => Ok(t),
+            Relation::Table(t) if t.kind == RelationKind::Table => {
+                if let Some(named) = self.named.borrow_mut().as_mut()
+                    && t.has_late_checks()
+                {
+                    named.extend(self.cx.catalog.tied_to(&t));
+                }
+                Ok(t)
+            }
             Relation::Table(t) => Err(SqlError::unsupported(format!("{what} view \"{}\"", t.name))),
             Relation::Virtual(v) => Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
@@ -96,8 +103,17 @@ impl Binder<'_> {
         }
     }
 
+    /// The first parameter, of type `from`, as a column of type `to` stores it.
+    pub(crate) fn assigned_parameter(
+        &mut self,
+        from: PgType,
+        to: PgType,
+    ) -> Result<Expr, SqlError> {
+        self.coerce(Expr::Param(0, from), to, Context::Assignment, 0)
+    }
+
     /// What a column gets where no value is given.
-    pub(super) fn default_of(&mut self, t: &TableDesc, position: usize) -> Result<Expr, SqlError> {
+    pub(crate) fn default_of(&mut self, t: &TableDesc, position: usize) -> Result<Expr, SqlError> {
         let c = column(t, position)?;
         // By number, so that neither a new name nor the search path matters.
         let serial = c
@@ -133,7 +149,7 @@ impl Binder<'_> {
     }
 
     /// The expression of a generated column over these columns of the table.
-    pub(super) fn generated(
+    pub(crate) fn generated(
         &mut self,
         t: &TableDesc,
         text: &str,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::foreign_key::{Deferral, ForeignKeyDesc};
 use crate::types::{Oid, PgType};
 
 /// Number of the schema pg_catalog.
@@ -133,9 +134,22 @@ pub struct IndexDesc {
     pub include: Vec<usize>,
     /// COMMENT.
     pub comment: Option<String>,
+    /// When its constraint is checked.
+    #[serde(default, with = "super::stored_only")]
+    pub deferral: Deferral,
 }
 
 impl IndexDesc {
+    /// Whether it is unique at every moment. The entries of a deferrable index are those of a plain one.
+    pub fn is_always_unique(&self) -> bool {
+        self.is_unique() && !self.deferral.is_deferrable()
+    }
+
+    /// Positions of its key columns.
+    pub fn positions(&self) -> Vec<usize> {
+        self.columns.iter().map(|c| c.column).collect()
+    }
+
     /// Whether no two rows may have the same key.
     pub fn is_unique(&self) -> bool {
         !matches!(self.kind, IndexKind::Plain)
@@ -157,16 +171,17 @@ pub struct CheckDesc {
 }
 
 /// What a relation is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RelationKind {
     /// A table.
+    #[default]
     Table,
     /// A view.
     View,
 }
 
 /// A table or view.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableDesc {
     /// Number in pg_class; also the table id in keys.
     pub oid: Oid,
@@ -206,9 +221,51 @@ pub struct TableDesc {
     /// Storage parameters as pg_class shows them, `fillfactor=70`.
     #[serde(default)]
     pub options: Vec<String>,
+    /// FOREIGN KEY constraints.
+    #[serde(default, with = "super::stored_only")]
+    pub foreign_keys: Vec<ForeignKeyDesc>,
+    /// The tables whose foreign keys refer to this one.
+    #[serde(default, with = "super::stored_only")]
+    pub children: Vec<Oid>,
+    /// COMMENT ON CONSTRAINT, by the constraint's number.
+    #[serde(default, with = "super::stored_only")]
+    pub constraint_comments: Vec<(Oid, String)>,
 }
 
 impl TableDesc {
+    /// Number, name and deferral of each constraint.
+    pub fn constraints(&self) -> impl Iterator<Item = (Oid, &str, Deferral)> {
+        let checks = self
+            .checks
+            .iter()
+            .map(|c| (c.oid, &*c.name, Deferral::Never));
+        let keys = self
+            .indexes
+            .iter()
+            .filter_map(|i| Some((i.constraint?, &*i.name, i.deferral)));
+        let foreign = self
+            .foreign_keys
+            .iter()
+            .map(|k| (k.oid, &*k.name, k.deferral));
+        checks.chain(keys).chain(foreign)
+    }
+
+    /// Whether some constraint is checked after a statement has written its rows. PostgreSQL has
+    /// triggers for these.
+    pub fn has_late_checks(&self) -> bool {
+        !self.foreign_keys.is_empty()
+            || !self.children.is_empty()
+            || self.indexes.iter().any(|i| i.deferral.is_deferrable())
+    }
+
+    /// The columns at these positions.
+    pub fn columns_at<'a>(
+        &'a self,
+        positions: &'a [usize],
+    ) -> impl Iterator<Item = &'a ColumnDesc> {
+        positions.iter().filter_map(|p| self.columns.get(*p))
+    }
+
     /// The value of a storage parameter.
     pub fn option(&self, name: &str) -> Option<&str> {
         let mut options = self.options.iter().filter_map(|o| o.split_once('='));

@@ -3,9 +3,11 @@
 
 pub mod cache;
 pub mod desc;
+pub mod foreign_key;
 pub(crate) mod oids;
 pub(crate) mod placement;
 pub(crate) mod rows;
+mod stored_only;
 pub mod virtual_tables;
 
 pub use cache::CatalogCache;

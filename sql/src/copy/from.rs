@@ -14,6 +14,7 @@ use crate::catalog::rows::RowKind;
 use crate::ddl::{column_default, names};
 use crate::error::{SqlError, SqlState};
 use crate::exec::vector::batch_size::BATCH_BYTES;
+use crate::exec::write::ByPosition;
 use crate::exec::{self, ExecContext, interp};
 use crate::parse::Statement;
 use crate::parse::statement::{Copy, CopySubject, Name};
@@ -55,15 +56,6 @@ struct CopyIn {
     rows_bytes: usize,
     tuples: u64,
     count: u64,
-}
-
-/// A row by position in the descriptor.
-struct Positions<'a>(&'a [Datum]);
-
-impl interp::Row for Positions<'_> {
-    fn column(&self, id: ColId) -> Option<Datum> {
-        self.0.get(id.0 as usize).cloned()
-    }
 }
 
 fn shown(text: &str) -> String {
@@ -227,13 +219,13 @@ impl CopyIn {
             }
         }
         for (position, expr) in &self.generated {
-            let value = interp::eval(expr, &Positions(&row), eval, &[])?;
+            let value = interp::eval(expr, &ByPosition(&row), eval, &[])?;
             if let Some(place) = row.get_mut(*position) {
                 *place = value;
             }
         }
         if let Some(filter) = &self.filter
-            && !interp::holds(filter, &Positions(&row), eval, &[])?
+            && !interp::holds(filter, &ByPosition(&row), eval, &[])?
         {
             return Ok(());
         }
@@ -357,6 +349,7 @@ impl CopySink for CopyIn {
         Box::pin(async move {
             let bounds = self.bounds.clone();
             bounds.watched(self.take(None)).await?;
+            bounds.run(exec::integrity::finish(&self.context)).await?;
             Ok(format!("COPY {}", self.count))
         })
     }
@@ -520,9 +513,12 @@ impl Session {
             Some(expr) => Some(over(expr, "COPY FROM WHERE conditions")?),
             None => None,
         };
-        let context = runner.context(&catalog, Arc::from([]));
+        let mut context = runner.context(&catalog, Arc::from([]));
+        context.collect_events(&table);
         self.shared.engine.catalog.hold(&context.txn);
-        context.txn.rest_on(&[RowKind::Table.key(table.oid)]);
+        let tied = catalog.tied_to(&table).into_iter();
+        let rows: Vec<_> = tied.map(|oid| RowKind::Table.key(oid)).collect();
+        context.txn.rest_on(&rows);
         self.transaction().statements += 1;
         Ok(Outcome::CopyIn(Box::new(CopyIn {
             columns: positions,

@@ -10,7 +10,7 @@ use super::names;
 use crate::catalog::desc::{Relation, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::interp;
-use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ObjectKind};
+use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
 use crate::types::{Datum, Oid, io};
 
 /// Position of a live column, `42703` if there is none.
@@ -67,8 +67,29 @@ impl Ddl {
                 format!("\"{}\" is not {article} {expected}", relation.name()),
             ));
         }
+        let renames = |action: &AlterAction| {
+            matches!(
+                action,
+                AlterAction::Rename(_)
+                    | AlterAction::RenameColumn(..)
+                    | AlterAction::RenameConstraint(..)
+                    | AlterAction::SetSchema(_)
+            )
+        };
+        if let Relation::Table(table) = &relation
+            && !alter.actions.iter().all(renames)
+        {
+            self.check_nothing_deferred(table, tag)?;
+        }
         let oid = relation.oid();
-        for action in &alter.actions {
+        // A foreign key may refer to a key that a later action adds.
+        let mut actions: Vec<_> = alter.actions.iter().collect();
+        actions.sort_by_key(|action| match action {
+            AlterAction::AddConstraint(new) => matches!(new.kind, ConstraintKind::ForeignKey(_)),
+            AlterAction::ValidateConstraint(_) | AlterAction::AlterConstraint(..) => true,
+            _ => false,
+        });
+        for action in actions {
             let Some(relation) = self.catalog().relation(oid) else {
                 break;
             };
@@ -115,8 +136,16 @@ impl Ddl {
             AlterAction::RenameConstraint(from, to) => self.rename_constraint(&table, from, to),
             AlterAction::AddConstraint(constraint) => self.add_constraint(&table, constraint).await,
             AlterAction::DropConstraint {
-                name, if_exists, ..
-            } => self.drop_constraint(&table, name, *if_exists).await,
+                name,
+                if_exists,
+                cascade,
+            } => {
+                self.drop_constraint(&table, name, *if_exists, *cascade)
+                    .await
+            }
+            AlterAction::AlterConstraint(name, deferral) => {
+                self.alter_constraint(&table, &name.value, *deferral)
+            }
             AlterAction::SetDefault(name, expr) => self.set_default(&table, name, Some(expr)),
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),
             AlterAction::SetNotNull(name) => self.set_not_null(&table, name).await,
@@ -275,6 +304,7 @@ impl Ddl {
             Err(error) => return Err(error),
         };
         self.drop_views_of_column(table, name, cascade).await?;
+        self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
         let table = &self.table_now(table.oid)?;
         for (_, other) in table.live_columns() {
             if let Some(text) = other.generated.clone()
@@ -345,6 +375,29 @@ impl Ddl {
             self.change.drop_index_storage(table.storage, index.id)?;
         }
         Ok(())
+    }
+
+    /// The table's own foreign keys go with a column. Those that refer to it need CASCADE.
+    fn drop_foreign_keys_of_column(
+        &mut self,
+        table: &TableDesc,
+        position: usize,
+        name: &str,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        for key in table
+            .foreign_keys
+            .iter()
+            .filter(|key| key.columns.contains(&position))
+        {
+            self.remove_foreign_key(table.oid, key.oid)?;
+        }
+        let column = format!("column {name} of table {}", table.name);
+        self.drop_references(table, (&column, &column), cascade, |key| {
+            let mut indexes = table.indexes.iter();
+            key.parent_columns.contains(&position)
+                || indexes.any(|i| i.oid == key.parent_index && i.include.contains(&position))
+        })
     }
 
     /// Views that use a column go with it (CASCADE) or keep it.

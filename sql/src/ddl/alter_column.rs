@@ -218,7 +218,8 @@ impl Ddl {
         }
         // Without its modifier: what is too long for the column is refused, and not cut.
         let cast = format!("CAST(({source}) AS {})", format_type(PgType::new(ty.oid)));
-        self.rewrite(table, new, &[(position, cast)]).await
+        self.rewrite(table, new, &[(position, cast)]).await?;
+        self.recheck_foreign_keys(table.oid, position).await
     }
 
     pub(crate) async fn add_identity(

@@ -98,12 +98,17 @@ impl Change {
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         self.touch()?;
         table.version += 1;
+        table.children = self.children_of(&table);
+        let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
+        table
+            .constraint_comments
+            .retain(|(oid, _)| constraints.contains(oid));
         self.txn
             .put(RowKind::Table.key(table.oid), rows::encode(&table)?)?;
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.put_rule(old.as_deref(), Some(&table))?;
-        if let Some(old) = old {
-            self.remove_names(&old);
+        if let Some(old) = &old {
+            self.remove_names(old);
         }
         self.snapshot
             .names
@@ -117,7 +122,30 @@ impl Change {
         }
         let table = Arc::new(table);
         self.snapshot.tables.insert(table.oid, Arc::clone(&table));
+        for version in old.iter().chain([&table]) {
+            self.update_parents(version)?;
+        }
         Ok(table)
+    }
+
+    /// The tables with a foreign key to this one, which may be newer than the snapshot's.
+    fn children_of(&self, table: &TableDesc) -> Vec<Oid> {
+        let others = self.snapshot.tables.values().filter(|t| t.oid != table.oid);
+        let all = others.map(Arc::as_ref).chain([table]);
+        let children = all.filter(|t| t.foreign_keys.iter().any(|key| key.parent == table.oid));
+        children.map(|child| child.oid).collect()
+    }
+
+    /// Writes those parents of a table whose list of children is outdated.
+    fn update_parents(&mut self, child: &TableDesc) -> Result<(), SqlError> {
+        for key in &child.foreign_keys {
+            if let Some(parent) = self.snapshot.tables.get(&key.parent)
+                && parent.children != self.children_of(parent)
+            {
+                self.put_table(TableDesc::clone(parent))?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the placement rule that the store knows of a table's keys in step with the table.
@@ -159,6 +187,7 @@ impl Change {
         self.put_rule(Some(table), None)?;
         self.remove_names(table);
         self.snapshot.tables.remove(&table.oid);
+        self.update_parents(table)?;
         if table.kind == RelationKind::Table {
             let gone = Gone {
                 schema_name: table.schema_name.clone(),

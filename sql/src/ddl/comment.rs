@@ -56,25 +56,15 @@ impl Ddl {
             CommentTarget::Constraint(name, table) => {
                 let table = self.table(table)?;
                 let mut new = TableDesc::clone(&table);
-                let index = new
-                    .indexes
-                    .iter_mut()
-                    .find(|i| i.constraint.is_some() && i.name == name.value);
-                match index {
-                    Some(index) => Arc::make_mut(index).comment = text,
-                    None if table.checks.iter().any(|c| c.name == name.value) => {
-                        return Err(SqlError::unsupported("COMMENT ON a CHECK constraint"));
-                    }
-                    None => {
-                        return Err(SqlError::new(
-                            SqlState::UNDEFINED_OBJECT,
-                            format!(
-                                "constraint \"{}\" for table \"{}\" does not exist",
-                                name.value, table.name
-                            ),
-                        ));
-                    }
-                }
+                let Some((oid, ..)) = table.constraints().find(|(_, n, _)| *n == name.value) else {
+                    let message = format!(
+                        "constraint \"{}\" for table \"{}\" does not exist",
+                        name.value, table.name
+                    );
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+                };
+                new.constraint_comments.retain(|(known, _)| *known != oid);
+                new.constraint_comments.extend(text.map(|text| (oid, text)));
                 self.change.put_table(new)?;
             }
             CommentTarget::Database(_) => {

@@ -10,6 +10,7 @@ use super::index::NewIndex;
 use super::names::{self, ident_position};
 use super::options;
 use crate::catalog::desc::{CheckDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{Constraint, ConstraintKind};
@@ -17,7 +18,8 @@ use crate::parse::statement::{Constraint, ConstraintKind};
 /// Id of the primary storage among the indexes of a table.
 pub(crate) const PRIMARY_STORAGE: u32 = 1;
 
-fn taken(table: &str, name: &str) -> SqlError {
+/// `42710`.
+pub(crate) fn taken(table: &str, name: &str) -> SqlError {
     SqlError::new(
         SqlState::DUPLICATE_OBJECT,
         format!("constraint \"{name}\" for relation \"{table}\" already exists"),
@@ -58,6 +60,35 @@ pub(crate) fn key_columns(
     Ok(positions)
 }
 
+/// The index that a PRIMARY KEY or UNIQUE constraint asks for.
+fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<NewIndex, SqlError> {
+    let (columns, include, kind, what, nulls_not_distinct) = match &constraint.kind {
+        ConstraintKind::PrimaryKey { columns, include } => {
+            (columns, include, IndexKind::Primary, "primary key", false)
+        }
+        ConstraintKind::Unique {
+            columns,
+            include,
+            nulls_not_distinct,
+        } => (
+            columns,
+            include,
+            IndexKind::UniqueConstraint,
+            "unique",
+            *nulls_not_distinct,
+        ),
+        _ => return Err(SqlError::internal("a constraint without an index")),
+    };
+    Ok(NewIndex {
+        name: constraint.name.as_ref().map(|n| n.value.clone()),
+        columns: key_columns(table, columns, what)?,
+        include: key_columns(table, include, what)?,
+        kind,
+        nulls_not_distinct,
+        deferral: constraint.deferral,
+    })
+}
+
 impl Ddl {
     /// The constraints of a table that is being created: there are no rows to look at.
     pub(crate) async fn add_first_constraints(
@@ -73,70 +104,57 @@ impl Ddl {
         let (primary, others): (Vec<_>, Vec<_>) = constraints.iter().partition(is_primary);
         for constraint in primary.iter().chain(&others) {
             options::check_index(&constraint.options)?;
-            let mut used: Vec<String> = vec![table.name.clone()];
-            used.extend(table.indexes.iter().map(|i| i.name.clone()));
             match &constraint.kind {
-                ConstraintKind::PrimaryKey { columns, include } => {
-                    let new = NewIndex {
-                        name: constraint.name.as_ref().map(|n| n.value.clone()),
-                        columns: key_columns(table, columns, "primary key")?,
-                        include: key_columns(table, include, "primary key")?,
-                        kind: IndexKind::Primary,
-                        nulls_not_distinct: false,
-                    };
-                    for position in &new.columns {
-                        if let Some(column) = table.columns.get_mut(*position) {
-                            column.not_null = true;
-                        }
-                    }
-                    table.storage_key.clone_from(&new.columns);
-                    let index = self
-                        .constraint_index(table, new, PRIMARY_STORAGE, &used)
-                        .await?;
-                    table.indexes.push(Arc::new(index));
-                }
-                ConstraintKind::Unique {
-                    columns,
-                    include,
-                    nulls_not_distinct,
-                } => {
-                    let positions = key_columns(table, columns, "unique")?;
-                    let same = |i: &Arc<IndexDesc>| {
-                        i.columns
-                            .iter()
-                            .map(|c| c.column)
-                            .eq(positions.iter().copied())
-                    };
-                    if constraint.name.is_none()
-                        && include.is_empty()
-                        && !*nulls_not_distinct
-                        && table.indexes.iter().any(same)
-                    {
-                        continue;
-                    }
-                    let new = NewIndex {
-                        name: constraint.name.as_ref().map(|n| n.value.clone()),
-                        columns: positions,
-                        include: key_columns(table, include, "unique")?,
-                        kind: IndexKind::UniqueConstraint,
-                        nulls_not_distinct: *nulls_not_distinct,
-                    };
-                    let id = table.next_index;
-                    table.next_index += 1;
-                    let index = self.constraint_index(table, new, id, &used).await?;
-                    table.indexes.push(Arc::new(index));
+                ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
+                    let new = new_key(table, constraint)?;
+                    self.add_first_key(table, new).await?;
                 }
                 ConstraintKind::Check(expr) => {
                     let check = self.new_check(table, constraint, expr).await?;
                     table.checks.push(check);
                 }
-                other => return Err(refused(other)),
+                // They follow when the table exists, since they may refer to it.
+                ConstraintKind::ForeignKey(_) => {}
+                ConstraintKind::UsingIndex { .. } => {
+                    let message = "cannot use an existing index in CREATE TABLE";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
             }
         }
         if table.storage_key.is_empty() {
             table.storage_key = vec![table.columns.len()];
             table.columns.push(row_id_column());
         }
+        Ok(())
+    }
+
+    /// A PRIMARY KEY or UNIQUE constraint of a table that is being created.
+    async fn add_first_key(
+        &mut self,
+        table: &mut TableDesc,
+        new: NewIndex,
+    ) -> Result<(), SqlError> {
+        let is_plain = new.name.is_none() && new.include.is_empty() && !new.nulls_not_distinct;
+        let same = |i: &Arc<IndexDesc>| i.positions() == new.columns && i.deferral == new.deferral;
+        if is_plain && table.indexes.iter().any(same) {
+            return Ok(());
+        }
+        let is_primary = new.kind == IndexKind::Primary;
+        for (position, column) in table.columns.iter_mut().enumerate() {
+            column.not_null |= is_primary && new.columns.contains(&position);
+        }
+        // Rows cannot lie under a key that two of them may share for a while.
+        let id = if is_primary && !new.deferral.is_deferrable() {
+            table.storage_key.clone_from(&new.columns);
+            PRIMARY_STORAGE
+        } else {
+            table.next_index += 1;
+            table.next_index - 1
+        };
+        let mut used = vec![table.name.clone()];
+        used.extend(table.indexes.iter().map(|i| i.name.clone()));
+        let index = self.constraint_index(table, new, id, &used).await?;
+        table.indexes.push(Arc::new(index));
         Ok(())
     }
 
@@ -236,6 +254,7 @@ impl Ddl {
             nulls_not_distinct: new.nulls_not_distinct,
             include: new.include,
             comment: None,
+            deferral: new.deferral,
         })
     }
 
@@ -246,7 +265,7 @@ impl Ddl {
         constraint: &Constraint,
     ) -> Result<(), SqlError> {
         options::check_index(&constraint.options)?;
-        let (columns, include, kind, nulls_not_distinct) = match &constraint.kind {
+        let index = match &constraint.kind {
             ConstraintKind::Check(expr) => {
                 let mut check = self.new_check(table, constraint, expr).await?;
                 check.not_valid = constraint.not_valid;
@@ -258,48 +277,30 @@ impl Ddl {
                 self.change.put_table(new)?;
                 return Ok(());
             }
-            ConstraintKind::PrimaryKey { columns, include } => {
-                if table.primary_key().is_some() {
-                    return Err(many_primary(&table.name));
-                }
-                (
-                    key_columns(table, columns, "primary key")?,
-                    key_columns(table, include, "primary key")?,
-                    IndexKind::Primary,
-                    false,
-                )
+            ConstraintKind::PrimaryKey { .. } if table.primary_key().is_some() => {
+                return Err(many_primary(&table.name));
             }
-            ConstraintKind::Unique {
-                columns,
-                include,
-                nulls_not_distinct,
-            } => (
-                key_columns(table, columns, "unique")?,
-                key_columns(table, include, "unique")?,
-                IndexKind::UniqueConstraint,
-                *nulls_not_distinct,
-            ),
+            ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
+                new_key(table, constraint)?
+            }
             ConstraintKind::UsingIndex { primary, index } => {
                 return self.adopt_index(table, constraint, *primary, index).await;
             }
-            other => return Err(refused(other)),
+            ConstraintKind::ForeignKey(def) => {
+                return self
+                    .add_foreign_key(table.oid, constraint, def, constraint.not_valid)
+                    .await;
+            }
         };
         let mut new = TableDesc::clone(table);
-        if kind == IndexKind::Primary {
-            for position in &columns {
+        if index.kind == IndexKind::Primary {
+            for position in &index.columns {
                 self.validate_not_null(table, *position).await?;
                 if let Some(column) = new.columns.get_mut(*position) {
                     column.not_null = true;
                 }
             }
         }
-        let index = NewIndex {
-            name: constraint.name.as_ref().map(|n| n.value.clone()),
-            columns,
-            include,
-            kind,
-            nulls_not_distinct,
-        };
         let id = new.next_index;
         new.next_index += 1;
         let index = self.constraint_index(table, index, id, &[]).await?;
@@ -339,26 +340,18 @@ impl Ddl {
         table: &Arc<TableDesc>,
         name: &Ident,
     ) -> Result<(), SqlError> {
+        if let Some(key) = table.foreign_keys.iter().find(|key| key.name == name.value) {
+            let valid = ForeignKeyDesc {
+                not_valid: false,
+                ..key.clone()
+            };
+            return match key.not_valid {
+                true => self.put_foreign_key(table.oid, valid).await,
+                false => Ok(()),
+            };
+        }
         let Some(position) = table.checks.iter().position(|c| c.name == name.value) else {
-            let key = |i: &Arc<IndexDesc>| i.constraint.is_some() && i.name == name.value;
-            return Err(if table.indexes.iter().any(key) {
-                SqlError::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!(
-                        "constraint \"{}\" of relation \"{}\" is not a foreign key or check \
-                         constraint",
-                        name.value, table.name
-                    ),
-                )
-            } else {
-                SqlError::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!(
-                        "constraint \"{}\" of relation \"{}\" does not exist",
-                        name.value, table.name
-                    ),
-                )
-            });
+            return Err(no_constraint(table, &name.value, "a foreign key or check"));
         };
         let mut new = TableDesc::clone(table);
         let Some(check) = new.checks.get_mut(position).filter(|c| c.not_valid) else {
@@ -432,7 +425,13 @@ impl Ddl {
             );
             adopted.name.clone_from(&to.value);
         }
-        let columns: Vec<usize> = adopted.columns.iter().map(|c| c.column).collect();
+        if constraint.deferral.is_deferrable() {
+            (adopted.id, adopted.deferral) = (new.next_index, constraint.deferral);
+            new.next_index += 1;
+            self.rebuild_as_deferrable(table, index.id, &adopted)
+                .await?;
+        }
+        let columns = adopted.positions();
         *index = Arc::new(adopted);
         if primary {
             for position in columns {
@@ -444,6 +443,27 @@ impl Ddl {
         }
         self.change.put_table(new)?;
         Ok(())
+    }
+
+    /// Replaces the entries of the index `old` by those of a deferrable one, which have other keys.
+    async fn rebuild_as_deferrable(
+        &mut self,
+        table: &TableDesc,
+        old: u32,
+        new: &IndexDesc,
+    ) -> Result<(), SqlError> {
+        if self
+            .catalog()
+            .references_to(table)
+            .any(|(_, key)| key.parent_index == new.oid)
+        {
+            return Err(SqlError::unsupported(
+                "DEFERRABLE for an index that a foreign key uses",
+            ));
+        }
+        let context = self.runner.context(&self.change.published(), Arc::from([]));
+        exec::backfill_index(table, new, &context).await?;
+        self.change.drop_index_storage(table.storage, old)
     }
 
     /// Fails with 23502 when a row has NULL in a column.
@@ -482,7 +502,12 @@ impl Ddl {
         table: &Arc<TableDesc>,
         name: &Ident,
         if_exists: bool,
+        cascade: bool,
     ) -> Result<(), SqlError> {
+        if let Some(key) = table.foreign_keys.iter().find(|key| key.name == name.value) {
+            self.check_nothing_deferred(&*self.table_now(key.parent)?, "ALTER TABLE")?;
+            return self.remove_foreign_key(table.oid, key.oid);
+        }
         let mut new = TableDesc::clone(table);
         if let Some(position) = new.checks.iter().position(|c| c.name == name.value) {
             new.checks.remove(position);
@@ -509,7 +534,7 @@ impl Ddl {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
-        self.remove_index(table, &index).await
+        self.remove_index(table, &index, cascade).await
     }
 
     /// Takes an index out of a table. Rows that lie in its order move to a storage of their own.
@@ -517,7 +542,17 @@ impl Ddl {
         &mut self,
         table: &Arc<TableDesc>,
         index: &IndexDesc,
+        cascade: bool,
     ) -> Result<(), SqlError> {
+        let on = format!("index {}", index.name);
+        let dropped = match index.constraint {
+            Some(_) => self.constraint_text(table, &index.name),
+            None => on.clone(),
+        };
+        self.drop_references(table, (&dropped, &on), cascade, |key| {
+            key.parent_index == index.oid
+        })?;
+        let table = &self.table_now(table.oid)?;
         let mut new = TableDesc::clone(table);
         new.indexes.retain(|i| i.oid != index.oid);
         if index.id != PRIMARY_STORAGE {
@@ -538,10 +573,14 @@ fn many_primary(table: &str) -> SqlError {
     )
 }
 
-fn refused(kind: &ConstraintKind) -> SqlError {
-    SqlError::unsupported(match kind {
-        ConstraintKind::ForeignKey { .. } => "FOREIGN KEY constraint",
-        ConstraintKind::Exclude => "EXCLUDE constraint",
-        _ => "this constraint",
-    })
+/// The error for a name that is no constraint of the table, or not `wanted` ("a foreign key").
+pub(crate) fn no_constraint(table: &TableDesc, name: &str, wanted: &str) -> SqlError {
+    let what = format!("constraint \"{name}\" of relation \"{}\"", table.name);
+    match names::constraint_names(table).contains(&name) {
+        true => SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{what} is not {wanted} constraint"),
+        ),
+        false => SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{what} does not exist")),
+    }
 }

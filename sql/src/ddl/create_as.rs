@@ -66,6 +66,7 @@ impl Ddl {
             depends: Vec::new(),
             comment: None,
             options: options::of_new_table(&create.options)?,
+            ..TableDesc::default()
         };
         let table = self.change.put_table(table)?;
         self.warn_of_places(&table);

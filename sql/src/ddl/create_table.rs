@@ -9,9 +9,11 @@ use crate::bind::resolve_type;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Identity, RelationKind, TableDesc};
+use crate::catalog::foreign_key::Deferral;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
-    ColumnDef, Constraint, CreateTable, IdentityDef, LikeClause, SequenceOptions, TableElement,
+    ColumnDef, Constraint, ConstraintKind, CreateTable, IdentityDef, LikeClause, SequenceOptions,
+    TableElement,
 };
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, format_type};
@@ -164,18 +166,12 @@ impl Ddl {
             schema,
             schema_name,
             kind: RelationKind::Table,
-            version: 0,
-            columns: Vec::new(),
-            storage_key: Vec::new(),
             storage: oid.0,
-            indexes: Vec::new(),
             next_index: 2,
-            checks: Vec::new(),
             owner: POSTGRES_ROLE,
-            view: None,
-            depends: Vec::new(),
             comment: None,
             options: options::of_new_table(&create.options)?,
+            ..TableDesc::default()
         };
         let mut constraints: Vec<Constraint> = Vec::new();
         let mut wanted = Vec::new();
@@ -208,6 +204,11 @@ impl Ddl {
         self.add_sequences(&mut table, wanted).await?;
         self.add_first_constraints(&mut table, &constraints).await?;
         let table = self.change.put_table(table)?;
+        for constraint in &constraints {
+            if let ConstraintKind::ForeignKey(def) = &constraint.kind {
+                self.add_foreign_key(oid, constraint, def, false).await?;
+            }
+        }
         self.warn_of_places(&table);
         Ok(TAG)
     }
@@ -387,9 +388,8 @@ impl Ddl {
             for check in &source.checks {
                 constraints.push(Constraint {
                     name: Some(ident(&check.name)),
-                    kind: crate::parse::statement::ConstraintKind::Check(crate::parse::expression(
-                        &check.expr,
-                    )?),
+                    kind: ConstraintKind::Check(crate::parse::expression(&check.expr)?),
+                    deferral: Deferral::Never,
                     not_valid: false,
                     options: Vec::new(),
                 });
@@ -397,16 +397,16 @@ impl Ddl {
         }
         if like.indexes {
             use crate::catalog::desc::IndexKind;
-            use crate::parse::statement::ConstraintKind;
-            let mut add = |kind| {
-                constraints.push(Constraint {
-                    name: None,
-                    kind,
-                    not_valid: false,
-                    options: Vec::new(),
-                });
-            };
             for index in &source.indexes {
+                let mut add = |kind| {
+                    constraints.push(Constraint {
+                        name: None,
+                        kind,
+                        not_valid: false,
+                        options: Vec::new(),
+                        deferral: index.deferral,
+                    });
+                };
                 let name = |p: &usize| source.columns.get(*p).map(|c| ident(&c.name));
                 let columns = index
                     .columns

@@ -8,6 +8,7 @@ use super::names;
 use crate::catalog::desc::{
     INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, RelationKind, TableDesc,
 };
+use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
 use crate::types::Oid;
@@ -46,7 +47,7 @@ impl Ddl {
             for relation in relations {
                 if let Relation::Index(table, index) = relation {
                     let table = self.table_now(table.oid)?;
-                    self.drop_index(&table, &index).await?;
+                    self.drop_index(&table, &index, drop.cascade).await?;
                 }
             }
             return Ok(tag);
@@ -143,6 +144,13 @@ impl Ddl {
                 }
                 continue;
             }
+            if let Relation::Table(table) = &relation {
+                for (child, key) in self.catalog().references_to(table) {
+                    if !gone.contains(&child.oid) {
+                        lines.push((self.constraint_text(child, &key.name), on.clone()));
+                    }
+                }
+            }
             for view in self.dependent_views(relation.oid()) {
                 if gone.insert(view.oid) {
                     let view = Relation::View(view);
@@ -209,6 +217,43 @@ impl Ddl {
         Ok(())
     }
 
+    /// A constraint as messages about dependencies name it.
+    pub(crate) fn constraint_text(&self, table: &Arc<TableDesc>, name: &str) -> String {
+        let table = self.shown(&Relation::Table(Arc::clone(table)));
+        format!("constraint {name} on table {table}")
+    }
+
+    /// Drops the foreign keys that need a part of `parent`, or fails without `cascade`. `dropped` is what
+    /// the statement drops, `on` what they depend on.
+    pub(crate) fn drop_references(
+        &mut self,
+        parent: &TableDesc,
+        (dropped, on): (&str, &str),
+        cascade: bool,
+        depends: impl Fn(&ForeignKeyDesc) -> bool,
+    ) -> Result<(), SqlError> {
+        let (keys, lines): (Vec<_>, Vec<_>) = self
+            .catalog()
+            .references_to(parent)
+            .filter(|(_, key)| depends(key))
+            .map(|(child, key)| ((child.oid, key.oid), self.constraint_text(child, &key.name)))
+            .unzip();
+        if !keys.is_empty() && !cascade {
+            let details: Vec<_> = lines
+                .iter()
+                .map(|l| format!("{l} depends on {on}"))
+                .collect();
+            let message = format!("cannot drop {dropped} because other objects depend on it");
+            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
+            return Err(error
+                .with_detail(details.join("\n"))
+                .with_hint(CASCADE_HINT));
+        }
+        self.cascade_notice(lines);
+        keys.into_iter()
+            .try_for_each(|(child, key)| self.remove_foreign_key(child, key))
+    }
+
     /// "drop cascades to ..."
     fn cascade_notice(&mut self, what: Vec<String>) {
         match what.as_slice() {
@@ -254,10 +299,18 @@ impl Ddl {
         Ok(())
     }
 
-    /// Removes one relation with the sequences that its columns own.
+    /// Removes one relation with the sequences that its columns own and the foreign keys that refer to it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table)) => {
+                self.check_nothing_deferred(&table, "DROP TABLE")?;
+                let references = self.catalog().references_to(&table);
+                let references: Vec<_> = references
+                    .map(|(child, key)| (child.oid, key.oid))
+                    .collect();
+                for (child, key) in references {
+                    self.remove_foreign_key(child, key)?;
+                }
                 let owned: Vec<_> = self
                     .catalog()
                     .sequences

@@ -7,6 +7,7 @@ use sqlparser::ast::Expr;
 use super::execute::Ddl;
 use super::{names, options};
 use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::foreign_key::Deferral;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CreateIndex;
 use crate::types::{Oid, format_type};
@@ -18,6 +19,7 @@ pub(crate) struct NewIndex {
     pub(crate) include: Vec<usize>,
     pub(crate) kind: IndexKind,
     pub(crate) nulls_not_distinct: bool,
+    pub(crate) deferral: Deferral,
 }
 
 /// Refuses columns of types without an order.
@@ -60,6 +62,7 @@ impl Ddl {
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE INDEX";
         let table = self.table(&create.table)?;
+        self.check_nothing_deferred(&table, TAG)?;
         options::check_index(&create.options)?;
         match create.method.as_deref() {
             None | Some("btree") => {}
@@ -157,6 +160,7 @@ impl Ddl {
             nulls_not_distinct: create.nulls_not_distinct,
             include,
             comment: None,
+            deferral: Deferral::Never,
         };
         new.next_index += 1;
         self.publish_index(&table, new, index).await?;
@@ -168,6 +172,7 @@ impl Ddl {
         &mut self,
         table: &Arc<TableDesc>,
         index: &IndexDesc,
+        cascade: bool,
     ) -> Result<(), SqlError> {
         if index.constraint.is_some() {
             return Err(SqlError::new(
@@ -182,6 +187,6 @@ impl Ddl {
                 index.name, table.name
             )));
         }
-        self.remove_index(table, index).await
+        self.remove_index(table, index, cascade).await
     }
 }

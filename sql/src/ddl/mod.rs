@@ -14,6 +14,7 @@ mod create_table;
 mod drop;
 mod execute;
 mod expression;
+mod foreign_key;
 mod index;
 pub(crate) mod names;
 mod options;

@@ -230,18 +230,7 @@ pub(crate) fn index_columns(columns: &[&str]) -> String {
 
 /// All names of constraints of a table.
 pub(crate) fn constraint_names(table: &TableDesc) -> Vec<&str> {
-    table
-        .checks
-        .iter()
-        .map(|c| c.name.as_str())
-        .chain(
-            table
-                .indexes
-                .iter()
-                .filter(|i| i.constraint.is_some())
-                .map(|i| i.name.as_str()),
-        )
-        .collect()
+    table.constraints().map(|(_, name, _)| name).collect()
 }
 
 /// A possibly qualified name for internal statements.

@@ -160,13 +160,20 @@ impl Ddl {
                 ),
             ));
         }
-        if let Some(index) = table.indexes.iter().find(|i| i.name == from.value) {
+        if let Some(index) = table
+            .indexes
+            .iter()
+            .find(|i| i.constraint.is_some() && i.name == from.value)
+        {
             self.change.check_free(table.schema, &to.value)?;
             return self.rename_index(table, &Arc::clone(index), to);
         }
         let mut new = TableDesc::clone(table);
         for check in new.checks.iter_mut().filter(|c| c.name == from.value) {
             check.name.clone_from(&to.value);
+        }
+        for key in new.foreign_keys.iter_mut().filter(|k| k.name == from.value) {
+            key.name.clone_from(&to.value);
         }
         self.change.put_table(new)?;
         Ok(())

@@ -57,6 +57,10 @@ impl Ddl {
             }
             exec::insert_in_batches(&new, rows, &context).await?;
         }
+        // Their entries are written already, but nothing has looked for duplicates.
+        for index in new.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
+            exec::backfill_index(&new, index, &context).await?;
+        }
         self.change.drop_storage(old.storage)
     }
 }

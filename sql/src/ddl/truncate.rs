@@ -23,7 +23,9 @@ impl Ddl {
                 }
             }
         }
+        self.add_children(&mut tables, truncate.cascade)?;
         for table in tables {
+            self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
             new.storage = self.new_oid().await?.0;
             // There are no rows any more that lack a column.
@@ -51,5 +53,37 @@ impl Ddl {
             }
         }
         Ok("TRUNCATE TABLE")
+    }
+
+    /// Adds the tables that refer to these, or fails without `cascade`.
+    fn add_children(
+        &mut self,
+        tables: &mut Vec<Arc<TableDesc>>,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        let mut next = 0;
+        while let Some(parent) = tables.get(next).map(Arc::clone) {
+            next += 1;
+            for oid in &parent.children {
+                if tables.iter().any(|table| table.oid == *oid) {
+                    continue;
+                }
+                let child = self.table_now(*oid)?;
+                let name = &child.name;
+                if !cascade {
+                    let message = "cannot truncate a table referenced in a foreign key constraint";
+                    let hint = format!(
+                        "Truncate table \"{name}\" at the same time, or use TRUNCATE ... CASCADE."
+                    );
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_detail(format!("Table \"{name}\" references \"{}\".", parent.name))
+                        .with_hint(hint));
+                }
+                let message = format!("truncate cascades to table \"{name}\"");
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                tables.push(child);
+            }
+        }
+        Ok(())
     }
 }

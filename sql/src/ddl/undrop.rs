@@ -39,10 +39,12 @@ impl Ddl {
         self.take_names(&old)?;
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
+        table.foreign_keys.clear();
         self.take_back_sequences(&reader, &past, &old).await?;
         let table = self.change.put_table(table)?;
         self.runner.txn.delete(rows::gone_key(old.oid))?;
         self.copy_keys(&reader, old.storage, table.storage).await?;
+        self.take_back_foreign_keys(&old).await?;
         Ok("UNDROP TABLE")
     }
 

@@ -72,16 +72,12 @@ impl Ddl {
             kind: RelationKind::View,
             version: replaced.as_ref().map_or(0, |v| v.version),
             columns,
-            storage_key: Vec::new(),
-            storage: 0,
-            indexes: Vec::new(),
             next_index: 2,
-            checks: Vec::new(),
             owner: POSTGRES_ROLE,
             view: Some(text),
             depends,
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
-            options: Vec::new(),
+            ..TableDesc::default()
         })?;
         Ok(TAG)
     }

@@ -11,6 +11,7 @@ use datafusion::prelude::SessionConfig;
 use parking_lot::{Mutex, RwLock};
 use pontoon_kv::{Db, Txn};
 
+use crate::bind::BindContext;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use crate::error::SqlError;
@@ -18,6 +19,7 @@ use crate::table::Layout;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
+use super::integrity::{Deferred, Events};
 use super::memory::QueryMemory;
 use super::remote::{Account, Fellows, Number};
 use super::spill::SpillFiles;
@@ -45,9 +47,29 @@ pub struct ExecContext {
     pub broadcast_max: usize,
     /// Keeps account of those parts, where somebody wants to see what becomes of them.
     pub account: Option<Arc<Account>>,
+    /// The checks that wait for the end of the transaction.
+    pub deferred: Arc<Deferred>,
+    /// What is checked at the end of the statement; `None` where nothing is.
+    pub events: Option<Arc<Events>>,
 }
 
 impl ExecContext {
+    /// Prepares for a statement that writes this table and ends with [`super::integrity::finish`].
+    pub(crate) fn collect_events(&mut self, table: &TableDesc) {
+        self.events = table.has_late_checks().then(Arc::default);
+    }
+
+    /// What the expressions of descriptors are bound with.
+    pub(crate) fn for_stored_expressions(&self) -> BindContext<'_> {
+        BindContext {
+            catalog: &self.catalog,
+            search_path: &[],
+            params: &[],
+            eval: self.eval.as_ref(),
+            virtual_table: |_, _| None,
+        }
+    }
+
     /// The layout of a table's rows.
     pub fn layout(&self, table: &TableDesc) -> Result<Arc<Layout>, SqlError> {
         self.runtime.layout(table, self.eval.as_ref())

@@ -9,6 +9,7 @@ pub mod context;
 pub mod error;
 pub mod explain;
 mod explain_dist;
+pub mod integrity;
 pub mod interp;
 pub mod memory;
 pub mod prepared;
@@ -40,19 +41,33 @@ use crate::error::SqlError;
 ///
 /// An error for which [`is_rerun`] holds asks the caller to run the whole statement again: its
 /// transaction has moved to a newer snapshot. Nothing was written then.
-pub async fn execute(executable: &Executable, cx: ExecContext) -> Result<Outcome, SqlError> {
+pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Outcome, SqlError> {
+    let written = match &executable.statement {
+        BoundStatement::Query(_) => None,
+        BoundStatement::Insert(insert) => Some(&insert.table),
+        BoundStatement::Update(update) => Some(&update.table),
+        BoundStatement::Delete(delete) => Some(&delete.table),
+    };
+    if let Some(table) = written {
+        cx.collect_events(table);
+    }
     if cx.fast_path
         && let Some(point) = executable.point()
         && let Some(outcome) = crate::point::run(point, &cx).await?
     {
+        if cx.events.is_some() {
+            integrity::finish(&cx).await?;
+        }
         return Ok(outcome);
     }
-    match &executable.statement {
-        BoundStatement::Query(query) => query::run(query, executable, cx).await,
-        BoundStatement::Insert(insert) => write::insert(insert, executable, cx).await,
-        BoundStatement::Update(update) => write::update(update, executable, cx).await,
-        BoundStatement::Delete(delete) => write::delete(delete, executable, cx).await,
-    }
+    let outcome = match &executable.statement {
+        BoundStatement::Query(query) => return query::run(query, executable, cx).await,
+        BoundStatement::Insert(insert) => write::insert(insert, executable, cx.clone()).await?,
+        BoundStatement::Update(update) => write::update(update, executable, cx.clone()).await?,
+        BoundStatement::Delete(delete) => write::delete(delete, executable, cx.clone()).await?,
+    };
+    integrity::finish(&cx).await?;
+    Ok(outcome)
 }
 
 /// The rows that a statement will read by their keys and perhaps lock; `None` when that cannot be told without

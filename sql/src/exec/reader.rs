@@ -134,6 +134,7 @@ impl RowReader {
             let Some(span) = self.spans.pop_front() else {
                 return Ok(None);
             };
+            crate::interrupt::check()?;
             let mut options = self.options.clone();
             if self.through_index {
                 options.batch_rows = options.batch_rows.min(GET_BATCH);

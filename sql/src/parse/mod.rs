@@ -1,6 +1,7 @@
 //! From text to syntax: PostgreSQL's lexical rules and grammar, with the trees of the sqlparser
 //! crate for queries and expressions and own structs for all other statements.
 
+mod constraint;
 mod cursor;
 pub mod depth;
 mod dml;

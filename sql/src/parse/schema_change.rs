@@ -3,6 +3,7 @@
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
 use super::statement::Name;
+use crate::catalog::foreign_key::{Deferral, ReferentialAction};
 
 /// CREATE TABLE.
 #[derive(Debug, Clone)]
@@ -99,6 +100,27 @@ pub struct Constraint {
     pub not_valid: bool,
     /// WITH (...), of the index behind it.
     pub options: Vec<StorageOption>,
+    /// DEFERRABLE, INITIALLY.
+    pub deferral: Deferral,
+}
+
+/// FOREIGN KEY or REFERENCES.
+#[derive(Debug, Clone)]
+pub struct ForeignKeyDef {
+    /// The referring columns.
+    pub columns: Vec<Ident>,
+    /// The referenced table.
+    pub parent: Name,
+    /// Its columns; empty for its primary key.
+    pub parent_columns: Vec<Ident>,
+    /// MATCH FULL.
+    pub match_full: bool,
+    /// ON UPDATE.
+    pub on_update: ReferentialAction,
+    /// ON DELETE.
+    pub on_delete: ReferentialAction,
+    /// The columns of ON DELETE SET NULL or SET DEFAULT; empty for all.
+    pub delete_sets: Vec<Ident>,
 }
 
 /// What a constraint is.
@@ -129,15 +151,8 @@ pub enum ConstraintKind {
         /// The index.
         index: Ident,
     },
-    /// REFERENCES: parsed, to be refused.
-    ForeignKey {
-        /// Columns.
-        columns: Vec<Ident>,
-        /// The other table.
-        table: Name,
-    },
-    /// EXCLUDE: parsed, to be refused.
-    Exclude,
+    /// FOREIGN KEY.
+    ForeignKey(Box<ForeignKeyDef>),
 }
 
 /// CREATE TABLE AS, SELECT INTO.
@@ -297,6 +312,8 @@ pub enum AlterAction {
     Owner(String),
     /// SET SCHEMA.
     SetSchema(Ident),
+    /// ALTER CONSTRAINT.
+    AlterConstraint(Ident, Deferral),
     /// VALIDATE CONSTRAINT.
     ValidateConstraint(Ident),
     /// SET (parameter = value, ...).

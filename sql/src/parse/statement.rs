@@ -115,7 +115,12 @@ pub enum Statement {
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
     /// SET CONSTRAINTS.
-    SetConstraints,
+    SetConstraints {
+        /// Which; empty for ALL.
+        names: Vec<Name>,
+        /// DEFERRED rather than IMMEDIATE.
+        deferred: bool,
+    },
     /// SET name TO value (also SET TIME ZONE, NAMES, SCHEMA, ROLE ... by their variables).
     Set(Set),
     /// RESET name; `None` for ALL.

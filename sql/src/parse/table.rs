@@ -4,15 +4,16 @@ use sqlparser::ast::{DataType, Expr, Ident, ObjectNamePart};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
+use super::constraint::{self, include, nulls_distinct, table_constraint};
 use super::cursor::{Cursor, Parse, raise};
 use super::expr::{b_expr, expr};
 use super::object::sequence_options;
 use super::primary::call;
 use super::query::{query, with_clause};
 use super::statement::{
-    AlterAction, AlterTable, ColumnDef, Constraint, ConstraintKind, CreateIndex, CreateTable,
-    CreateTableAs, IdentityDef, IndexElement, LikeClause, ObjectKind, SequenceOptions, SplitAt,
-    SplitPoints, Statement, TableElement,
+    AlterAction, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs, IdentityDef,
+    IndexElement, LikeClause, ObjectKind, SequenceOptions, SplitAt, SplitPoints, Statement,
+    TableElement,
 };
 use super::storage::{index_options, parenthesized, storage_options};
 use super::type_name::type_name;
@@ -210,7 +211,6 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
     } else {
         None
     };
-    let columns = || vec![out.name.clone()];
     if p.eat(&["not", "null"]) {
         if out.not_null == Some(false) {
             return Err(conflict(
@@ -234,55 +234,14 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
         out.default = Some(b_expr(p)?);
     } else if p.eat(&["generated"]) {
         generated(p, out)?;
-    } else if p.eat(&["primary", "key"]) {
-        let kind = ConstraintKind::PrimaryKey {
-            columns: columns(),
-            include: Vec::new(),
-        };
-        let options = index_options(p)?;
-        out.constraints.push(Constraint {
-            name,
-            kind,
-            not_valid: false,
-            options,
-        });
-    } else if p.eat(&["unique"]) {
-        let nulls_not_distinct = nulls_distinct(p)?;
-        let kind = ConstraintKind::Unique {
-            columns: columns(),
-            include: Vec::new(),
-            nulls_not_distinct,
-        };
-        let options = index_options(p)?;
-        out.constraints.push(Constraint {
-            name,
-            kind,
-            not_valid: false,
-            options,
-        });
-    } else if p.eat(&["check"]) {
-        let e = p.parens(expr)?;
-        p.eat(&["no", "inherit"]);
-        out.constraints.push(Constraint {
-            name,
-            kind: ConstraintKind::Check(e),
-            not_valid: false,
-            options: Vec::new(),
-        });
-    } else if p.eat(&["references"]) {
-        let kind = references(p, columns())?;
-        out.constraints.push(Constraint {
-            name,
-            kind,
-            not_valid: false,
-            options: Vec::new(),
-        });
+    } else if let Some(constraint) = constraint::of_column(p, &out.name, name.clone())? {
+        out.constraints.push(constraint);
     } else if p.eat(&["collate"]) {
         out.collation = Some(p.qualified()?);
     } else if name.is_some() {
         return p.unexpected();
     } else {
-        return attributes(p);
+        return constraint::stray_attribute(p);
     }
     Ok(true)
 }
@@ -313,141 +272,6 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     Ok(())
 }
 
-/// DEFERRABLE and the like.
-fn attributes(p: &mut Parser<'_>) -> Parse<bool> {
-    if p.eat(&["not", "deferrable"]) || p.eat(&["initially", "immediate"]) {
-        return Ok(true);
-    }
-    if p.at(&["deferrable"]) || p.at(&["initially", "deferred"]) {
-        return refuse(p, "DEFERRABLE");
-    }
-    Ok(false)
-}
-
-fn nulls_distinct(p: &mut Parser<'_>) -> Parse<bool> {
-    if p.eat(&["nulls", "not", "distinct"]) {
-        return Ok(true);
-    }
-    p.eat(&["nulls", "distinct"]);
-    Ok(false)
-}
-
-fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
-    if p.eat(&["include"]) {
-        p.column_list()
-    } else {
-        Ok(Vec::new())
-    }
-}
-
-fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> {
-    let table = p.qualified()?;
-    if matches!(p.peek_token_ref().token, Token::LParen) {
-        p.column_list()?;
-    }
-    loop {
-        if p.eat(&["match"]) {
-            p.label()?;
-        } else if p.eat(&["on"]) {
-            if !p.eat(&["delete"]) {
-                p.need(&["update"])?;
-            }
-            if p.eat(&["no"]) {
-                p.need(&["action"])?;
-            } else if p.eat(&["set"]) {
-                p.label()?;
-                if matches!(p.peek_token_ref().token, Token::LParen) {
-                    p.column_list()?;
-                }
-            } else {
-                p.label()?;
-            }
-        } else if p.eat(&["deferrable"])
-            || p.eat(&["initially", "deferred"])
-            || p.eat(&["not", "deferrable"])
-            || p.eat(&["initially", "immediate"])
-            || p.eat(&["not", "valid"])
-        {
-        } else {
-            return Ok(ConstraintKind::ForeignKey { columns, table });
-        }
-    }
-}
-
-/// Keys have an index, which holds all rows or none.
-fn cannot_be_not_valid(kind: &ConstraintKind, position: usize) -> Parse<()> {
-    let what = match kind {
-        ConstraintKind::PrimaryKey { .. } => "PRIMARY KEY",
-        ConstraintKind::Unique { .. } => "UNIQUE",
-        ConstraintKind::UsingIndex { primary: true, .. } => "PRIMARY KEY",
-        ConstraintKind::UsingIndex { primary: false, .. } => "UNIQUE",
-        _ => return Ok(()),
-    };
-    let message = format!("{what} constraints cannot be marked NOT VALID");
-    Err(raise(
-        &SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position),
-    ))
-}
-
-/// A table constraint, with its name.
-pub(crate) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
-    let name = if p.eat(&["constraint"]) {
-        Some(p.column_id()?)
-    } else {
-        None
-    };
-    let primary = p.at(&["primary"]);
-    let mut options = Vec::new();
-    let kind = if p.eat(&["primary", "key"]) || p.eat(&["unique"]) {
-        let nulls_not_distinct = !primary && nulls_distinct(p)?;
-        if p.eat(&["using", "index"]) {
-            ConstraintKind::UsingIndex {
-                primary,
-                index: p.column_id()?,
-            }
-        } else {
-            let columns = p.column_list()?;
-            let include = include(p)?;
-            options = index_options(p)?;
-            if primary {
-                ConstraintKind::PrimaryKey { columns, include }
-            } else {
-                ConstraintKind::Unique {
-                    columns,
-                    include,
-                    nulls_not_distinct,
-                }
-            }
-        }
-    } else if p.eat(&["check"]) {
-        ConstraintKind::Check(p.parens(expr)?)
-    } else if p.eat(&["foreign", "key"]) {
-        let columns = p.column_list()?;
-        p.need(&["references"])?;
-        references(p, columns)?
-    } else if p.at(&["exclude"]) {
-        return refuse(p, "EXCLUDE");
-    } else {
-        return p.unexpected();
-    };
-    let mut not_valid = false;
-    loop {
-        let position = p.position();
-        if p.eat(&["not", "valid"]) {
-            cannot_be_not_valid(&kind, position)?;
-            not_valid = true;
-        } else if !attributes(p)? && !p.eat(&["no", "inherit"]) {
-            break;
-        }
-    }
-    Ok(Constraint {
-        name,
-        kind,
-        not_valid,
-        options,
-    })
-}
-
 /// CREATE INDEX behind INDEX.
 pub(crate) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
     let concurrently = p.eat(&["concurrently"]);
@@ -467,7 +291,7 @@ pub(crate) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement>
     };
     let columns = p.parens(|p| p.commas(index_element))?;
     let include = include(p)?;
-    let nulls_not_distinct = nulls_distinct(p)?;
+    let nulls_not_distinct = nulls_distinct(p);
     let options = index_options(p)?;
     if p.at(&["tablespace"]) {
         return refuse(p, "TABLESPACE");
@@ -635,6 +459,10 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         }
         Some("alter") => {
             p.advance_token();
+            if p.eat(&["constraint"]) {
+                let name = p.column_id()?;
+                return Ok(AlterAction::AlterConstraint(name, constraint::deferral(p)?));
+            }
             p.eat(&["column"]);
             let name = p.column_id()?;
             alter_column(p, name)

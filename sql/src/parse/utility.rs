@@ -108,10 +108,15 @@ pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         });
     }
     if p.eat(&["constraints"]) {
-        while !p.finished() {
-            p.advance_token();
+        let names = match p.eat(&["all"]) {
+            true => Vec::new(),
+            false => p.commas(Cursor::qualified)?,
+        };
+        let deferred = p.eat(&["deferred"]);
+        if !deferred {
+            p.need(&["immediate"])?;
         }
-        return Ok(Statement::SetConstraints);
+        return Ok(Statement::SetConstraints { names, deferred });
     }
     let local = p.eat(&["local"]);
     if !local && !p.at(&["session", "authorization"]) {

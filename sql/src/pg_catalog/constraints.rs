@@ -3,10 +3,14 @@
 use super::definitions::{columns_named, default_text};
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
-use crate::catalog::desc::{CatalogSnapshot, IndexDesc, IndexKind, RelationKind, TableDesc};
+use crate::catalog::desc::{
+    CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, RelationKind, TableDesc,
+};
+use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
 use crate::error::SqlError;
-use crate::types::Oid;
-use crate::types::registry::EvalContext;
+use crate::exec::integrity::compared_types;
+use crate::types::registry::{EvalContext, registry};
+use crate::types::{Datum, Oid};
 
 /// Oid of pg_constraint.
 pub(super) const PG_CONSTRAINT: u32 = 2606;
@@ -37,34 +41,89 @@ struct Constraint<'a> {
     columns: Vec<i16>,
     expr: Option<&'a str>,
     valid: bool,
+    deferral: Deferral,
+    /// A foreign key, with its parent.
+    reference: Option<(&'a ForeignKeyDesc, &'a TableDesc)>,
+}
+
+/// The foreign keys of a table, each with its parent.
+pub(super) fn foreign_keys<'a>(
+    s: &'a CatalogSnapshot,
+    table: &'a TableDesc,
+) -> impl Iterator<Item = (&'a ForeignKeyDesc, &'a TableDesc)> {
+    table
+        .foreign_keys
+        .iter()
+        .filter_map(|key| Some((key, &**s.tables.get(&key.parent)?)))
+}
+
+fn action_code(action: ReferentialAction) -> &'static str {
+    match action {
+        ReferentialAction::NoAction => "a",
+        ReferentialAction::Restrict => "r",
+        ReferentialAction::Cascade => "c",
+        ReferentialAction::SetNull => "n",
+        ReferentialAction::SetDefault => "d",
+    }
+}
+
+/// The equality operator for each column of a foreign key. `sides` chooses its argument types from the
+/// parent's and the child's.
+fn equalities(
+    child: &TableDesc,
+    (key, parent): (&ForeignKeyDesc, &TableDesc),
+    sides: fn(Oid, Oid) -> (Oid, Oid),
+) -> Datum {
+    let operator = |(own, other): (&ColumnDesc, &ColumnDesc)| {
+        let (parent, child) = compared_types(other.ty.oid, own.ty.oid)?;
+        let find = |types| {
+            registry()
+                .operators_named("=")
+                .iter()
+                .find(|op| (op.left, op.right) == types)
+        };
+        let found = find(sides(parent, child)).or_else(|| find((Oid::ANYARRAY, Oid::ANYARRAY)));
+        found.map(|operator| o(operator.oid))
+    };
+    let pairs = child
+        .columns_at(&key.columns)
+        .zip(parent.columns_at(&key.parent_columns));
+    array(Oid::OID, pairs.filter_map(operator).collect())
 }
 
 fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
+    let key = c.reference.map(|(key, _)| key);
+    let operators = |sides| c.reference.map_or(NULL, |r| equalities(table, r, sides));
+    let delete_sets = key
+        .map(|key| &key.delete_sets)
+        .filter(|sets| !sets.is_empty());
     vec![
         o(c.oid),
         t(c.name),
         o(table.schema),
         t(c.kind),
-        b(false),
-        b(false),
+        b(c.deferral.is_deferrable()),
+        b(c.deferral == Deferral::InitiallyDeferred),
         b(c.valid),
         o(table.oid),
         NONE,
         o(c.index),
         NONE,
-        NONE,
-        t(" "),
-        t(" "),
-        t(" "),
+        key.map_or(NONE, |key| o(key.parent)),
+        t(key.map_or(" ", |key| action_code(key.on_update))),
+        t(key.map_or(" ", |key| action_code(key.on_delete))),
+        t(key.map_or(" ", |key| if key.match_full { "f" } else { "s" })),
         b(true),
         i4(0),
         b(c.kind != "c"),
         int2s(c.columns),
-        NULL,
-        NULL,
-        NULL,
-        NULL,
-        NULL,
+        c.reference.map_or(NULL, |(key, parent)| {
+            int2s(attnums(parent, key.parent_columns.clone()))
+        }),
+        operators(|parent, child| (parent, child)),
+        operators(|parent, _| (parent, parent)),
+        operators(|_, child| (child, child)),
+        delete_sets.map_or(NULL, |sets| int2s(attnums(table, sets.clone()))),
         NULL,
         t_or_null(c.expr),
     ]
@@ -90,6 +149,8 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 columns,
                 expr: Some(&check.expr),
                 valid: !check.not_valid,
+                deferral: Deferral::Never,
+                reference: None,
             };
             rows.push(constraint_row(table, c));
         }
@@ -108,6 +169,22 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 columns,
                 expr: None,
                 valid: true,
+                deferral: index.deferral,
+                reference: None,
+            };
+            rows.push(constraint_row(table, c));
+        }
+        for (key, parent) in foreign_keys(s, table) {
+            let c = Constraint {
+                oid: key.oid,
+                name: &key.name,
+                kind: "f",
+                index: key.parent_index,
+                columns: attnums(table, key.columns.clone()),
+                expr: None,
+                valid: !key.not_valid,
+                deferral: key.deferral,
+                reference: Some((key, parent)),
             };
             rows.push(constraint_row(table, c));
         }
@@ -126,6 +203,25 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut edges: Vec<Edge> = Vec::new();
     for table in s.tables.values() {
         table_edges(table, &mut edges);
+        for (key, parent) in foreign_keys(s, table) {
+            edges.push((
+                PG_CONSTRAINT,
+                key.oid,
+                0,
+                PG_CLASS,
+                key.parent_index,
+                0,
+                "n",
+            ));
+            for (of, columns, how) in [
+                (&**table, &key.columns, "a"),
+                (parent, &key.parent_columns, "n"),
+            ] {
+                let attnums = of.columns_at(columns).map(|c| i32::from(c.attnum));
+                edges
+                    .extend(attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, of.oid, n, how)));
+            }
+        }
     }
     for seq in s.sequences.values() {
         edges.push((PG_CLASS, seq.oid, 0, PG_NAMESPACE, seq.schema, 0, "n"));

@@ -2,6 +2,7 @@
 
 use super::pretty::pretty;
 use crate::catalog::desc::{CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
 use crate::parse::keywords;
 
 /// An identifier as PostgreSQL prints it.
@@ -100,7 +101,47 @@ pub(super) fn key_constraint(table: &TableDesc, index: &IndexDesc) -> String {
         (_, true) => "UNIQUE NULLS NOT DISTINCT",
         (_, false) => "UNIQUE",
     };
-    format!("{what} ({}){}", keys.join(", "), included(table, index))
+    let (included, deferral) = (included(table, index), deferral_text(index.deferral));
+    format!("{what} ({}){included}{deferral}", keys.join(", "))
+}
+
+fn deferral_text(deferral: Deferral) -> &'static str {
+    match deferral {
+        Deferral::Never => "",
+        Deferral::InitiallyImmediate => " DEFERRABLE",
+        Deferral::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
+    }
+}
+
+/// A foreign key whose parent is called `parent_name`.
+pub(super) fn foreign_key_constraint(
+    table: &TableDesc,
+    key: &ForeignKeyDesc,
+    parent: &TableDesc,
+    parent_name: &str,
+) -> String {
+    let list = |table: &TableDesc, positions: &[usize]| {
+        let names: Vec<_> = positions.iter().map(|p| column_name(table, *p)).collect();
+        names.join(", ")
+    };
+    let (own, other) = (list(table, &key.columns), list(parent, &key.parent_columns));
+    let mut text = format!("FOREIGN KEY ({own}) REFERENCES {parent_name}({other})");
+    if key.match_full {
+        text.push_str(" MATCH FULL");
+    }
+    for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+        if action != ReferentialAction::NoAction {
+            text.push_str(&format!(" ON {event} {}", action.words()));
+        }
+    }
+    if !key.delete_sets.is_empty() {
+        text.push_str(&format!(" ({})", list(table, &key.delete_sets)));
+    }
+    text.push_str(deferral_text(key.deferral));
+    if key.not_valid {
+        text.push_str(" NOT VALID");
+    }
+    text
 }
 
 /// A CHECK; operators stand in parentheses in its canonical text already, and in its pretty form

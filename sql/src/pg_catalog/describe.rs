@@ -1,9 +1,9 @@
 //! The functions that look objects up and print their definitions.
 
-use super::constraints::PG_NAMESPACE;
+use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
 use super::definitions::{
-    check_constraint, index_column, index_definition, key_constraint, qualified, quoted,
-    view_definition,
+    check_constraint, foreign_key_constraint, index_column, index_definition, key_constraint,
+    qualified, quoted, view_definition,
 };
 use super::objects::{DATABASE, DATABASE_COMMENT, PG_DATABASE};
 use super::pretty::pretty;
@@ -13,13 +13,19 @@ use super::roles::{role_name, role_oid};
 use super::row::*;
 use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
+use crate::ddl::names;
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::{Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
 /// Answers a look-up by the name of the SQL function that asks. Functions of PostgreSQL that give
 /// NULL for an object that does not exist give NULL here.
-pub fn describe(s: &CatalogSnapshot, function: &str, args: &[Datum]) -> Result<Datum, SqlError> {
+pub fn describe(
+    s: &CatalogSnapshot,
+    search_path: &[String],
+    function: &str,
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
     let oid = |i: usize| match args.get(i) {
         Some(Datum::Oid(oid)) => *oid,
         Some(other) => Oid(other
@@ -37,14 +43,18 @@ pub fn describe(s: &CatalogSnapshot, function: &str, args: &[Datum]) -> Result<D
         "pg_get_expr" if flag(2) => text(0).map_or(NULL, |expr| t(pretty(expr))),
         "pg_get_expr" => text(0).map_or(NULL, t),
         "pg_get_indexdef" => indexdef(s, oid(0), number(1), flag(2)),
-        "pg_get_constraintdef" => t_or_null(constraintdef(s, oid(0), flag(1))),
+        "pg_get_constraintdef" => t_or_null(constraintdef(s, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => match text(0) {
-            Some(name) => t_or_null(named_view(s, name)),
+            Some(name) => {
+                let found = relation_named(s, search_path, name).ok();
+                t_or_null(found.and_then(|oid| view(s, oid)).map(view_definition))
+            }
             None => t_or_null(view(s, oid(0)).map(view_definition)),
         },
         "pg_get_ruledef" => t_or_null(ruledef(s, oid(0))),
         "pg_get_serial_sequence" => {
-            serial_sequence(s, text(0).unwrap_or(""), text(1).unwrap_or(""))?
+            let table = relation_named(s, search_path, text(0).unwrap_or(""))?;
+            serial_sequence(s, table, text(1).unwrap_or(""))?
         }
         "obj_description" => {
             let class = text(1).map(|name| find("pg_catalog", name).map_or(0, |t| t.oid.0));
@@ -144,8 +154,25 @@ fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
     name.map_or(NULL, |c| t(quoted(&c.name)))
 }
 
-fn constraintdef(s: &CatalogSnapshot, oid: Oid, is_pretty: bool) -> Option<String> {
+/// A table's name, with its schema unless the search path finds it.
+fn visible_name(s: &CatalogSnapshot, search_path: &[String], table: &TableDesc) -> String {
+    match names::find(s, search_path, None, &table.name) {
+        Some(found) if found.oid() == table.oid => quoted(&table.name),
+        _ => qualified(&table.schema_name, &table.name),
+    }
+}
+
+fn constraintdef(
+    s: &CatalogSnapshot,
+    search_path: &[String],
+    oid: Oid,
+    is_pretty: bool,
+) -> Option<String> {
     s.tables.values().find_map(|x| {
+        if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
+            let name = visible_name(s, search_path, parent);
+            return Some(foreign_key_constraint(x, key, parent, &name));
+        }
         let check = x.checks.iter().find(|c| c.oid == oid);
         let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));
         check
@@ -154,13 +181,16 @@ fn constraintdef(s: &CatalogSnapshot, oid: Oid, is_pretty: bool) -> Option<Strin
     })
 }
 
-fn named_view(s: &CatalogSnapshot, name: &str) -> Option<String> {
-    let (schema, name) = match name.split_once('.') {
-        Some((schema, name)) => (schema, name),
-        None => ("public", name),
-    };
-    let oid = s.relation_in(s.schema_named(schema)?, name)?;
-    view(s, oid).map(view_definition)
+/// The relation that a user's text names.
+fn relation_named(
+    s: &CatalogSnapshot,
+    search_path: &[String],
+    text: &str,
+) -> Result<Oid, SqlError> {
+    let mut parts = name_parts(text);
+    let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+    let found = names::find(s, search_path, schema.as_deref(), &name).map(|found| found.oid());
+    found.ok_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
 }
 
 fn ruledef(s: &CatalogSnapshot, oid: Oid) -> Option<String> {
@@ -195,30 +225,22 @@ fn name_parts(text: &str) -> Vec<String> {
     parts
 }
 
-fn serial_sequence(s: &CatalogSnapshot, name: &str, column: &str) -> Result<Datum, SqlError> {
-    let parts = name_parts(name);
-    let (schema, bare) = match parts.as_slice() {
-        [schema, name] | [_, schema, name] => (schema.as_str(), name.as_str()),
-        [name] => ("public", name.as_str()),
-        _ => ("public", name),
+fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datum, SqlError> {
+    let Some(table) = s.tables.get(&table) else {
+        return Ok(NULL);
     };
-    let oid = s
-        .schema_named(schema)
-        .and_then(|schema| s.relation_in(schema, bare));
-    let table = oid.and_then(|oid| s.tables.get(&oid)).ok_or_else(|| {
-        SqlError::new(
-            SqlState::UNDEFINED_TABLE,
-            format!("relation \"{bare}\" does not exist"),
-        )
-    })?;
+    let bare = &table.name;
     let found = table.live_columns().find(|(_, c)| c.name == column);
-    let (_, found) = found.ok_or_else(|| {
+    let (position, _) = found.ok_or_else(|| {
         SqlError::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{column}\" of relation \"{bare}\" does not exist"),
         )
     })?;
-    let sequence = found.sequence.and_then(|oid| s.sequences.get(&oid));
+    let sequence = s
+        .sequences
+        .values()
+        .find(|q| q.owned_by == Some((table.oid, position)));
     Ok(t_or_null(
         sequence.map(|q| qualified(&q.schema_name, &q.name)),
     ))
@@ -235,6 +257,10 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
             .or_else(|| index(s, oid).and_then(|(_, i)| i.comment.clone()))
     };
     let schema = || s.schemas.get(&oid).and_then(|x| x.comment.clone());
+    let constraint = || {
+        let mut comments = s.tables.values().flat_map(|x| &x.constraint_comments);
+        comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
+    };
     let fixed = || match oid.0 {
         2 => Some("heap table access method".to_owned()),
         403 => Some("b-tree index access method".to_owned()),
@@ -244,6 +270,7 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         .then(relation)
         .flatten()
         .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
+        .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
         .or_else(|| of(2601).then(fixed).flatten())
 }
 

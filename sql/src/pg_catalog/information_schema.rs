@@ -2,7 +2,7 @@
 //!
 //! As in PostgreSQL they show what the user may see: everything, as there is one role.
 
-use super::constraints::{attnums, key_attnums, key_constraints};
+use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
 use super::definitions::{columns_named, parenthesized, view_definition};
 use super::registered::collation_of;
 use super::row::*;
@@ -10,6 +10,7 @@ use super::tables::TABLES;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
+use crate::catalog::foreign_key::Deferral;
 use crate::catalog::virtual_tables::OfCatalog;
 use crate::error::SqlError;
 use crate::types::registry::{EvalContext, registry};
@@ -30,6 +31,7 @@ pub(super) fn rows(name: &str) -> Option<OfCatalog> {
         "views" => views,
         "sequences" => sequences,
         "table_constraints" => table_constraints,
+        "referential_constraints" => referential_constraints,
         "key_column_usage" => key_column_usage,
         "constraint_column_usage" => constraint_column_usage,
         "constraint_table_usage" => constraint_table_usage,
@@ -309,17 +311,14 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .collect())
 }
 
-/// Catalog, schema and name, twice: of a constraint and of its table.
-fn six(table: &TableDesc, constraint: &str) -> Row {
-    let schema = table.schema_name.as_str();
-    vec![
-        t(CATALOG),
-        t(schema),
-        t(constraint),
-        t(CATALOG),
-        t(schema),
-        t(table.name.as_str()),
-    ]
+/// Catalog, schema and name of an object in the schema of a table.
+fn three(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
+    [t(CATALOG), t(table.schema_name.as_str()), t(name)]
+}
+
+/// The same twice: of a constraint and of its table.
+fn six(s: &CatalogSnapshot, table: &TableDesc, constraint: &str) -> Row {
+    [three(s, table, constraint), three(s, table, &table.name)].concat()
 }
 
 /// PostgreSQL shows NOT NULL as a CHECK of this name.
@@ -337,22 +336,37 @@ fn not_nulls(table: &TableDesc) -> impl Iterator<Item = &ColumnDesc> {
 fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
-        let mut add = |name: &str, kind: &str, distinct: Datum| {
-            let mut row = six(table, name);
-            row.extend([t(kind), yes(false), yes(false), yes(true), distinct]);
+        let mut add = |name: &str, kind: &str, deferral: Deferral, distinct: Datum| {
+            let mut row = six(s, table, name);
+            let deferred = yes(deferral == Deferral::InitiallyDeferred);
+            row.extend([t(kind), yes(deferral.is_deferrable()), deferred]);
+            row.extend([yes(true), distinct]);
             rows.push(row);
         };
         for (index, _) in key_constraints(table) {
             match index.kind {
-                IndexKind::Primary => add(&index.name, "PRIMARY KEY", NULL),
-                _ => add(&index.name, "UNIQUE", yes(!index.nulls_not_distinct)),
+                IndexKind::Primary => add(&index.name, "PRIMARY KEY", index.deferral, NULL),
+                _ => add(
+                    &index.name,
+                    "UNIQUE",
+                    index.deferral,
+                    yes(!index.nulls_not_distinct),
+                ),
             }
         }
+        for key in &table.foreign_keys {
+            add(&key.name, "FOREIGN KEY", key.deferral, NULL);
+        }
         for check in &table.checks {
-            add(&check.name, "CHECK", NULL);
+            add(&check.name, "CHECK", Deferral::Never, NULL);
         }
         for column in not_nulls(table) {
-            add(&not_null_name(table, column), "CHECK", NULL);
+            add(
+                &not_null_name(table, column),
+                "CHECK",
+                Deferral::Never,
+                NULL,
+            );
         }
     }
     Ok(rows)
@@ -375,8 +389,23 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for (index, _) in key_constraints(table) {
             let names = column_names(table, &key_attnums(table, index));
             for (ordinal, column) in (1..).zip(names) {
-                let mut row = six(table, &index.name);
+                let mut row = six(s, table, &index.name);
                 row.extend([t(column), i4(ordinal), NULL]);
+                rows.push(row);
+            }
+        }
+        for (key, parent) in foreign_keys(s, table) {
+            let index = parent.indexes.iter().find(|i| i.oid == key.parent_index);
+            let unique = index.map(|index| index.positions()).unwrap_or_default();
+            let pairs = table.columns_at(&key.columns).zip(&key.parent_columns);
+            for (ordinal, (column, referenced)) in (1..).zip(pairs) {
+                let place = (1..).zip(&unique).find(|(_, c)| *c == referenced);
+                let mut row = six(s, table, &key.name);
+                row.extend([
+                    t(&*column.name),
+                    i4(ordinal),
+                    place.map_or(NULL, |(n, _)| i4(n)),
+                ]);
                 rows.push(row);
             }
         }
@@ -394,13 +423,23 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 attnums(table, columns_named(table, &c.expr)),
             )
         });
-        for (constraint, columns) in keys.chain(checks) {
-            for column in column_names(table, &columns) {
+        let own = keys
+            .chain(checks)
+            .map(|(name, columns)| (name, &**table, columns));
+        let foreign = foreign_keys(s, table).map(|(key, parent)| {
+            (
+                &*key.name,
+                parent,
+                attnums(parent, key.parent_columns.clone()),
+            )
+        });
+        for (constraint, used, columns) in own.chain(foreign) {
+            for column in column_names(used, &columns) {
                 let schema = table.schema_name.as_str();
                 rows.push(vec![
                     t(CATALOG),
-                    t(schema),
-                    t(table.name.as_str()),
+                    t(used.schema_name.as_str()),
+                    t(used.name.as_str()),
                     t(column),
                     t(CATALOG),
                     t(schema),
@@ -416,9 +455,26 @@ fn constraint_table_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
         for (index, _) in key_constraints(table) {
-            let mut row = six(table, &index.name);
+            let mut row = six(s, table, &index.name);
             row.rotate_left(3);
             rows.push(row);
+        }
+        for (key, parent) in foreign_keys(s, table) {
+            rows.push([three(s, parent, &parent.name), three(s, table, &key.name)].concat());
+        }
+    }
+    Ok(rows)
+}
+
+fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let mut rows = Vec::new();
+    for table in s.tables.values() {
+        for (key, parent) in foreign_keys(s, table) {
+            let unique = key_constraints(parent).find(|(index, _)| index.oid == key.parent_index);
+            let unique = unique.map_or([NULL; 3], |(index, _)| three(s, parent, &index.name));
+            let matching = if key.match_full { "FULL" } else { "NONE" };
+            let rules = [matching, key.on_update.words(), key.on_delete.words()].map(t);
+            rows.push([three(s, table, &key.name), unique, rules].concat());
         }
     }
     Ok(rows)

@@ -325,6 +325,7 @@ mod tests {
                 nulls_not_distinct: false,
                 include: Vec::new(),
                 comment: None,
+                deferral: Default::default(),
             })],
             next_index: 3,
             checks: Vec::new(),
@@ -333,6 +334,7 @@ mod tests {
             comment: None,
             depends: Vec::new(),
             options: Vec::new(),
+            ..TableDesc::default()
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use super::constraints::PG_NAMESPACE;
+use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::relations::PG_CLASS;
 use super::row::*;
 use crate::catalog::desc::{
@@ -223,6 +223,9 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             if let Some(text) = &column.comment {
                 rows.push(row(table.oid, PG_CLASS, column.attnum, text));
             }
+        }
+        for (constraint, text) in &table.constraint_comments {
+            rows.push(row(*constraint, PG_CONSTRAINT, 0, text));
         }
         for index in &table.indexes {
             if let Some(text) = &index.comment {

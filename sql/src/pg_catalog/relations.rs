@@ -53,6 +53,7 @@ struct Class<'a> {
     columns: usize,
     checks: usize,
     has_rules: bool,
+    has_triggers: bool,
     options: &'a [String],
 }
 
@@ -81,7 +82,7 @@ fn class_row(c: &Class<'_>) -> Row {
         count2(c.columns),
         count2(c.checks),
         b(c.has_rules),
-        b(false),
+        b(c.has_triggers),
         b(false),
         b(false),
         b(false),
@@ -116,6 +117,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             columns: v.columns.len(),
             checks: 0,
             has_rules: v.kind == 'v',
+            has_triggers: false,
             options: &[],
         }));
     }
@@ -132,6 +134,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             columns: table.columns.iter().filter(|c| c.attnum > 0).count(),
             checks: table.checks.len(),
             has_rules: view,
+            has_triggers: table.has_late_checks(),
             options: &table.options,
         }));
         for index in &table.indexes {
@@ -146,6 +149,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 columns: index.columns.len() + index.include.len(),
                 checks: 0,
                 has_rules: false,
+                has_triggers: false,
                 options: &[],
             }));
         }
@@ -162,6 +166,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             columns: 3,
             checks: 0,
             has_rules: false,
+            has_triggers: false,
             options: &[],
         }));
     }
@@ -397,7 +402,7 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         b(index.nulls_not_distinct),
         b(index.kind == IndexKind::Primary),
         b(false),
-        b(true),
+        b(!index.deferral.is_deferrable()),
         b(false),
         b(true),
         b(false),

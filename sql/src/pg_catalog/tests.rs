@@ -74,6 +74,7 @@ fn sample() -> CatalogSnapshot {
             nulls_not_distinct: false,
             include: Vec::new(),
             comment: None,
+            deferral: Default::default(),
         })
     };
     let table = TableDesc {
@@ -116,6 +117,7 @@ fn sample() -> CatalogSnapshot {
         comment: Some("things".to_owned()),
         depends: Vec::new(),
         options: Vec::new(),
+        ..TableDesc::default()
     };
     let view = TableDesc {
         oid: Oid(20_010),
@@ -250,10 +252,13 @@ fn keys_and_conditions_name_their_columns() {
 #[test]
 fn definitions() {
     let s = sample();
-    let told = |function: &str, args: &[Datum]| match describe(&s, function, args).unwrap() {
-        Datum::Text(text) => text.to_string(),
-        other => format!("{other:?}"),
-    };
+    let told =
+        |function: &str, args: &[Datum]| match describe(&s, &["public".to_owned()], function, args)
+            .unwrap()
+        {
+            Datum::Text(text) => text.to_string(),
+            other => format!("{other:?}"),
+        };
     let of = |oid: u32| [Datum::Oid(Oid(oid))];
     assert_eq!(
         told("pg_get_indexdef", &of(20_004)),
@@ -291,7 +296,7 @@ fn definitions() {
     );
     assert_eq!(told("pg_get_userbyid", &of(10)), "postgres");
     assert_eq!(told("pg_get_userbyid", &of(99)), "unknown (OID=99)");
-    assert!(describe(&s, "no_such_thing", &[]).is_err());
+    assert!(describe(&s, &["public".to_owned()], "no_such_thing", &[]).is_err());
 }
 
 #[test]

@@ -267,7 +267,8 @@ fn candidate(
     if consumed.is_empty() {
         return None;
     }
-    let unique = equal.len() == columns.len() && !nulls && index.is_none_or(|i| i.is_unique());
+    let unique =
+        equal.len() == columns.len() && !nulls && index.is_none_or(|i| i.is_always_unique());
     let rows = if unique {
         alternatives
     } else {

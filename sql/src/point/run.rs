@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pontoon_kv::{Key, RowWanted, Value};
+use pontoon_kv::{AheadLock, Key, RowWanted, Value};
 
 use crate::bind::tree::{Column, Expr, Returning};
 use crate::error::{SqlError, SqlState};
@@ -172,12 +172,15 @@ fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datu
 impl PointPlan {
     /// The rows that it reads and perhaps locks; `None` when it may lock others, or not all of them.
     pub fn rows_ahead(&self, cx: &ExecContext) -> Option<Vec<RowWanted>> {
-        let (read, locks) = match self {
-            Self::Select { read, .. } => (read, false),
-            Self::Update { read, .. } | Self::Delete { read, .. } => (read, true),
+        let (read, lock) = match self {
+            Self::Select { read, .. } => (read, AheadLock::None),
+            Self::Update { read, .. } if !read.table.children.is_empty() => {
+                (read, AheadLock::NoKeyUpdate)
+            }
+            Self::Update { read, .. } | Self::Delete { read, .. } => (read, AheadLock::Update),
             Self::Insert { .. } => return None,
         };
-        if locks && !read.filter.is_empty() {
+        if lock != AheadLock::None && !read.filter.is_empty() {
             return None;
         }
         let mut keys = read.keys(cx).ok()?;
@@ -187,7 +190,7 @@ impl PointPlan {
         let wanted = |key| RowWanted {
             key,
             through: through.clone(),
-            locks,
+            lock,
         };
         Some(keys.into_iter().map(wanted).collect())
     }

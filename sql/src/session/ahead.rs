@@ -66,7 +66,7 @@ impl Session {
     ) -> Option<BoxFuture<'a, ()>> {
         let own = exec::rows_ahead(statement, cx)?;
         // One row that is only read needs one message anyway.
-        if self.ahead.is_empty() && !own.iter().any(|row| row.locks || row.through.is_some()) {
+        if self.ahead.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some()) {
             return None;
         }
         let next = self.ahead.iter().map_while(|(prepared, params)| {

@@ -12,13 +12,12 @@ use super::session::Session;
 use super::settings::Settings;
 use crate::catalog::CatalogCache;
 use crate::catalog::cache::bootstrap;
-use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::oids::OidAllocator;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::threads::LongThreads;
-use crate::types::{Datum, Oid};
+use crate::types::Oid;
 
 /// How an engine is opened.
 #[derive(Clone, Debug)]
@@ -157,13 +156,4 @@ pub(crate) fn virtual_table(schema: &str, name: &str) -> Option<&'static Virtual
 /// The computed table of that number.
 pub(crate) fn virtual_table_by_oid(oid: Oid) -> Option<&'static VirtualTable> {
     crate::pg_catalog::TABLES.iter().find(|t| t.oid == oid)
-}
-
-/// Catalog functions.
-pub(crate) fn describe(
-    catalog: &CatalogSnapshot,
-    function: &str,
-    args: &[Datum],
-) -> Result<Datum, SqlError> {
-    crate::pg_catalog::describe(catalog, function, args)
 }

@@ -19,6 +19,7 @@ use super::sequences::Position;
 use super::settings::{SavedSettings, Settings, Values, isolation_name};
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::error::{SqlError, SqlState};
+use crate::exec::integrity::Deferred;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Mutex<Settings>,
     pub(crate) cancel: CancelHandle,
     pub(crate) advisory: AdvisoryLocks,
+    pub(crate) deferred: Arc<Deferred>,
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<TakenValues>,
     random: Mutex<SmallRng>,
@@ -80,6 +82,7 @@ impl Shared {
             settings: Mutex::new(settings),
             cancel: CancelHandle::default(),
             advisory: AdvisoryLocks::default(),
+            deferred: Arc::default(),
             messages: Mutex::default(),
             sequences: Mutex::default(),
             random: Mutex::new(SmallRng::from_os_rng()),
@@ -140,12 +143,14 @@ impl Shared {
     /// The transaction has committed.
     pub(super) fn end_transaction(&self) {
         self.settings.lock().end_transaction();
+        self.deferred.clear();
         self.forget_taken();
     }
 
     /// The transaction was rolled back: the variables are again what they were.
     pub(super) fn take_back(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
+        self.deferred.clear();
         self.forget_taken();
     }
 
@@ -432,6 +437,6 @@ impl CatalogLookup for StatementContext {
     }
 
     fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError> {
-        super::engine::describe(&self.catalog, function, args)
+        crate::pg_catalog::describe(&self.catalog, &self.values.search_path, function, args)
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod advisory;
 mod ahead;
 pub mod api;
 pub(crate) mod cancel;
+mod constraints;
 mod cursor;
 pub(crate) mod engine;
 pub(crate) mod eval;

@@ -68,6 +68,8 @@ impl Runner {
             distribute: self.values.distribute,
             broadcast_max: self.values.broadcast_max,
             account: None,
+            deferred: Arc::clone(&self.shared.deferred),
+            events: None,
         }
     }
 

@@ -75,7 +75,7 @@ fn is_short(statement: &Statement) -> bool {
             | Statement::RollbackTo(_)
             | Statement::SetTransaction { .. }
             | Statement::SetSnapshot(_)
-            | Statement::SetConstraints
+            | Statement::SetConstraints { .. }
             | Statement::Set(_)
             | Statement::Reset(_)
             | Statement::Show(_)
@@ -140,7 +140,10 @@ impl Session {
                 self.set_snapshot(id).boxed().await?;
                 done("SET")
             }
-            Statement::SetConstraints => done("SET CONSTRAINTS"),
+            Statement::SetConstraints { names, deferred } => {
+                self.set_constraints(names, *deferred).boxed().await?;
+                done("SET CONSTRAINTS")
+            }
             Statement::Set(set) => self.set(set),
             Statement::Reset(name) => self.reset(name.as_deref()),
             Statement::Show(name) => self.show(name),

@@ -13,6 +13,7 @@ use super::session::Session;
 use super::settings::{SavedSettings, isolation_name};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::{Severity, SqlError, SqlState};
+use crate::exec::integrity::DeferredMark;
 use crate::parse::statement::{Isolation, TransactionModes};
 
 /// A named point to which a block can return.
@@ -27,6 +28,7 @@ pub(crate) struct SavepointEntry {
     settings: SavedSettings,
     /// Advisory locks that were taken for the transaction before.
     advisory: usize,
+    deferred: DeferredMark,
 }
 
 /// The transaction that is open.
@@ -83,7 +85,7 @@ pub(super) fn before_any_query(what: &'static str) -> SqlError {
     SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, what)
 }
 
-fn warning(state: SqlState, message: &'static str) -> SqlError {
+pub(super) fn warning(state: SqlState, message: &'static str) -> SqlError {
     SqlError::notice(Severity::Warning, state, message)
 }
 
@@ -208,6 +210,7 @@ impl Session {
     pub(crate) fn restart_work(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         self.shared.advisory.begin_again(0);
+        self.shared.deferred.forget_events();
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
             tx.own_catalog = false;
@@ -228,7 +231,10 @@ impl Session {
         loop {
             let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
             let committed = match &txn {
-                Some(txn) => self.bounds().see_through(txn).await,
+                Some(txn) => match self.check_deferred(true).await {
+                    Ok(()) => self.bounds().see_through(txn).await,
+                    violated => violated,
+                },
                 None => Ok(()),
             };
             let Err(error) = committed else {
@@ -446,6 +452,7 @@ impl Session {
         txn.rest_on(&[]);
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.in_transaction();
+        let deferred = self.shared.deferred.mark();
         let tx = self.transaction();
         tx.savepoints_set += 1;
         if let Some(log) = &mut tx.log {
@@ -459,6 +466,7 @@ impl Session {
             own_catalog: tx.own_catalog,
             settings,
             advisory,
+            deferred,
         });
         Ok(())
     }
@@ -467,9 +475,11 @@ impl Session {
     /// released since.
     pub(super) async fn save_again(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_work().await?;
+        let deferred = self.shared.deferred.mark();
         let mut savepoints = self.transaction().savepoints.iter_mut();
         if let Some(entry) = savepoints.find(|entry| entry.number == number) {
             (entry.point, entry.catalog) = (Some(txn.savepoint()), Some(catalog));
+            entry.deferred = deferred;
         }
         Ok(())
     }
@@ -526,6 +536,7 @@ impl Session {
             tx.catalog.clone_from(&entry.catalog);
             tx.own_catalog = entry.own_catalog;
             shared.settings.lock().restore(&entry.settings);
+            shared.deferred.return_to(&entry.deferred);
         }
         tx.savepoints.truncate(position + 1);
         // What the client was told of the part that was taken back is not kept.

@@ -18,6 +18,8 @@ use crate::types::{Datum, Oid, sort_key};
 
 /// Index id of the primary storage.
 pub const PRIMARY: u32 = 1;
+/// Index id of the markers that foreign keys leave ([`pontoon_kv::Relationship`]). It holds no values.
+pub const MARKERS: u32 = 0;
 /// Length of what [`prefix`] gives.
 pub const PREFIX_LEN: usize = 9;
 const TABLE: u8 = 0x20;
@@ -159,6 +161,11 @@ pub fn is_primary(index: &IndexDesc) -> bool {
 /// Whether an entry of this row stands alone under its key columns, so that another one with the
 /// same columns violates the index.
 pub fn is_exclusive(index: &IndexDesc, row: &[Datum]) -> bool {
+    !index.deferral.is_deferrable() && must_be_unique(index, row)
+}
+
+/// Whether another row with the same key columns violates the index when that is checked.
+pub fn must_be_unique(index: &IndexDesc, row: &[Datum]) -> bool {
     index.is_unique()
         && (index.nulls_not_distinct
             || index

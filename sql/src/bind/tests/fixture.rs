@@ -303,6 +303,7 @@ impl Fixture {
             depends: Default::default(),
             options: Default::default(),
             comment: None,
+            ..TableDesc::default()
         };
         self.catalog.tables.insert(oid, Arc::new(desc));
         Ok(())
@@ -325,8 +326,8 @@ impl Fixture {
                 name,
             )),
             ConstraintKind::ForeignKey { .. } | ConstraintKind::Check(_) => {}
-            ConstraintKind::Exclude | ConstraintKind::UsingIndex { .. } => {
-                unsupported = Some("EXCLUDE");
+            ConstraintKind::UsingIndex { .. } => {
+                unsupported = Some("USING INDEX");
             }
         };
         for e in &c.elements {
@@ -427,6 +428,7 @@ impl Fixture {
                 nulls_not_distinct: false,
                 include: Vec::new(),
                 comment: None,
+                deferral: Default::default(),
             }));
         }
         self.catalog.tables.insert(oid, Arc::new(desc));

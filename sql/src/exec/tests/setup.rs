@@ -49,6 +49,7 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
         nulls_not_distinct: false,
         include: Vec::new(),
         comment: None,
+        deferral: Default::default(),
     })
 }
 
@@ -82,6 +83,7 @@ pub(crate) fn table() -> Arc<TableDesc> {
         options: Vec::new(),
         view: None,
         comment: None,
+        ..TableDesc::default()
     })
 }
 
@@ -132,6 +134,8 @@ impl Database {
             distribute: true,
             broadcast_max: 8 << 20,
             account: None,
+            deferred: Arc::default(),
+            events: None,
         }
     }
 

@@ -11,7 +11,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::error::rerun;
 use crate::interrupt::Steps;
 use crate::room;
-use crate::table::key;
+use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
@@ -24,14 +24,18 @@ pub struct Change {
     pub new: Option<Vec<Datum>>,
 }
 
-/// Locks keys for a write as the session's `lock_timeout` says.
+/// Locks keys for a write that removes none of them, as the session's `lock_timeout` says.
 pub async fn lock(cx: &ExecContext, keys: &[Key]) -> Result<(), SqlError> {
+    lock_as(cx, keys, LockStrength::NoKeyUpdate).await
+}
+
+async fn lock_as(cx: &ExecContext, keys: &[Key], strength: LockStrength) -> Result<(), SqlError> {
     if keys.is_empty() {
         return Ok(());
     }
     let before = cx.txn.read_timestamp();
     cx.txn
-        .lock(keys, LockStrength::Update, lock_wait(cx.eval.as_ref()))
+        .lock(keys, strength, lock_wait(cx.eval.as_ref()))
         .await?;
     if cx.txn.read_timestamp() == before {
         Ok(())
@@ -46,64 +50,122 @@ pub fn lock_wait(eval: &dyn EvalContext) -> LockWait {
 }
 
 /// A key that a change adds.
-struct Added {
+struct Added<'a> {
+    key: Key,
     value: Value,
-    /// The row of the changes list and the index (`None`: the primary storage) whose uniqueness
-    /// it stands for.
-    exclusive: Option<(usize, Option<Arc<IndexDesc>>)>,
+    /// The index whose uniqueness it stands for, and its row.
+    exclusive: Option<(&'a IndexDesc, &'a [Datum])>,
 }
 
-/// Locks, checks uniqueness and buffers the changes.
+/// Changes as keys of the store.
+struct KeyChanges<'a> {
+    /// The keys of the old rows.
+    rows: Vec<Key>,
+    /// Old rows, and their index entries with values.
+    removed: HashMap<Key, Option<Value>>,
+    added: Vec<Added<'a>>,
+    /// A row is deleted, or gives up a unique key.
+    removes_keys: bool,
+}
+
+impl<'a> KeyChanges<'a> {
+    fn of(table: &'a TableDesc, changes: &'a [Change], cx: &ExecContext) -> Result<Self, SqlError> {
+        let layout = cx.layout(table)?;
+        let mut keys = Self {
+            rows: Vec::with_capacity(changes.len()),
+            removed: HashMap::with_capacity(changes.len()),
+            added: Vec::with_capacity(changes.len() * (1 + table.indexes.len())),
+            removes_keys: false,
+        };
+        let mut steps = Steps::default();
+        for change in changes {
+            steps.steps(1 + table.indexes.len())?;
+            let first_added = keys.added.len();
+            if let Some(new) = &change.new {
+                keys.add(table, &layout, new)?;
+            }
+            if let Some(old) = &change.old {
+                keys.remove(table, old, first_added)?;
+            }
+        }
+        Ok(keys)
+    }
+
+    fn add(
+        &mut self,
+        table: &'a TableDesc,
+        layout: &Layout,
+        row: &'a [Datum],
+    ) -> Result<(), SqlError> {
+        let row_key = key::row_key(table, row)?;
+        key::check_length(table, None, &row_key)?;
+        let value = Value::from(layout.encode(row)?);
+        room::made(row_key.len() + value.len())?;
+        let primary = table.indexes.iter().find(|index| key::is_primary(index));
+        self.added.push(Added {
+            key: row_key.clone(),
+            value,
+            exclusive: primary.map(|index| (&**index, row)),
+        });
+        for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
+            let (key, value) = key::index_entry(table, index, row, &row_key)?;
+            key::check_length(table, Some(index), &key)?;
+            room::made(key.len())?;
+            let exclusive = key::is_exclusive(index, row).then_some((&**index, row));
+            self.added.push(Added {
+                key,
+                value,
+                exclusive,
+            });
+        }
+        Ok(())
+    }
+
+    /// The keys of the row that replaces this one, if any, begin at `first_added`.
+    fn remove(
+        &mut self,
+        table: &TableDesc,
+        row: &[Datum],
+        first_added: usize,
+    ) -> Result<(), SqlError> {
+        let mut successors = self.added.iter().skip(first_added).map(|added| &added.key);
+        let row_key = key::row_key(table, row)?;
+        self.removes_keys |= successors.next() != Some(&row_key);
+        for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
+            let (entry, value) = key::index_entry(table, index, row, &row_key)?;
+            self.removes_keys |= successors.next() != Some(&entry) && index.is_always_unique();
+            self.removed.insert(entry, Some(value));
+        }
+        self.rows.push(row_key.clone());
+        self.removed.insert(row_key, None);
+        Ok(())
+    }
+}
+
+/// Locks, checks uniqueness and buffers the changes, and notes them for the constraints that are checked
+/// later.
 pub async fn apply(
     table: &Arc<TableDesc>,
     changes: &[Change],
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
-    let layout = cx.layout(table)?;
-    let secondary: Vec<&Arc<IndexDesc>> = table
-        .indexes
-        .iter()
-        .filter(|i| !key::is_primary(i))
-        .collect();
-    let hidden = table.row_id().is_some_and(|p| table.storage_key == [p]);
-    let mut locks: Vec<Key> = Vec::with_capacity(changes.len());
-    let mut removed: HashMap<Key, Option<Value>> = HashMap::with_capacity(changes.len());
-    for change in changes {
-        let Some(old) = &change.old else { continue };
-        let row_key = key::row_key(table, old)?;
-        for index in &secondary {
-            let (entry, value) = key::index_entry(table, index, old, &row_key)?;
-            removed.insert(entry, Some(value));
-        }
-        locks.push(row_key.clone());
-        removed.insert(row_key, None);
-    }
-    let mut added: Vec<(Key, Added)> = Vec::with_capacity(changes.len() * (1 + secondary.len()));
-    let mut steps = Steps::default();
-    for (n, change) in changes.iter().enumerate() {
-        steps.steps(1 + secondary.len())?;
-        let Some(new) = &change.new else { continue };
-        let row_key = key::row_key(table, new)?;
-        key::check_length(table, None, &row_key)?;
-        for index in &secondary {
-            let (entry, value) = key::index_entry(table, index, new, &row_key)?;
-            key::check_length(table, Some(index), &entry)?;
-            room::made(entry.len())?;
-            let exclusive = key::is_exclusive(index, new).then(|| (n, Some(Arc::clone(index))));
-            added.push((entry, Added { value, exclusive }));
-        }
-        let value = Value::from(layout.encode(new)?);
-        room::made(row_key.len() + value.len())?;
-        let exclusive = (!hidden).then_some((n, None));
-        added.push((row_key, Added { value, exclusive }));
-    }
+    let KeyChanges {
+        rows: mut locks,
+        mut removed,
+        added,
+        removes_keys,
+    } = KeyChanges::of(table, changes, cx)?;
     let check: Vec<Key> = added
         .iter()
-        .filter(|(k, a)| a.exclusive.is_some() && !removed.contains_key(k))
-        .map(|(k, _)| k.clone())
+        .filter(|a| a.exclusive.is_some() && !removed.contains_key(&a.key))
+        .map(|a| a.key.clone())
         .collect();
     locks.extend(check.iter().cloned());
-    lock(cx, &locks).await?;
+    let strength = match removes_keys {
+        true => LockStrength::Update,
+        false => LockStrength::NoKeyUpdate,
+    };
+    lock_as(cx, &locks, strength).await?;
     let mut taken: HashSet<Key> = HashSet::with_capacity(check.len());
     if !check.is_empty() {
         let found = cx.txn.multi_get(&check).await?;
@@ -111,27 +173,23 @@ pub async fn apply(
             check
                 .into_iter()
                 .zip(found)
-                .filter(|(_, v)| v.is_some())
-                .map(|(k, _)| k),
+                .filter_map(|(k, v)| v.map(|_| k)),
         );
     }
-    for (k, a) in &added {
-        if let Some((n, index)) = &a.exclusive
-            && !taken.insert(k.clone())
+    for a in &added {
+        if let Some((index, row)) = a.exclusive
+            && !taken.insert(a.key.clone())
         {
-            let row = changes
-                .get(*n)
-                .and_then(|c| c.new.as_deref())
-                .unwrap_or_default();
-            return Err(duplicate(table, index.as_deref(), row, cx.eval.as_ref()));
+            let values = values_at(row, &index.positions());
+            return Err(duplicate(table, index, &values, cx.eval.as_ref()));
         }
     }
-    for (k, a) in added {
+    for a in added {
         cx.txn.make_room().await?;
-        match removed.remove(&k) {
+        match removed.remove(&a.key) {
             // The entry stays as it is.
             Some(Some(before)) if before == a.value => {}
-            _ => cx.txn.put(k, a.value)?,
+            _ => cx.txn.put(a.key, a.value)?,
         }
     }
     for (k, _) in removed {
@@ -145,62 +203,54 @@ pub async fn apply(
     if inserted > 0 {
         cx.runtime.add_rows_of(table.storage, inserted);
     }
-    Ok(())
+    match &cx.events {
+        Some(events) => events.note(table, changes, removes_keys, cx).await,
+        None => Ok(()),
+    }
+}
+
+/// The values at these positions of a row.
+pub(crate) fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
+    let value = |p: &usize| row.get(*p).cloned().unwrap_or_default();
+    positions.iter().map(value).collect()
 }
 
 /// The values of some columns as the detail of an error shows them.
-pub(super) fn key_text(
+pub(crate) fn values_text(
     table: &TableDesc,
-    columns: &[usize],
-    row: &[Datum],
+    positions: &[usize],
+    values: &[Datum],
     eval: &dyn EvalContext,
 ) -> String {
-    let mut names = String::new();
-    let mut values = String::new();
-    for (i, position) in columns.iter().enumerate() {
-        let Some(column) = table.columns.get(*position) else {
-            continue;
-        };
-        if i > 0 {
+    let (mut names, mut shown) = (String::new(), String::new());
+    for (column, value) in table.columns_at(positions).zip(values) {
+        if !names.is_empty() {
             names.push_str(", ");
-            values.push_str(", ");
+            shown.push_str(", ");
         }
         names.push_str(&column.name);
-        match row.get(*position) {
-            None | Some(Datum::Null) => values.push_str("null"),
-            Some(value) => {
-                io::output(value, column.ty, eval, &mut values);
-            }
+        if value.is_null() {
+            shown.push_str("null");
+        } else {
+            io::output(value, column.ty, eval, &mut shown);
         }
     }
-    format!("Key ({names})=({values})")
+    format!("Key ({names})=({shown})")
 }
 
-fn duplicate(
+/// The error for a second row with these values in the columns of a unique index.
+pub(crate) fn duplicate(
     table: &TableDesc,
-    index: Option<&IndexDesc>,
-    row: &[Datum],
+    index: &IndexDesc,
+    values: &[Datum],
     eval: &dyn EvalContext,
 ) -> SqlError {
-    let primary = table
-        .indexes
-        .iter()
-        .find(|i| key::is_primary(i))
-        .map(Arc::as_ref);
-    let (name, columns) = match index.or(primary) {
-        Some(index) => (
-            index.name.as_str(),
-            index.columns.iter().map(|c| c.column).collect::<Vec<_>>(),
-        ),
-        None => ("", table.storage_key.clone()),
-    };
-    SqlError::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("duplicate key value violates unique constraint \"{name}\""),
-    )
-    .with_detail(format!(
-        "{} already exists.",
-        key_text(table, &columns, row, eval)
-    ))
-    .with_constraint(&table.schema_name, &table.name, name)
+    let (name, key) = (
+        &index.name,
+        values_text(table, &index.positions(), values, eval),
+    );
+    let message = format!("duplicate key value violates unique constraint \"{name}\"");
+    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("{key} already exists."))
+        .with_constraint(&table.schema_name, &table.name, name)
 }

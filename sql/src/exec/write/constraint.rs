@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::bind::BindContext;
 use crate::bind::expression_text;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::catalog::desc::TableDesc;
@@ -13,7 +12,7 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
 /// A row by position in the descriptor, whose columns have their position as number.
-struct ByPosition<'a>(&'a [Datum]);
+pub(crate) struct ByPosition<'a>(pub(crate) &'a [Datum]);
 
 impl Row for ByPosition<'_> {
     fn column(&self, id: ColId) -> Option<Datum> {
@@ -23,7 +22,7 @@ impl Row for ByPosition<'_> {
 
 /// The columns of a table with their positions as numbers, as stored expressions are bound to
 /// them.
-fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
+pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
     table
         .live_columns()
         .map(|(p, c)| {
@@ -61,14 +60,7 @@ fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, Sq
         .into_iter()
         .map(|(_, c)| c)
         .collect();
-    let context = BindContext {
-        catalog: &cx.catalog,
-        search_path: &[],
-        params: &[],
-        eval: cx.eval.as_ref(),
-        virtual_table: |_, _| None,
-    };
-    expression_text(&context, text, &columns)
+    expression_text(&cx.for_stored_expressions(), text, &columns)
 }
 
 /// Fails if a row by position violates NOT NULL or CHECK.

@@ -188,6 +188,12 @@ impl<'a> Arbiter<'a> {
         } else {
             conflict.arbiters.clone()
         };
+        if let Some(index) = given.iter().find(|index| !index.is_always_unique()) {
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+                           constraints as arbiters";
+            let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            return Err(error.with_constraint(&table.schema_name, &table.name, &index.name));
+        }
         let indexes: Vec<_> = given
             .into_iter()
             .map(|i| (!key::is_primary(&i)).then_some(i))

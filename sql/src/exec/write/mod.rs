@@ -12,6 +12,8 @@ mod storage;
 mod update;
 
 pub use change::{Change, apply, lock, lock_wait};
+pub(crate) use change::{duplicate, values_at, values_text};
+pub(crate) use constraint::{ByPosition, position_columns};
 pub use constraint::{bind_checks, check_row};
 pub use insert::{insert, insert_all};
 pub use returning::{Returned, outcome};

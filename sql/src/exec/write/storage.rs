@@ -12,7 +12,7 @@ use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{Change, apply, key_text};
+use super::change::{Change, apply, values_at, values_text};
 use super::constraint::check_row;
 use super::number::RowIds;
 
@@ -78,9 +78,12 @@ pub async fn backfill_index(
             let row = layout.datums(value)?;
             let (entry, value) = key::index_entry(table, index, &row, row_key)?;
             key::check_length(table, Some(index), &entry)?;
-            if key::is_exclusive(index, &row) && !seen.insert(entry.clone()) {
-                let columns: Vec<_> = index.columns.iter().map(|c| c.column).collect();
-                let text = key_text(table, &columns, &row, cx.eval.as_ref());
+            if key::must_be_unique(index, &row)
+                && !seen.insert(key::index_prefix(table, index, &row)?)
+            {
+                let columns = index.positions();
+                let values = values_at(&row, &columns);
+                let text = values_text(table, &columns, &values, cx.eval.as_ref());
                 return Err(SqlError::new(
                     SqlState::UNIQUE_VIOLATION,
                     format!("could not create unique index \"{}\"", index.name),

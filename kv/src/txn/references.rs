@@ -1,0 +1,251 @@
+//! Keys that refer to other keys, at every isolation level: what foreign keys need of the store.
+//!
+//! A transaction that adds a child and one that removes its parent write different keys, so neither has a
+//! write conflict. Each therefore validates at commit what the other writes:
+//!
+//! ```text
+//!                       writes                              validates
+//!  adds a child         its index entry, or a marker of it  the marker of the parent's removal
+//!  removes the parent   the marker of the removal           the index entries or markers of new children
+//! ```
+//!
+//! A *marker* is the deletion of a key that never has a value: validation sees it, scans do not, and garbage
+//! collection removes it. With markers, updates of the parent and children of other parents are no conflict.
+//!
+//! Invariant: of two such transactions, the one with the larger commit timestamp has either read the
+//! other's writes or fails its validation. A transaction that writes the parent's row needs neither marker
+//! nor validation for its children, since the removal writes that row too.
+//!
+//! Row locks make the later one wait instead of fail. Correctness does not rest on them.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::error::Error;
+use crate::range::ReadEntry;
+#[cfg(test)]
+use crate::range::planted::Fault;
+use crate::txn::api::{Key, LockStrength, LockWait, Span};
+use crate::txn::reads::ReadSet;
+use crate::txn::transaction::Txn;
+
+/// Bytes of a key that its marker repeats; a hash stands for the rest.
+const MARKER_KEY_BYTES: usize = 64;
+/// Parents that a transaction remembers as locked. Others are looked up again.
+const REFERENCED_MAX: usize = 32_768;
+
+/// Where the keys of one relationship between parents and children lie.
+#[derive(Clone, Debug)]
+pub struct Relationship {
+    /// The parent keys are index entries: the key of a row is this prefix and the entry's value.
+    pub through: Option<Key>,
+    /// Prefix of the markers of removed parents.
+    pub removals: Key,
+    /// Prefix of the markers of new children; `None` where the children of a parent have a span of their own.
+    pub additions: Option<Key>,
+}
+
+/// What [`Txn::refer`] has found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Referred {
+    /// The keys at these positions do not exist. The others do until the commit, or the commit fails.
+    Missing(Vec<usize>),
+    /// A parent was removed after the read timestamp. [`Txn::advance`] moves past that.
+    Outdated,
+}
+
+/// Spans that had no newer version when this was made.
+#[must_use = "only `keep` has the commit validate the spans"]
+pub struct SpanGuard {
+    txn: Txn,
+    spans: Vec<ReadEntry>,
+}
+
+impl SpanGuard {
+    /// Makes the commit fail if another transaction writes to the spans.
+    pub fn keep(self) {
+        #[cfg(test)]
+        if self.txn.node().planted.has(Fault::IgnoresChildren) {
+            return;
+        }
+        self.txn.inner.state.lock().reads.keep(self.spans);
+    }
+}
+
+/// The key of a marker. The order of keys stays, so that spans which join neighbours stay narrow.
+fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
+    match key.split_at_checked(MARKER_KEY_BYTES) {
+        Some((head, rest)) => [prefix, head, &xxh3_128(rest).to_be_bytes()].concat(),
+        None => [prefix, key].concat(),
+    }
+}
+
+impl Txn {
+    /// A handle whose reads are not validated: for reads that a [`SpanGuard`] stands for.
+    #[must_use]
+    pub fn unvalidated(&self) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+            seen: self.seen.clone(),
+            is_validated: false,
+        }
+    }
+
+    /// Looks up the parents of new children and keeps other transactions from removing them. The read
+    /// timestamp stays.
+    ///
+    /// # Errors
+    /// Those of [`Self::lock`], but no conflict.
+    pub async fn refer(
+        &self,
+        relationship: &Relationship,
+        parents: &[Key],
+        wait: LockWait,
+    ) -> Result<Referred, Error> {
+        let (mut locked, mut asked, mut positions) = (Vec::new(), Vec::new(), Vec::new());
+        {
+            let state = self.inner.state.lock();
+            for (position, key) in parents.iter().enumerate() {
+                if state.referenced.contains(key) && self.own_write(&state, key)?.is_none() {
+                    locked.push(key.clone());
+                } else {
+                    asked.push(key.clone());
+                    positions.push(position);
+                }
+            }
+        }
+        let values = self.unvalidated().multi_get(&asked).await?;
+        let (mut missing, mut found, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        for ((key, position), value) in asked.into_iter().zip(positions).zip(values) {
+            let row = match (value, &relationship.through) {
+                (None, _) => {
+                    missing.push(position);
+                    continue;
+                }
+                (Some(_), None) => key.clone(),
+                (Some(entry), Some(prefix)) => [&prefix[..], &entry].concat().into(),
+            };
+            if self.own_write(&self.inner.state.lock(), &row)?.is_none() {
+                found.push(key);
+                rows.push(row);
+            }
+        }
+        if !found.is_empty() {
+            let held = self.hold_parents(relationship, &found, &rows, wait);
+            if !held.boxed().await? {
+                return Ok(Referred::Outdated);
+            }
+        }
+        if let Some(additions) = &relationship.additions {
+            for parent in locked.iter().chain(&found) {
+                // Each transaction has a marker of its own, or children of one parent would conflict.
+                let mut key = marker(additions, parent);
+                key.extend_from_slice(&self.inner.start.0.to_be_bytes());
+                self.delete(key.into())?;
+                self.make_room().await?;
+            }
+        }
+        Ok(Referred::Missing(missing))
+    }
+
+    /// Locks the rows of parents and has the commit validate that none was removed. False when one was.
+    async fn hold_parents(
+        &self,
+        relationship: &Relationship,
+        parents: &[Key],
+        rows: &[Key],
+        wait: LockWait,
+    ) -> Result<bool, Error> {
+        let (read, held) = self.acquire(rows, LockStrength::KeyShare, wait).await?;
+        let mut removals = ReadSet::default();
+        for parent in parents {
+            removals.add_point(&marker(&relationship.removals, parent), read);
+        }
+        let removals = removals.take();
+        let mut written = held.iter().map(|(_, written)| written.flatten());
+        let are_old = written.all(|at| at.is_some_and(|at| at <= read));
+        if !are_old && !self.are_current(&removals).await? {
+            return Ok(false);
+        }
+        #[cfg(test)]
+        if self.node().planted.has(Fault::IgnoresRemovals) {
+            return Ok(true);
+        }
+        let mut state = self.inner.state.lock();
+        state.reads.keep(removals);
+        if state.referenced.len() >= REFERENCED_MAX {
+            state.referenced.clear();
+        }
+        state.referenced.extend(parents.iter().cloned());
+        Ok(true)
+    }
+
+    /// Records that this transaction removes parents, and guards against new children. `children` are the
+    /// spans of their children, for a relationship without markers of additions. The caller then reads the
+    /// children, deals with them, and keeps the guard.
+    ///
+    /// # Errors
+    /// Those of [`Self::guard`].
+    pub async fn remove_parents(
+        &self,
+        relationship: &Relationship,
+        parents: &[Key],
+        children: &[Span],
+    ) -> Result<SpanGuard, Error> {
+        for parent in parents {
+            self.delete(marker(&relationship.removals, parent).into())?;
+            self.make_room().await?;
+        }
+        let Some(additions) = &relationship.additions else {
+            return self.guard(children).await;
+        };
+        let markers = parents
+            .iter()
+            .map(|key| Span::prefix(&marker(additions, key)));
+        self.guard(&markers.collect::<Vec<_>>()).await
+    }
+
+    /// Moves the read timestamp to now if the spans have newer versions. What the current statement has
+    /// read so far stays validated, as with [`Self::advance`].
+    ///
+    /// # Errors
+    /// Those of [`Self::advance`].
+    pub async fn guard(&self, spans: &[Span]) -> Result<SpanGuard, Error> {
+        self.inner.state.lock().reads.end_statement();
+        let (mut reads, read) = (ReadSet::default(), self.read_timestamp());
+        for span in spans {
+            reads.add_range(span.clone(), read);
+        }
+        let mut spans = reads.take();
+        if !self.are_current(&spans).await? {
+            self.advance().await?;
+            let read = self.read_timestamp();
+            spans.iter_mut().for_each(|span| span.at = read);
+        }
+        let txn = self.clone();
+        Ok(SpanGuard { txn, spans })
+    }
+
+    /// Moves the read timestamp to now for the rest of a statement that does not run again.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] when the isolation level forbids it, or something that was read has changed.
+    pub async fn advance(&self) -> Result<(), Error> {
+        self.inner.state.lock().reads.end_statement();
+        self.refresh().boxed().await
+    }
+
+    /// Whether the reads would find the same now.
+    async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
+        let node = self.node();
+        let now = node.timestamps.now().await?;
+        let validated = node.validate(reads, self.inner.start, now, false);
+        match validated.boxed().await {
+            Ok(()) => Ok(true),
+            Err(Error::Conflict { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

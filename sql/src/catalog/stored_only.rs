@@ -1,0 +1,39 @@
+//! Serializes a field of a descriptor for the catalog (JSON) and omits it between nodes.
+//!
+//! Parts of queries carry their table's descriptor in an encoding without field names. Fields that only
+//! writes need stay out of it, so that nodes of different releases understand each other.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub(super) fn serialize<T: Serialize, S: Serializer>(field: &T, to: S) -> Result<S::Ok, S::Error> {
+    match to.is_human_readable() {
+        true => field.serialize(to),
+        false => to.serialize_unit(),
+    }
+}
+
+pub(super) fn deserialize<'de, T, D>(from: D) -> Result<T, D::Error>
+where
+    T: Deserialize<'de> + Default,
+    D: Deserializer<'de>,
+{
+    match from.is_human_readable() {
+        true => T::deserialize(from),
+        false => <()>::deserialize(from).map(|()| T::default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize, Deserialize, PartialEq, Debug)]
+    struct Sample(u8, #[serde(with = "super")] u8);
+
+    #[test]
+    fn the_field_is_stored_and_not_sent() {
+        assert_eq!(serde_json::to_string(&Sample(1, 2)).unwrap(), "[1,2]");
+        assert_eq!(postcard::to_stdvec(&Sample(1, 2)).unwrap(), [1]);
+        assert_eq!(postcard::from_bytes(&[1]), Ok(Sample(1, 0)));
+    }
+}

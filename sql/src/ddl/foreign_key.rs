@@ -1,0 +1,323 @@
+//! FOREIGN KEY constraints: their definition, and what other schema changes do to them.
+
+use std::sync::Arc;
+
+use sqlparser::ast::Ident;
+
+use super::constraint::{no_constraint, taken};
+use super::execute::Ddl;
+use super::names;
+use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
+use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
+use crate::error::{SqlError, SqlState};
+use crate::exec::integrity::{compared_types, validate_rows};
+use crate::parse::statement::{Constraint, ForeignKeyDef};
+use crate::types::{Oid, PgType, format_type};
+
+/// Columns of a foreign key, as in PostgreSQL.
+const COLUMNS_MAX: usize = 32;
+
+fn positions(table: &TableDesc, columns: &[Ident]) -> Result<Vec<usize>, SqlError> {
+    if columns.len() > COLUMNS_MAX {
+        let message = format!("cannot have more than {COLUMNS_MAX} keys in a foreign key");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    let position = |Ident { value: name, .. }: &Ident| {
+        let found = table.live_columns().find(|(_, c)| c.name == *name);
+        found.map(|(position, _)| position).ok_or_else(|| {
+            let message =
+                format!("column \"{name}\" referenced in foreign key constraint does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    };
+    columns.iter().map(position).collect()
+}
+
+/// The columns of ON DELETE SET NULL or SET DEFAULT.
+fn delete_sets(
+    table: &TableDesc,
+    def: &ForeignKeyDef,
+    columns: &[usize],
+) -> Result<Vec<usize>, SqlError> {
+    let mut sets = Vec::new();
+    for (position, name) in positions(table, &def.delete_sets)?
+        .into_iter()
+        .zip(&def.delete_sets)
+    {
+        if !columns.contains(&position) {
+            let message = format!(
+                "column \"{}\" referenced in ON DELETE SET action must be part of foreign key",
+                name.value
+            );
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        if !sets.contains(&position) {
+            sets.push(position);
+        }
+    }
+    Ok(sets)
+}
+
+/// The referenced columns and their unique index.
+fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oid), SqlError> {
+    let refusal = |state, what: &str| {
+        SqlError::new(
+            state,
+            format!("{what} for referenced table \"{}\"", parent.name),
+        )
+    };
+    let deferrable = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if named.is_empty() {
+        return match parent.primary_key() {
+            Some(key) if key.is_always_unique() => Ok((key.positions(), key.oid)),
+            Some(_) => Err(refusal(deferrable, "cannot use a deferrable primary key")),
+            None => Err(refusal(
+                SqlState::UNDEFINED_OBJECT,
+                "there is no primary key",
+            )),
+        };
+    }
+    let columns = positions(parent, named)?;
+    let sorted = |mut positions: Vec<usize>| {
+        positions.sort_unstable();
+        positions
+    };
+    let wanted = sorted(columns.clone());
+    if !wanted.is_sorted_by(|a, b| a < b) {
+        let message = "foreign key referenced-columns list must not contain duplicates";
+        return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
+    }
+    let fits = |index: &&Arc<IndexDesc>| index.is_unique() && sorted(index.positions()) == wanted;
+    let fitting = parent.indexes.iter().filter(fits);
+    match fitting.min_by_key(|index| index.deferral.is_deferrable()) {
+        Some(index) if index.is_always_unique() => Ok((columns, index.oid)),
+        Some(_) => Err(refusal(
+            deferrable,
+            "cannot use a deferrable unique constraint",
+        )),
+        None => Err(refusal(
+            SqlState::INVALID_FOREIGN_KEY,
+            "there is no unique constraint matching given keys",
+        )),
+    }
+}
+
+/// Fails unless the columns of both tables fit each other and the actions.
+fn check_columns(
+    child: &TableDesc,
+    parent: &TableDesc,
+    key: &ForeignKeyDesc,
+) -> Result<(), SqlError> {
+    let sets_on_delete = key.on_delete.writes() && key.on_delete != ReferentialAction::Cascade;
+    if (key.on_update.writes() || sets_on_delete)
+        && child
+            .columns_at(&key.columns)
+            .any(|c| c.generated.is_some())
+    {
+        let event = if key.on_update.writes() {
+            "UPDATE"
+        } else {
+            "DELETE"
+        };
+        let message = format!(
+            "invalid ON {event} action for foreign key constraint containing generated column"
+        );
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    if key.columns.len() != key.parent_columns.len() {
+        let message = "number of referencing and referenced columns for foreign key disagree";
+        return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
+    }
+    for (own, other) in child
+        .columns_at(&key.columns)
+        .zip(parent.columns_at(&key.parent_columns))
+    {
+        if compared_types(other.ty.oid, own.ty.oid).is_none() {
+            let [own_type, other_type] = [own, other].map(|c| format_type(PgType::new(c.ty.oid)));
+            let message = format!(
+                "foreign key constraint \"{}\" cannot be implemented",
+                key.name
+            );
+            let detail = format!(
+                "Key columns \"{}\" and \"{}\" are of incompatible types: {own_type} and {other_type}.",
+                own.name, other.name
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
+        }
+    }
+    Ok(())
+}
+
+impl Ddl {
+    /// Adds a foreign key, and checks the table's rows unless it is `not_valid`.
+    pub(crate) async fn add_foreign_key(
+        &mut self,
+        table: Oid,
+        constraint: &Constraint,
+        def: &ForeignKeyDef,
+        not_valid: bool,
+    ) -> Result<(), SqlError> {
+        let table = self.table_now(table)?;
+        let name = self.foreign_key_name(&table, constraint, def)?;
+        let parent = match self.find(&def.parent)? {
+            Some(Relation::Table(parent)) => parent,
+            Some(other) => {
+                let message = format!("referenced relation \"{}\" is not a table", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None => return Err(self.missing("relation", &def.parent)),
+        };
+        let columns = positions(&table, &def.columns)?;
+        let delete_sets = delete_sets(&table, def, &columns)?;
+        let (parent_columns, parent_index) = referenced_key(&parent, &def.parent_columns)?;
+        let key = ForeignKeyDesc {
+            oid: self.new_oid().await?,
+            name,
+            columns,
+            parent: parent.oid,
+            parent_columns,
+            parent_index,
+            match_full: def.match_full,
+            on_update: def.on_update,
+            on_delete: def.on_delete,
+            delete_sets,
+            deferral: constraint.deferral,
+            not_valid,
+        };
+        self.put_foreign_key(table.oid, key).await
+    }
+
+    fn foreign_key_name(
+        &self,
+        table: &TableDesc,
+        constraint: &Constraint,
+        def: &ForeignKeyDef,
+    ) -> Result<String, SqlError> {
+        let has = |table: &TableDesc, name: &str| table.constraints().any(|(_, n, _)| n == name);
+        if let Some(Ident { value: name, .. }) = &constraint.name {
+            return match has(table, name) {
+                true => Err(taken(&table.name, name)),
+                false => Ok(name.clone()),
+            };
+        }
+        let columns: Vec<&str> = def.columns.iter().map(|c| c.value.as_str()).collect();
+        let columns = names::index_columns(&columns);
+        Ok(names::choose(&table.name, Some(&columns), "fkey", |name| {
+            let mut tables = self.catalog().tables.values();
+            tables.any(|other| other.schema == table.schema && has(other, name))
+        }))
+    }
+
+    /// Writes a new or changed foreign key after a check of its columns and, if it is valid, of all rows.
+    pub(crate) async fn put_foreign_key(
+        &mut self,
+        table: Oid,
+        key: ForeignKeyDesc,
+    ) -> Result<(), SqlError> {
+        let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
+        check_columns(&child, &*self.table_now(key.parent)?, &key)?;
+        let known = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
+        if !key.not_valid {
+            let mut cx = self.runner.context(&self.change.published(), Arc::from([]));
+            if known.as_ref().is_some_and(|known| known.not_valid) {
+                // VALIDATE CONSTRAINT: concurrent writers check their own rows already.
+                cx.txn = cx.txn.unvalidated();
+            }
+            Box::pin(validate_rows(table, &key, &cx)).await?;
+        }
+        match known {
+            Some(known) => *known = key,
+            None => child.foreign_keys.push(key),
+        }
+        self.change.put_table(child).map(drop)
+    }
+
+    /// ALTER CONSTRAINT.
+    pub(crate) fn alter_constraint(
+        &mut self,
+        table: &TableDesc,
+        name: &str,
+        deferral: Deferral,
+    ) -> Result<(), SqlError> {
+        let mut new = table.clone();
+        let Some(key) = new.foreign_keys.iter_mut().find(|key| key.name == name) else {
+            return Err(no_constraint(table, name, "a foreign key"));
+        };
+        key.deferral = deferral;
+        self.change.put_table(new).map(drop)
+    }
+
+    /// Checks the foreign keys on either side of a column whose type or values have changed.
+    pub(crate) async fn recheck_foreign_keys(
+        &mut self,
+        table: Oid,
+        column: usize,
+    ) -> Result<(), SqlError> {
+        let table = self.table_now(table)?;
+        let own = table
+            .foreign_keys
+            .iter()
+            .filter(|key| key.columns.contains(&column));
+        let mut keys: Vec<_> = own.map(|key| (table.oid, key.clone())).collect();
+        for (child, key) in self.catalog().references_to(&table) {
+            if key.parent_columns.contains(&column) {
+                keys.push((child.oid, key.clone()));
+            }
+        }
+        for (child, key) in keys {
+            self.put_foreign_key(child, key).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes a foreign key from its table.
+    pub(crate) fn remove_foreign_key(&mut self, table: Oid, key: Oid) -> Result<(), SqlError> {
+        let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
+        child.foreign_keys.retain(|known| known.oid != key);
+        self.change.put_table(child).map(drop)
+    }
+
+    /// Gives a table that UNDROP has brought back its foreign keys, as NOT VALID: parents may have been
+    /// deleted meanwhile.
+    pub(crate) async fn take_back_foreign_keys(&mut self, old: &TableDesc) -> Result<(), SqlError> {
+        for key in &old.foreign_keys {
+            let fits = self
+                .catalog()
+                .tables
+                .get(&key.parent)
+                .is_some_and(|parent| {
+                    let is_key =
+                        |i: &Arc<IndexDesc>| i.oid == key.parent_index && i.is_always_unique();
+                    parent.indexes.iter().any(is_key) && check_columns(old, parent, key).is_ok()
+                });
+            let fate = if fits {
+                let key = ForeignKeyDesc {
+                    not_valid: true,
+                    ..key.clone()
+                };
+                self.put_foreign_key(old.oid, key).await?;
+                "is restored as NOT VALID"
+            } else {
+                "is not restored because its referenced key is gone"
+            };
+            let message = format!("foreign key constraint \"{}\" {fate}", key.name);
+            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
+        Ok(())
+    }
+
+    /// Refuses a command on a table whose rows deferred constraints have yet to check.
+    pub(crate) fn check_nothing_deferred(
+        &self,
+        table: &TableDesc,
+        command: &str,
+    ) -> Result<(), SqlError> {
+        if self.runner.shared.deferred.is_pending(Some(table.oid)) {
+            let name = &table.name;
+            let message =
+                format!("cannot {command} \"{name}\" because it has pending trigger events");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+        Ok(())
+    }
+}

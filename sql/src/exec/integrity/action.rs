@@ -1,0 +1,88 @@
+//! [`ChildChange`]: what CASCADE, SET NULL and SET DEFAULT make of one child.
+
+use std::sync::Arc;
+
+use super::children::action_of;
+use super::events::{Cause, Event};
+use super::link::Link;
+use crate::bind::Binder;
+use crate::bind::tree::Expr;
+use crate::catalog::foreign_key::ReferentialAction;
+use crate::error::SqlError;
+use crate::exec::context::BoundCheck;
+use crate::exec::interp::eval;
+use crate::exec::write::{ByPosition, Change, check_row, position_columns};
+use crate::types::Datum;
+
+/// A referential action, bound.
+pub(super) struct ChildChange {
+    /// Positions and new values, generated columns last; empty when the child is deleted. The parameter
+    /// of the n-th is the n-th value of the parent's new key.
+    set: Vec<(usize, Expr)>,
+    checks: Arc<[BoundCheck]>,
+    /// It changes unique columns. Then all children are written together: one may take the place that
+    /// another leaves.
+    pub(super) moves_keys: bool,
+}
+
+impl ChildChange {
+    pub(super) fn new(link: &Link<'_>, cause: Cause) -> Result<Self, SqlError> {
+        let (table, desc, cx) = (link.child, link.desc, link.cx);
+        let action = action_of(desc, cause);
+        let positions: &[usize] = match (cause, action) {
+            (Cause::ParentDeleted, ReferentialAction::Cascade) => &[],
+            (Cause::ParentDeleted, _) if !desc.delete_sets.is_empty() => &desc.delete_sets,
+            _ => &desc.columns,
+        };
+        let mut binder = Binder::new(&cx.for_stored_expressions());
+        let pairs = table
+            .columns_at(positions)
+            .zip(link.parent.columns_at(&desc.parent_columns));
+        let mut set = Vec::with_capacity(positions.len());
+        for (position, (column, parent)) in positions.iter().zip(pairs) {
+            let value = match action {
+                ReferentialAction::Cascade => binder.assigned_parameter(parent.ty, column.ty)?,
+                ReferentialAction::SetDefault => binder.default_of(table, *position)?,
+                _ => Expr::Const(Datum::Null, column.ty),
+            };
+            set.push((*position, value));
+        }
+        for (position, column) in table.live_columns().filter(|_| !positions.is_empty()) {
+            if let Some(text) = &column.generated {
+                let value = binder.generated(table, text, column.ty, &position_columns(table))?;
+                set.push((position, value));
+            }
+        }
+        let unique = table.indexes.iter().filter(|index| index.is_unique());
+        let mut unique = unique.flat_map(|index| &index.columns);
+        Ok(Self {
+            moves_keys: unique.any(|c| set.iter().any(|(position, _)| *position == c.column)),
+            checks: cx.runtime.checks(table, cx)?,
+            set,
+        })
+    }
+
+    /// The change of a child of this parent.
+    pub(super) fn of(
+        &self,
+        link: &Link<'_>,
+        old: Vec<Datum>,
+        parent: &Event,
+    ) -> Result<Change, SqlError> {
+        let mut new = (!self.set.is_empty()).then(|| old.clone());
+        if let Some(row) = &mut new {
+            for (n, (position, expr)) in self.set.iter().enumerate() {
+                let params = parent.other.get(n..).unwrap_or_default();
+                let value = eval(expr, &ByPosition(row), link.cx.eval.as_ref(), params)?;
+                if let Some(place) = row.get_mut(*position) {
+                    *place = value;
+                }
+            }
+            check_row(link.child, &self.checks, row, link.cx)?;
+        }
+        Ok(Change {
+            old: Some(old),
+            new,
+        })
+    }
+}

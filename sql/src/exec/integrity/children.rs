@@ -1,0 +1,177 @@
+//! The parent's side of a foreign key: the children of keys that are gone are found, and are an error or
+//! get the action.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pontoon_kv::{Key, SpanGuard};
+
+use super::action::ChildChange;
+use super::events::{Cause, Event, Events};
+use super::link::Link;
+use super::run::{ATTEMPTS_MAX, conflict};
+use crate::catalog::foreign_key::{ForeignKeyDesc, ReferentialAction};
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::exec::error::is_rerun;
+use crate::exec::reader::RowReader;
+use crate::exec::vector::batch_size::BATCH_BYTES;
+use crate::exec::write::{apply, values_at};
+use crate::interrupt::Steps;
+use crate::room;
+use crate::table::key;
+use crate::types::Datum;
+
+/// Children that are changed together, unless they are long.
+const PIECE_ROWS: usize = 16_384;
+
+/// The events of removed parents, by their keys.
+type Removed<'a> = BTreeMap<Key, &'a Event>;
+
+/// The action of a foreign key for this cause.
+pub(super) fn action_of(foreign_key: &ForeignKeyDesc, cause: Cause) -> ReferentialAction {
+    match cause {
+        Cause::ParentDeleted => foreign_key.on_delete,
+        Cause::ParentUpdated => foreign_key.on_update,
+        _ => ReferentialAction::NoAction,
+    }
+}
+
+/// A running search for the children of removed parents.
+struct ChildSearch<'a> {
+    link: &'a Link<'a>,
+    removed: &'a Removed<'a>,
+    reader: RowReader,
+    guard: SpanGuard,
+}
+
+impl<'a> ChildSearch<'a> {
+    async fn start(link: &'a Link<'a>, removed: &'a Removed<'a>) -> Result<Self, SqlError> {
+        let keys: Vec<Key> = removed.keys().cloned().collect();
+        let lists: Vec<&[Datum]> = removed.values().map(|parent| &*parent.values).collect();
+        let spans = link.child_spans(&lists, true)?;
+        let guard = link
+            .cx
+            .txn
+            .remove_parents(&link.relationship, &keys, &spans)
+            .await?;
+        Ok(Self {
+            link,
+            removed,
+            reader: link.read_children(spans),
+            guard,
+        })
+    }
+
+    /// The next children, each with its parent's event; perhaps none. `None` at the end.
+    async fn next(&mut self) -> Result<Option<Vec<(Vec<Datum>, &'a Event)>>, SqlError> {
+        let link = self.link;
+        link.cx.eval.check_cancelled()?;
+        let Some(block) = self.reader.next().await? else {
+            return Ok(None);
+        };
+        let (layout, mut children) = (link.cx.layout(link.child)?, Vec::new());
+        for n in 0..block.len() {
+            let row = layout.datums(block.value(n))?;
+            let parent = link.key_of_child(&values_at(&row, &link.desc.columns))?;
+            if let Some(event) = parent.and_then(|key| self.removed.get(&key)) {
+                children.push((row, *event));
+            }
+        }
+        Ok(Some(children))
+    }
+}
+
+/// Deals with the children of parents that were deleted or have another key. Returns the events of what
+/// the action has written.
+pub(super) async fn handle(
+    link: &Link<'_>,
+    cause: Cause,
+    parents: &[Event],
+) -> Result<Arc<Events>, SqlError> {
+    let (mut removed, mut steps) = (Removed::new(), Steps::default());
+    for parent in parents {
+        steps.steps(1)?;
+        removed.extend(link.key_of_parent(&parent.values)?.map(|key| (key, parent)));
+    }
+    let (action, mut events) = (action_of(link.desc, cause), Arc::default());
+    if action.writes() {
+        events = act(link, &removed, &ChildChange::new(link, cause)?).await?;
+    }
+    match action {
+        ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(events),
+        ReferentialAction::Restrict => {}
+        // Another row may have the key by now. A default may be the key that is gone.
+        ReferentialAction::NoAction | ReferentialAction::SetDefault => {
+            let keys: Vec<Key> = removed.keys().cloned().collect();
+            let mut stored = link.cx.txn.multi_get(&keys).await?.into_iter();
+            removed.retain(|_, _| stored.next().flatten().is_none());
+        }
+    }
+    if !removed.is_empty() {
+        refuse_children(link, &removed).await?;
+    }
+    Ok(events)
+}
+
+async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
+    let mut search = ChildSearch::start(link, removed).await?;
+    while let Some(children) = search.next().await? {
+        if let Some((row, parent)) = children.first() {
+            // The client learns of the child, and may go on from a savepoint: that is a read.
+            link.cx.txn.get(&key::row_key(link.child, row)?).await?;
+            return Err(link.still_referenced(&parent.values));
+        }
+    }
+    search.guard.keep();
+    Ok(())
+}
+
+/// Changes all children, anew when another transaction has changed one. The locks stay meanwhile.
+async fn act(
+    link: &Link<'_>,
+    removed: &Removed<'_>,
+    change: &ChildChange,
+) -> Result<Arc<Events>, SqlError> {
+    let txn = &link.cx.txn;
+    for _ in 0..ATTEMPTS_MAX {
+        let (events, before) = (Arc::<Events>::default(), txn.savepoint());
+        let cx = ExecContext {
+            events: Some(Arc::clone(&events)),
+            ..link.cx.clone()
+        };
+        match act_once(link, removed, change, &cx).await {
+            Ok(()) => {
+                txn.release(before)?;
+                return Ok(events);
+            }
+            Err(error) if is_rerun(&error) => txn.unwrite(before)?,
+            Err(error) => return Err(error),
+        }
+    }
+    Err(conflict())
+}
+
+async fn act_once(
+    link: &Link<'_>,
+    removed: &Removed<'_>,
+    change: &ChildChange,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let mut search = ChildSearch::start(link, removed).await?;
+    let (mut piece, mut piece_bytes) = (Vec::new(), 0);
+    while let Some(children) = search.next().await? {
+        for (row, parent) in children {
+            let bytes: usize = row.iter().map(Datum::memory).sum();
+            piece_bytes += bytes;
+            room::push(&mut piece, change.of(link, row, parent)?, bytes)?;
+        }
+        if (piece.len() >= PIECE_ROWS || piece_bytes >= BATCH_BYTES) && !change.moves_keys {
+            apply(link.child, &std::mem::take(&mut piece), cx).await?;
+            piece_bytes = 0;
+        }
+    }
+    apply(link.child, &piece, cx).await?;
+    search.guard.keep();
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! [`Deferred`]: the checks that wait for the end of a transaction, and what SET CONSTRAINTS has said.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use super::events::{Event, Subject};
+use crate::catalog::foreign_key::Deferral;
+use crate::types::Oid;
+
+/// What SET CONSTRAINTS has said: true for DEFERRED.
+#[derive(Clone, Default)]
+struct Modes {
+    all: Option<bool>,
+    named: BTreeMap<Oid, bool>,
+}
+
+impl Modes {
+    fn defers(&self, constraint: Oid, deferral: Deferral) -> bool {
+        let said = self.named.get(&constraint).copied().or(self.all);
+        deferral.is_deferrable() && said.unwrap_or(deferral == Deferral::InitiallyDeferred)
+    }
+}
+
+struct Postponed {
+    subject: Subject,
+    deferral: Deferral,
+    events: Vec<Event>,
+    /// The round that has checked it. It stays, since a rollback to a savepoint takes checks back.
+    checked_in: Option<u64>,
+}
+
+#[derive(Default)]
+struct Backlog {
+    lists: Vec<Postponed>,
+    rounds: u64,
+    modes: Modes,
+}
+
+/// The deferred checks of a session's transaction.
+#[derive(Default)]
+pub struct Deferred(Mutex<Backlog>);
+
+/// What a savepoint remembers of [`Deferred`].
+pub(crate) struct DeferredMark {
+    lists: usize,
+    rounds: u64,
+    modes: Modes,
+}
+
+impl Deferred {
+    /// Whether a constraint is deferred at this moment.
+    pub(super) fn defers(&self, constraint: Oid, deferral: Deferral) -> bool {
+        self.0.lock().modes.defers(constraint, deferral)
+    }
+
+    pub(super) fn postpone(&self, subject: Subject, deferral: Deferral, events: Vec<Event>) {
+        self.0.lock().lists.push(Postponed {
+            subject,
+            deferral,
+            events,
+            checked_in: None,
+        });
+    }
+
+    /// The events that are no longer deferred, all of them at the commit; they count as checked. Subjects
+    /// come in the order of their first event.
+    pub(super) fn due(&self, commits: bool) -> Vec<(Subject, Vec<Event>)> {
+        let backlog = &mut *self.0.lock();
+        backlog.rounds += 1;
+        let mut due: Vec<(Subject, Vec<Event>)> = Vec::new();
+        for list in backlog.lists.iter_mut().filter(|l| l.checked_in.is_none()) {
+            let events = match commits {
+                true => std::mem::take(&mut list.events),
+                false if backlog.modes.defers(list.subject.constraint, list.deferral) => continue,
+                false => list.events.clone(),
+            };
+            list.checked_in = Some(backlog.rounds);
+            match due.iter_mut().find(|(subject, _)| *subject == list.subject) {
+                Some((_, known)) => known.extend(events),
+                None => due.push((list.subject, events)),
+            }
+        }
+        due
+    }
+
+    /// Whether checks wait: for writes of this table, or of any.
+    pub(crate) fn is_pending(&self, table: Option<Oid>) -> bool {
+        let backlog = self.0.lock();
+        let mut pending = backlog
+            .lists
+            .iter()
+            .rev()
+            .filter(|l| l.checked_in.is_none());
+        pending.any(|list| table.is_none_or(|table| list.subject.written == table))
+    }
+
+    /// SET CONSTRAINTS; `None` is ALL.
+    pub(crate) fn set(&self, constraints: Option<Vec<Oid>>, deferred: bool) {
+        let modes = &mut self.0.lock().modes;
+        match constraints {
+            Some(oids) => modes.named.extend(oids.iter().map(|oid| (*oid, deferred))),
+            None => {
+                modes.named.clear();
+                modes.all = Some(deferred);
+            }
+        }
+    }
+
+    /// The state for a savepoint.
+    pub(crate) fn mark(&self) -> DeferredMark {
+        let backlog = self.0.lock();
+        DeferredMark {
+            lists: backlog.lists.len(),
+            rounds: backlog.rounds,
+            modes: backlog.modes.clone(),
+        }
+    }
+
+    /// Returns to a savepoint.
+    pub(crate) fn return_to(&self, mark: &DeferredMark) {
+        let backlog = &mut *self.0.lock();
+        backlog.lists.truncate(mark.lists);
+        backlog.modes = mark.modes.clone();
+        if backlog.rounds > mark.rounds {
+            for list in &mut backlog.lists {
+                list.checked_in = list.checked_in.filter(|round| *round <= mark.rounds);
+            }
+        }
+    }
+
+    /// The transaction's statements are about to run again.
+    pub(crate) fn forget_events(&self) {
+        self.0.lock().lists.clear();
+    }
+
+    /// The transaction has ended.
+    pub(crate) fn clear(&self) {
+        *self.0.lock() = Backlog::default();
+    }
+}

@@ -1,0 +1,203 @@
+//! [`Events`]: the changes of one statement or action that constraints have yet to check.
+
+use std::collections::BTreeMap;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+
+use super::link::Link;
+use super::parents;
+use crate::catalog::desc::{IndexKind, TableDesc};
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::exec::write::{Change, values_at};
+use crate::room;
+use crate::table::key;
+use crate::types::{Datum, Oid};
+
+/// After so many new children their parents are looked up, and only those without one are kept. A load
+/// of any size then needs no memory for its events.
+const UNCHECKED_MAX: usize = 16_384;
+
+/// What has happened, in the order in which PostgreSQL's triggers fire.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Cause {
+    PrimaryKeyWritten,
+    ParentDeleted,
+    ParentUpdated,
+    ChildWritten,
+    UniqueKeyWritten,
+}
+
+/// What the events of a list have in common.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Subject {
+    pub(super) cause: Cause,
+    pub(super) constraint: Oid,
+    /// The table whose descriptor has the constraint.
+    pub(super) table: Oid,
+    /// The table that was written.
+    pub(super) written: Oid,
+}
+
+/// The change of one row.
+#[derive(Clone, Debug)]
+pub(super) struct Event {
+    /// The constraint's columns: as they were in a parent, as they are in other rows.
+    pub(super) values: Vec<Datum>,
+    /// The new key of an updated parent; the storage key of a child.
+    pub(super) other: Vec<Datum>,
+}
+
+#[derive(Default)]
+struct EventList {
+    events: Vec<Event>,
+    /// So many of the first are children whose parents were looked up in vain.
+    looked_up: usize,
+}
+
+/// The events of one statement or action.
+#[derive(Default)]
+pub struct Events(Mutex<BTreeMap<Subject, EventList>>);
+
+/// Bytes that are equal where the values of these columns are; NULL equals NULL.
+pub(super) fn identity(table: &TableDesc, positions: &[usize], values: &[Datum]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for (column, value) in table.columns_at(positions).zip(values) {
+        key::append_secondary(value, column.ty.oid, false, false, &mut bytes);
+    }
+    bytes
+}
+
+/// The changes that insert, delete, or alter one of these columns.
+fn touching<'a>(
+    table: &'a TableDesc,
+    positions: &'a [usize],
+    changes: &'a [Change],
+) -> impl Iterator<Item = &'a Change> {
+    let of = |row: &[Datum]| identity(table, positions, &values_at(row, positions));
+    changes
+        .iter()
+        .filter(move |change| match (&change.old, &change.new) {
+            (Some(old), Some(new)) => of(old) != of(new),
+            _ => true,
+        })
+}
+
+impl Events {
+    /// Notes changes that were written. `removes_keys` says that a unique key of the table is gone
+    /// from its row.
+    pub(crate) async fn note(
+        &self,
+        table: &TableDesc,
+        changes: &[Change],
+        removes_keys: bool,
+        cx: &ExecContext,
+    ) -> Result<(), SqlError> {
+        if removes_keys {
+            self.note_parents(table, changes, cx)?;
+        }
+        self.note_unique_keys(table, changes)?;
+        for foreign_key in &table.foreign_keys {
+            let subject = Subject {
+                cause: Cause::ChildWritten,
+                constraint: foreign_key.oid,
+                table: table.oid,
+                written: table.oid,
+            };
+            let changed = touching(table, &foreign_key.columns, changes);
+            for row in changed.filter_map(|change| change.new.as_ref()) {
+                let values = values_at(row, &foreign_key.columns);
+                if parents::is_needed(foreign_key, &values) {
+                    self.push(subject, values, values_at(row, &table.storage_key))?;
+                }
+            }
+            if let Some(events) = self.take_many(subject) {
+                let link = Link::new(table.oid, foreign_key, cx)?;
+                let left = parents::unsettled(&link, events).boxed().await?;
+                let mut lists = self.0.lock();
+                let list = lists.entry(subject).or_default();
+                list.events.extend(left);
+                list.looked_up = list.events.len();
+            }
+        }
+        Ok(())
+    }
+
+    fn note_parents(
+        &self,
+        table: &TableDesc,
+        changes: &[Change],
+        cx: &ExecContext,
+    ) -> Result<(), SqlError> {
+        for (child, foreign_key) in cx.catalog.references_to(table) {
+            let positions = &foreign_key.parent_columns;
+            for change in touching(table, positions, changes) {
+                let Some(old) = &change.old else { continue };
+                let (cause, new) = match &change.new {
+                    Some(new) => (Cause::ParentUpdated, values_at(new, positions)),
+                    None => (Cause::ParentDeleted, Vec::new()),
+                };
+                let subject = Subject {
+                    cause,
+                    constraint: foreign_key.oid,
+                    table: child.oid,
+                    written: table.oid,
+                };
+                let values = values_at(old, positions);
+                if !values.iter().any(Datum::is_null) {
+                    self.push(subject, values, new)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note_unique_keys(&self, table: &TableDesc, changes: &[Change]) -> Result<(), SqlError> {
+        for index in table.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
+            let subject = Subject {
+                cause: match index.kind {
+                    IndexKind::Primary => Cause::PrimaryKeyWritten,
+                    _ => Cause::UniqueKeyWritten,
+                },
+                constraint: index.constraint.unwrap_or_default(),
+                table: table.oid,
+                written: table.oid,
+            };
+            let positions = index.positions();
+            let rows = touching(table, &positions, changes).filter_map(|c| c.new.as_ref());
+            for row in rows.filter(|row| key::must_be_unique(index, row)) {
+                self.push(subject, values_at(row, &positions), Vec::new())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn push(
+        &self,
+        subject: Subject,
+        values: Vec<Datum>,
+        other: Vec<Datum>,
+    ) -> Result<(), SqlError> {
+        let bytes = values.iter().chain(&other).map(Datum::memory).sum();
+        let mut lists = self.0.lock();
+        let events = &mut lists.entry(subject).or_default().events;
+        room::push(events, Event { values, other }, bytes)
+    }
+
+    /// Takes out the children whose parents were not looked up yet, if they are many.
+    fn take_many(&self, subject: Subject) -> Option<Vec<Event>> {
+        let mut lists = self.0.lock();
+        let list = lists.get_mut(&subject)?;
+        let are_many = list.events.len() >= list.looked_up + UNCHECKED_MAX;
+        are_many.then(|| list.events.split_off(list.looked_up))
+    }
+
+    /// Takes out everything, in the order in which it is handled.
+    pub(super) fn take(&self) -> impl Iterator<Item = (Subject, Vec<Event>)> + use<> {
+        let lists = std::mem::take(&mut *self.0.lock());
+        lists
+            .into_iter()
+            .map(|(subject, list)| (subject, list.events))
+    }
+}

@@ -1,0 +1,316 @@
+//! [`Link`]: a foreign key with both of its tables. It turns the values of one side into keys of the other.
+
+use std::sync::Arc;
+
+use pontoon_kv::{Key, Relationship, ScanOptions, Span};
+
+use crate::bind::Binder;
+use crate::bind::tree::Expr;
+use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::error::{SqlError, SqlState};
+use crate::exec::context::ExecContext;
+use crate::exec::interp::{NoRow, eval};
+use crate::exec::reader::RowReader;
+use crate::exec::write::values_text;
+use crate::plan::access::Keys;
+use crate::table::key;
+use crate::types::registry::{CastContext, registry};
+use crate::types::{Datum, Oid, PgType, sort_key};
+
+const INTEGERS: &[Oid] = &[Oid::INT2, Oid::INT4, Oid::INT8];
+/// The b-tree operator families that compare different types.
+const FAMILIES: [&[Oid]; 4] = [
+    INTEGERS,
+    &[Oid::FLOAT4, Oid::FLOAT8],
+    &[Oid::DATE, Oid::TIMESTAMP, Oid::TIMESTAMPTZ],
+    &[Oid::TEXT, Oid::NAME],
+];
+
+/// The type by whose operators an index on this one compares.
+fn indexed_as(ty: Oid) -> Oid {
+    if ty == Oid::VARCHAR { Oid::TEXT } else { ty }
+}
+
+fn is_implicit(from: Oid, to: Oid) -> bool {
+    let cast = registry().cast(from, to);
+    from == to || cast.is_some_and(|cast| cast.context == CastContext::Implicit)
+}
+
+/// The argument types of the equality between a parent's column and a child's; `None` if a foreign key
+/// cannot compare them.
+pub(crate) fn compared_types(parent: Oid, child: Oid) -> Option<(Oid, Oid)> {
+    let parent = indexed_as(parent);
+    if FAMILIES
+        .iter()
+        .any(|family| family.contains(&parent) && family.contains(&child))
+    {
+        return Some((parent, child));
+    }
+    is_implicit(child, parent).then_some((parent, parent))
+}
+
+/// The casts between the types of a child's column and its parent's.
+struct Casts {
+    child: Oid,
+    parent: Oid,
+    to_parent: Expr,
+    /// `None` where there is no such cast.
+    to_child: Option<Expr>,
+}
+
+impl Casts {
+    /// `None` where both types have the same values.
+    fn between(child: Oid, parent: Oid, cx: &ExecContext) -> Result<Option<Self>, SqlError> {
+        if indexed_as(child) == indexed_as(parent) {
+            return Ok(None);
+        }
+        let mut binder = Binder::new(&cx.for_stored_expressions());
+        let mut cast = |from, to| binder.assigned_parameter(PgType::new(from), PgType::new(to));
+        Ok(Some(Self {
+            child,
+            parent,
+            to_parent: cast(child, parent)?,
+            to_child: cast(parent, child).ok(),
+        }))
+    }
+
+    /// Whether one value of the child's type at most equals a parent's, so that an index finds all children.
+    fn is_one_to_one(&self) -> bool {
+        INTEGERS.contains(&self.child)
+            && (INTEGERS.contains(&self.parent) || self.parent == Oid::NUMERIC)
+    }
+
+    /// The parent's value that equals a child's, if the type has one.
+    fn parent_value(&self, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, SqlError> {
+        let converted = cast(&self.to_parent, value, cx)?;
+        let (Some(narrow), Some(back), false) = (
+            &converted,
+            &self.to_child,
+            is_implicit(self.child, self.parent),
+        ) else {
+            return Ok(converted);
+        };
+        let bytes = |value: &Datum| {
+            let mut bytes = Vec::new();
+            sort_key::append(value, self.child, &mut bytes);
+            bytes
+        };
+        let is_exact = cast(back, narrow, cx)?.is_some_and(|back| bytes(&back) == bytes(value));
+        Ok(converted.filter(|_| is_exact))
+    }
+}
+
+/// `None` where the target type lacks the value.
+fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, SqlError> {
+    match eval(cast, &NoRow, cx.eval.as_ref(), std::slice::from_ref(value)) {
+        Ok(value) => Ok(Some(value)),
+        // NaN as an integer is "not supported".
+        Err(e) if e.state.0.starts_with(b"22") || e.state == SqlState::FEATURE_NOT_SUPPORTED => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The leading columns of an index that belong to a foreign key.
+struct IndexPath<'a> {
+    index: &'a IndexDesc,
+    /// The place of each in the foreign key.
+    places: Vec<usize>,
+}
+
+impl<'a> IndexPath<'a> {
+    fn new(index: &'a IndexDesc, columns: &[usize], is_usable: impl Fn(&usize) -> bool) -> Self {
+        let place = |column| columns.iter().position(|c| *c == column).filter(&is_usable);
+        let places = index
+            .columns
+            .iter()
+            .map_while(|c| place(c.column))
+            .collect();
+        Self { index, places }
+    }
+
+    /// Where the keys with these values begin; `None` if `value` has none for a place.
+    fn start(
+        &self,
+        table: &TableDesc,
+        value: impl Fn(usize) -> Result<Option<Datum>, SqlError>,
+    ) -> Result<Option<Key>, SqlError> {
+        let values: Result<Option<Vec<_>>, _> = self.places.iter().map(|p| value(*p)).collect();
+        let Some(values) = values? else {
+            return Ok(None);
+        };
+        Ok(Some(match key::is_primary(self.index) {
+            true => key::row_start(table, &values)?,
+            false => key::index_start(table, self.index, &values)?.into(),
+        }))
+    }
+}
+
+/// A foreign key, ready for one check. Lists of values are in the order of its columns.
+pub(super) struct Link<'a> {
+    pub(super) cx: &'a ExecContext,
+    pub(super) desc: &'a ForeignKeyDesc,
+    pub(super) child: &'a Arc<TableDesc>,
+    pub(super) parent: &'a TableDesc,
+    pub(super) relationship: Relationship,
+    casts: Vec<Option<Casts>>,
+    parent_path: IndexPath<'a>,
+    /// `None` where children are found by a scan of their table.
+    child_path: Option<IndexPath<'a>>,
+}
+
+impl<'a> Link<'a> {
+    pub(super) fn new(
+        child: Oid,
+        desc: &'a ForeignKeyDesc,
+        cx: &'a ExecContext,
+    ) -> Result<Self, SqlError> {
+        let broken = || SqlError::internal("a foreign key lacks its table or index");
+        let table = |oid| cx.catalog.tables.get(&oid).ok_or_else(broken);
+        let (child, parent) = (table(child)?, table(desc.parent)?);
+        let index = parent.indexes.iter().find(|i| i.oid == desc.parent_index);
+        let index = index.ok_or_else(broken)?;
+        let pairs = child
+            .columns_at(&desc.columns)
+            .zip(parent.columns_at(&desc.parent_columns));
+        let casts = pairs.map(|(child, parent)| Casts::between(child.ty.oid, parent.ty.oid, cx));
+        let casts = casts.collect::<Result<Vec<_>, _>>()?;
+        let is_usable = |place: &usize| {
+            casts
+                .get(*place)
+                .and_then(Option::as_ref)
+                .is_none_or(Casts::is_one_to_one)
+        };
+        let child_path = child
+            .indexes
+            .iter()
+            .map(|index| IndexPath::new(index, &desc.columns, is_usable))
+            .filter(|path| !path.places.is_empty())
+            .max_by_key(|path| (path.places.len(), key::is_primary(path.index)));
+        let has_span = child_path
+            .as_ref()
+            .is_some_and(|path| path.places.len() >= desc.columns.len());
+        let markers = |table: &TableDesc, kind: u8| {
+            let mut prefix = key::prefix(table.storage, key::MARKERS);
+            prefix.push(kind);
+            Key::from(prefix)
+        };
+        Ok(Self {
+            relationship: Relationship {
+                through: (!key::is_primary(index))
+                    .then(|| key::row_key_of_entry(parent.storage, &[])),
+                removals: markers(parent, b'r'),
+                additions: (!has_span).then(|| markers(child, b'a')),
+            },
+            parent_path: IndexPath::new(index, &desc.parent_columns, |_| true),
+            cx,
+            desc,
+            child,
+            parent,
+            casts,
+            child_path,
+        })
+    }
+
+    fn casts_at(&self, place: usize) -> Option<&Casts> {
+        self.casts.get(place)?.as_ref()
+    }
+
+    /// The key of a parent in its unique index.
+    pub(super) fn key_of_parent(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
+        self.parent_path
+            .start(self.parent, |place| Ok(values.get(place).cloned()))
+    }
+
+    /// The key that a child refers to; `None` if no parent can match.
+    pub(super) fn key_of_child(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
+        let value = |place| match (values.get(place), self.casts_at(place)) {
+            (None | Some(Datum::Null), _) => Ok(None),
+            (Some(value), None) => Ok(Some(value.clone())),
+            (Some(value), Some(casts)) => casts.parent_value(value, self.cx),
+        };
+        self.parent_path.start(self.parent, value)
+    }
+
+    /// Spans that hold all children with one of these lists of values, and perhaps other rows. The values
+    /// are those of parents, or of children.
+    pub(super) fn child_spans(
+        &self,
+        lists: &[&[Datum]],
+        of_parents: bool,
+    ) -> Result<Vec<Span>, SqlError> {
+        let Some(path) = &self.child_path else {
+            return Ok(vec![key::index_span(self.child.storage, key::PRIMARY)]);
+        };
+        let mut spans = Vec::with_capacity(lists.len());
+        for values in lists {
+            let value = |place| match (
+                values.get(place),
+                self.casts_at(place)
+                    .and_then(|casts| casts.to_child.as_ref()),
+            ) {
+                (Some(value), Some(to_child)) if of_parents => cast(to_child, value, self.cx),
+                (value, _) => Ok(value.cloned()),
+            };
+            spans.extend(path.start(self.child, value)?.map(|key| Span::prefix(&key)));
+        }
+        spans.sort_unstable();
+        spans.dedup();
+        Ok(spans)
+    }
+
+    /// Reads the rows of [`Self::child_spans`] as they are now, without validation.
+    pub(super) fn read_children(&self, spans: Vec<Span>) -> RowReader {
+        let through_index = self
+            .child_path
+            .as_ref()
+            .is_some_and(|path| !key::is_primary(path.index));
+        let txn = self.cx.txn.as_written().unvalidated();
+        let (storage, keys) = (self.child.storage, Keys::Spans(spans));
+        RowReader::new(txn, storage, keys, through_index, ScanOptions::default())
+    }
+
+    /// The error for a child without a parent.
+    pub(super) fn orphan(&self, values: &[Datum]) -> SqlError {
+        let (child, name) = (&self.child.name, &self.desc.name);
+        let key = values_text(
+            self.child,
+            &self.desc.columns,
+            values,
+            self.cx.eval.as_ref(),
+        );
+        let detail = match values.iter().any(Datum::is_null) {
+            true => "MATCH FULL does not allow mixing of null and nonnull key values.".to_owned(),
+            false => format!("{key} is not present in table \"{}\".", self.parent.name),
+        };
+        let message = format!(
+            "insert or update on table \"{child}\" violates foreign key constraint \"{name}\""
+        );
+        self.violation(message, detail)
+    }
+
+    /// The error for a removed parent that has children.
+    pub(super) fn still_referenced(&self, values: &[Datum]) -> SqlError {
+        let (parent, child, name) = (&self.parent.name, &self.child.name, &self.desc.name);
+        let key = values_text(
+            self.parent,
+            &self.desc.parent_columns,
+            values,
+            self.cx.eval.as_ref(),
+        );
+        let message = format!(
+            "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on \
+             table \"{child}\""
+        );
+        let detail = format!("{key} is still referenced from table \"{child}\".");
+        self.violation(message, detail)
+    }
+
+    fn violation(&self, message: String, detail: String) -> SqlError {
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail(detail)
+            .with_constraint(&self.child.schema_name, &self.child.name, &self.desc.name)
+    }
+}

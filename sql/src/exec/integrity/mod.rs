@@ -1,0 +1,29 @@
+//! Constraints that are checked after a statement has written its rows: foreign keys with their actions,
+//! and deferrable unique keys.
+//!
+//! ```text
+//!  write::apply --> Events --> end of the statement --> parents, children, unique
+//!       ^                        |            ^                    |
+//!       |                        v            | COMMIT,            |
+//!       |                      Deferred ------+ SET CONSTRAINTS    |
+//!       +---------------------- CASCADE, SET NULL, SET DEFAULT ----+
+//! ```
+//!
+//! Events are handled breadth first, as PostgreSQL's triggers are, and all events of one constraint
+//! together. What concurrent transactions do is the store's part ([`pontoon_kv::Relationship`]).
+
+mod action;
+mod children;
+mod deferred;
+mod events;
+mod link;
+mod parents;
+mod run;
+mod unique;
+
+pub use deferred::Deferred;
+pub(crate) use deferred::DeferredMark;
+pub use events::Events;
+pub(crate) use link::compared_types;
+pub(crate) use parents::validate_rows;
+pub(crate) use run::{check_deferred, finish};

@@ -1,0 +1,164 @@
+//! The child's side of a foreign key: each new child has a parent.
+
+use std::collections::HashSet;
+
+use futures::FutureExt;
+use pontoon_kv::{Key, Referred, ScanOptions};
+
+use super::events::{Event, identity};
+use super::link::Link;
+use super::run::{ATTEMPTS_MAX, conflict};
+use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::exec::write::{lock_wait, values_at};
+use crate::table::key;
+use crate::types::{Datum, Oid};
+
+/// Children whose parents are looked up together.
+const BATCH_ROWS: usize = 16_384;
+
+/// Whether a child with these values needs a parent.
+pub(super) fn is_needed(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bool {
+    match foreign_key.match_full {
+        true => !values.iter().all(Datum::is_null),
+        false => !values.iter().any(Datum::is_null),
+    }
+}
+
+/// The children without a parent; the parents of the others are held. `None` when a parent was removed
+/// after the read timestamp.
+async fn look_up<'e>(
+    link: &Link<'_>,
+    children: &'e [Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    let keys = children
+        .iter()
+        .map(|child| link.key_of_child(&child.values));
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    let mut parents: Vec<Key> = keys.iter().flatten().cloned().collect();
+    parents.sort_unstable();
+    parents.dedup();
+    let wait = lock_wait(link.cx.eval.as_ref());
+    let referred = link.cx.txn.refer(&link.relationship, &parents, wait);
+    let Referred::Missing(missing) = referred.await? else {
+        return Ok(None);
+    };
+    let missing: HashSet<&Key> = missing.iter().filter_map(|n| parents.get(*n)).collect();
+    let orphans = children
+        .iter()
+        .zip(&keys)
+        .filter(|(_, key)| key.as_ref().is_none_or(|key| missing.contains(key)));
+    Ok(Some(orphans.map(|(child, _)| child).collect()))
+}
+
+/// The children that must be checked again when their statement has ended.
+pub(super) async fn unsettled(
+    link: &Link<'_>,
+    children: Vec<Event>,
+) -> Result<Vec<Event>, SqlError> {
+    Ok(match look_up(link, &children).await? {
+        Some(orphans) => orphans.into_iter().cloned().collect(),
+        None => children,
+    })
+}
+
+/// Fails if one of the children still exists and has no parent.
+pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), SqlError> {
+    let (txn, mut suspects, mut attempts) = (&link.cx.txn, Vec::new(), 1..ATTEMPTS_MAX);
+    for batch in children.chunks(BATCH_ROWS) {
+        link.cx.eval.check_cancelled()?;
+        loop {
+            if let Some(orphans) = look_up(link, batch).await? {
+                suspects.extend(orphans);
+                break;
+            }
+            attempts.next().ok_or_else(conflict)?;
+            txn.advance().await?;
+        }
+    }
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let Some(values) = surviving(link, &suspects).boxed().await? else {
+        return Ok(());
+    };
+    // The client learns that the parent is missing, and may go on from a savepoint: that is a read.
+    if let Some(parent) = link.key_of_child(&values)? {
+        txn.get(&parent).await?;
+    }
+    Err(link.orphan(&values))
+}
+
+/// The values of a suspect that some row still has. The transaction may have deleted, changed or moved
+/// the row since the event.
+async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Datum>>, SqlError> {
+    let (table, columns) = (link.child, &link.desc.columns);
+    let lists: Vec<&[Datum]> = suspects.iter().map(|child| &*child.values).collect();
+    let wanted: HashSet<_> = lists
+        .iter()
+        .map(|values| identity(table, columns, values))
+        .collect();
+    let layout = link.cx.layout(table)?;
+    let matching = |stored: &[u8]| {
+        let values = values_at(&layout.datums(stored)?, columns);
+        Ok::<_, SqlError>(
+            wanted
+                .contains(&identity(table, columns, &values))
+                .then_some(values),
+        )
+    };
+    // Mostly the first one is where it was written, which spares a scan.
+    if let Some(first) = suspects.first()
+        && let Some(stored) = link
+            .cx
+            .txn
+            .get(&key::row_start(table, &first.other)?)
+            .await?
+        && let Some(values) = matching(&stored)?
+    {
+        return Ok(Some(values));
+    }
+    let mut reader = link.read_children(link.child_spans(&lists, false)?);
+    while let Some(block) = reader.next().await? {
+        link.cx.eval.check_cancelled()?;
+        for row in 0..block.len() {
+            if let Some(values) = matching(block.value(row))? {
+                return Ok(Some(values));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Fails if a row of the table has no parent. For a schema change that writes the table's descriptor.
+pub(crate) async fn validate_rows(
+    child: Oid,
+    foreign_key: &ForeignKeyDesc,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let mut link = Link::new(child, foreign_key, cx)?;
+    // A concurrent removal of a parent conflicts with the new descriptors.
+    link.relationship.additions = None;
+    let layout = cx.layout(link.child)?;
+    let rows = key::index_span(link.child.storage, key::PRIMARY);
+    let mut scan = cx.txn.scan(rows, ScanOptions::default());
+    while let Some(batch) = scan.next_batch().await? {
+        cx.eval.check_cancelled()?;
+        let mut children = Vec::with_capacity(batch.len());
+        for (_, stored) in batch.iter() {
+            let values = values_at(&layout.datums(stored)?, &foreign_key.columns);
+            if is_needed(foreign_key, &values) {
+                children.push(Event {
+                    values,
+                    other: Vec::new(),
+                });
+            }
+        }
+        let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
+        if let Some(orphan) = orphans.first() {
+            return Err(link.orphan(&orphan.values));
+        }
+    }
+    Ok(())
+}

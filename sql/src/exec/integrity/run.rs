@@ -1,0 +1,82 @@
+//! Handles events until none is left: at the end of a statement, and when deferred ones are due.
+
+use std::collections::VecDeque;
+
+use futures::FutureExt;
+use pontoon_kv::ConflictReason;
+
+use super::children::{self, action_of};
+use super::events::{Cause, Event, Subject};
+use super::link::Link;
+use super::{parents, unique};
+use crate::catalog::foreign_key::{Deferral, ReferentialAction};
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::place;
+
+/// How often a check begins anew because other transactions have changed its rows.
+pub(super) const ATTEMPTS_MAX: usize = 64;
+
+/// Other transactions are in the way.
+pub(super) fn conflict() -> SqlError {
+    let reason = ConflictReason::ConcurrentUpdate;
+    pontoon_kv::Error::Conflict { reason }.into()
+}
+
+/// Ends a statement: runs the actions of its events, and checks or defers the rest. Never asks for the
+/// statement to run again.
+pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
+    let queue: VecDeque<_> = cx.events.iter().flat_map(|events| events.take()).collect();
+    match queue.is_empty() {
+        true => Ok(()),
+        false => handle(queue, true, cx).boxed().await,
+    }
+}
+
+/// Checks what is no longer deferred; everything, if the transaction `commits`.
+pub(crate) async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
+    handle(cx.deferred.due(commits).into(), false, cx)
+        .boxed()
+        .await
+}
+
+async fn handle(
+    mut queue: VecDeque<(Subject, Vec<Event>)>,
+    may_defer: bool,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    while let Some((subject, events)) = queue.pop_front() {
+        place::pause_when_long().await;
+        let Subject {
+            cause, constraint, ..
+        } = subject;
+        // The transaction may have dropped the table or the constraint since a deferred event.
+        let Some(table) = cx.catalog.tables.get(&subject.table) else {
+            continue;
+        };
+        let foreign_key = table.foreign_keys.iter().find(|key| key.oid == constraint);
+        let index = table
+            .indexes
+            .iter()
+            .find(|i| i.constraint == Some(constraint));
+        let deferral = match (foreign_key, index) {
+            (Some(key), _) if action_of(key, cause) == ReferentialAction::NoAction => key.deferral,
+            (_, Some(index)) => index.deferral,
+            _ => Deferral::Never,
+        };
+        if may_defer && cx.deferred.defers(constraint, deferral) {
+            cx.deferred.postpone(subject, deferral, events);
+        } else if let Some(index) = index {
+            unique::check(table, index, &events, cx).boxed().await?;
+        } else if let Some(foreign_key) = foreign_key {
+            let link = Link::new(table.oid, foreign_key, cx)?;
+            if cause == Cause::ChildWritten {
+                parents::check(&link, &events).await?;
+            } else {
+                let caused = children::handle(&link, cause, &events).boxed().await?;
+                queue.extend(caused.take());
+            }
+        }
+    }
+    Ok(())
+}

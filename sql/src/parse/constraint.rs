@@ -1,0 +1,268 @@
+//! Constraints of tables and columns: keys, checks, foreign keys, and when they are checked.
+
+use sqlparser::ast::Ident;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+use super::cursor::{Cursor, Parse, raise};
+use super::expr::expr;
+use super::statement::{Constraint, ConstraintKind, ForeignKeyDef};
+use super::storage::index_options;
+use super::table::refuse;
+use crate::catalog::foreign_key::{Deferral, ReferentialAction};
+use crate::error::{SqlError, SqlState};
+
+fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
+    Err(raise(&SqlError::new(state, message.into()).at(position)))
+}
+
+/// DEFERRABLE and INITIALLY, as far as they were written.
+#[derive(Default)]
+struct Attributes {
+    deferrable: Option<bool>,
+    deferred: Option<bool>,
+}
+
+impl Attributes {
+    /// Takes one, if one comes.
+    fn eat(&mut self, p: &mut Parser<'_>) -> Parse<bool> {
+        let position = p.position();
+        let (attribute, value) = if p.eat(&["deferrable"]) {
+            (&mut self.deferrable, true)
+        } else if p.eat(&["not", "deferrable"]) {
+            (&mut self.deferrable, false)
+        } else if p.eat(&["initially", "deferred"]) {
+            (&mut self.deferred, true)
+        } else if p.eat(&["initially", "immediate"]) {
+            (&mut self.deferred, false)
+        } else {
+            return Ok(false);
+        };
+        if attribute.replace(value) == Some(!value) {
+            let message = "conflicting constraint properties";
+            return fail(SqlState::SYNTAX_ERROR, message, position);
+        }
+        if (self.deferrable, self.deferred) == (Some(false), Some(true)) {
+            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+            return fail(SqlState::SYNTAX_ERROR, message, position);
+        }
+        Ok(true)
+    }
+
+    fn deferral(&self) -> Deferral {
+        match (self.deferrable, self.deferred) {
+            (_, Some(true)) => Deferral::InitiallyDeferred,
+            (Some(true), _) => Deferral::InitiallyImmediate,
+            _ => Deferral::Never,
+        }
+    }
+}
+
+/// All of DEFERRABLE and INITIALLY that come.
+pub(super) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
+    let mut attributes = Attributes::default();
+    while attributes.eat(p)? {}
+    Ok(attributes.deferral())
+}
+
+/// Takes an attribute that follows no key of a column. Only those pass that state the default.
+pub(super) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
+    let (position, mut attributes) = (p.position(), Attributes::default());
+    let found = attributes.eat(p)?;
+    let message = match attributes.deferral() {
+        Deferral::Never => return Ok(found),
+        Deferral::InitiallyImmediate => "misplaced DEFERRABLE clause",
+        Deferral::InitiallyDeferred => "misplaced INITIALLY DEFERRED clause",
+    };
+    fail(SqlState::SYNTAX_ERROR, message, position)
+}
+
+/// Whether NULLS NOT DISTINCT comes.
+pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> bool {
+    !p.eat(&["nulls", "distinct"]) && p.eat(&["nulls", "not", "distinct"])
+}
+
+/// The columns of INCLUDE.
+pub(super) fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+    match p.eat(&["include"]) {
+        true => p.column_list(),
+        false => Ok(Vec::new()),
+    }
+}
+
+fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+    match p.peek_token_ref().token {
+        Token::LParen => p.column_list(),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// An action with the columns that it sets.
+fn action(p: &mut Parser<'_>) -> Parse<(ReferentialAction, Vec<Ident>)> {
+    Ok(if p.eat(&["restrict"]) {
+        (ReferentialAction::Restrict, Vec::new())
+    } else if p.eat(&["cascade"]) {
+        (ReferentialAction::Cascade, Vec::new())
+    } else if p.eat(&["set", "null"]) {
+        (ReferentialAction::SetNull, optional_columns(p)?)
+    } else if p.eat(&["set"]) {
+        p.need(&["default"])?;
+        (ReferentialAction::SetDefault, optional_columns(p)?)
+    } else {
+        p.need(&["no", "action"])?;
+        (ReferentialAction::NoAction, Vec::new())
+    })
+}
+
+/// What follows REFERENCES.
+fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> {
+    let parent = p.qualified()?;
+    let parent_columns = optional_columns(p)?;
+    if p.at(&["match", "partial"]) {
+        let message = "MATCH PARTIAL not yet implemented";
+        return fail(SqlState::FEATURE_NOT_SUPPORTED, message, p.position());
+    }
+    let match_full = !p.eat(&["match", "simple"]) && p.eat(&["match", "full"]);
+    let (mut on_update, mut on_delete) = (None, None);
+    loop {
+        let position = p.position();
+        if on_delete.is_none() && p.eat(&["on", "delete"]) {
+            on_delete = Some(action(p)?);
+        } else if on_update.is_none() && p.eat(&["on", "update"]) {
+            let (action, sets) = action(p)?;
+            if !sets.is_empty() {
+                let words = action.words();
+                let message =
+                    format!("a column list with {words} is only supported for ON DELETE actions");
+                return fail(SqlState::FEATURE_NOT_SUPPORTED, message, position);
+            }
+            on_update = Some(action);
+        } else {
+            break;
+        }
+    }
+    let (on_delete, delete_sets) = on_delete.unwrap_or_default();
+    Ok(ConstraintKind::ForeignKey(Box::new(ForeignKeyDef {
+        columns,
+        parent,
+        parent_columns,
+        match_full,
+        on_update: on_update.unwrap_or_default(),
+        on_delete,
+        delete_sets,
+    })))
+}
+
+/// PRIMARY KEY, UNIQUE, CHECK or REFERENCES of a column, if one comes.
+pub(super) fn of_column(
+    p: &mut Parser<'_>,
+    column: &Ident,
+    name: Option<Ident>,
+) -> Parse<Option<Constraint>> {
+    let (columns, include) = (vec![column.clone()], Vec::new());
+    let (kind, options) = if p.eat(&["primary", "key"]) {
+        (
+            ConstraintKind::PrimaryKey { columns, include },
+            index_options(p)?,
+        )
+    } else if p.eat(&["unique"]) {
+        let kind = ConstraintKind::Unique {
+            columns,
+            include,
+            nulls_not_distinct: nulls_distinct(p),
+        };
+        (kind, index_options(p)?)
+    } else if p.eat(&["check"]) {
+        let condition = p.parens(expr)?;
+        p.eat(&["no", "inherit"]);
+        (ConstraintKind::Check(condition), Vec::new())
+    } else if p.eat(&["references"]) {
+        (references(p, columns)?, Vec::new())
+    } else {
+        return Ok(None);
+    };
+    let deferral = match kind {
+        ConstraintKind::Check(_) => Deferral::Never,
+        _ => deferral(p)?,
+    };
+    Ok(Some(Constraint {
+        name,
+        kind,
+        not_valid: false,
+        options,
+        deferral,
+    }))
+}
+
+/// NOT VALID and the deferral of a table constraint.
+fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, Deferral)> {
+    let (position, mut attributes, mut not_valid) = (p.position(), Attributes::default(), false);
+    loop {
+        if p.eat(&["not", "valid"]) {
+            not_valid = true;
+        } else if !attributes.eat(p)? && !p.eat(&["no", "inherit"]) {
+            break;
+        }
+    }
+    let deferral = attributes.deferral();
+    let (what, mark) = match kind {
+        ConstraintKind::Check(_) if deferral.is_deferrable() => ("CHECK", "DEFERRABLE"),
+        // Keys have an index, which holds all rows or none.
+        ConstraintKind::PrimaryKey { .. } | ConstraintKind::UsingIndex { primary: true, .. }
+            if not_valid =>
+        {
+            ("PRIMARY KEY", "NOT VALID")
+        }
+        ConstraintKind::Unique { .. } | ConstraintKind::UsingIndex { .. } if not_valid => {
+            ("UNIQUE", "NOT VALID")
+        }
+        _ => return Ok((not_valid, deferral)),
+    };
+    let message = format!("{what} constraints cannot be marked {mark}");
+    fail(SqlState::FEATURE_NOT_SUPPORTED, message, position)
+}
+
+/// A table constraint, with its name.
+pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
+    let name = p.eat(&["constraint"]).then(|| p.column_id()).transpose()?;
+    let primary = p.at(&["primary"]);
+    let mut options = Vec::new();
+    let kind = if p.eat(&["primary", "key"]) || p.eat(&["unique"]) {
+        let nulls_not_distinct = !primary && nulls_distinct(p);
+        if p.eat(&["using", "index"]) {
+            let index = p.column_id()?;
+            ConstraintKind::UsingIndex { primary, index }
+        } else {
+            let columns = p.column_list()?;
+            let include = include(p)?;
+            options = index_options(p)?;
+            if primary {
+                ConstraintKind::PrimaryKey { columns, include }
+            } else {
+                ConstraintKind::Unique {
+                    columns,
+                    include,
+                    nulls_not_distinct,
+                }
+            }
+        }
+    } else if p.eat(&["check"]) {
+        ConstraintKind::Check(p.parens(expr)?)
+    } else if p.eat(&["foreign", "key"]) {
+        let columns = p.column_list()?;
+        p.need(&["references"])?;
+        references(p, columns)?
+    } else if p.at(&["exclude"]) {
+        return refuse(p, "EXCLUDE");
+    } else {
+        return p.unexpected();
+    };
+    let (not_valid, deferral) = table_attributes(p, &kind)?;
+    Ok(Constraint {
+        name,
+        kind,
+        not_valid,
+        options,
+        deferral,
+    })
+}

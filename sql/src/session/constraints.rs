@@ -1,0 +1,92 @@
+//! SET CONSTRAINTS, and the deferred checks before a commit.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::session::Session;
+use super::transaction::warning;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::ddl::names;
+use crate::error::{SqlError, SqlState};
+use crate::exec::integrity;
+use crate::parse::statement::Name;
+use crate::types::Oid;
+
+impl Session {
+    /// SET CONSTRAINTS; no names stand for ALL.
+    pub(super) async fn set_constraints(
+        &mut self,
+        names: &[Name],
+        deferred: bool,
+    ) -> Result<(), SqlError> {
+        if !self.in_block() {
+            let message = "SET CONSTRAINTS can only be used in transaction blocks";
+            self.shared
+                .notice(warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        let mut constraints = None;
+        for name in names {
+            let (runner, catalog) = self.catalog_now().await?;
+            let found = constraints_named(&catalog, &runner.values.search_path, name, deferred)?;
+            constraints.get_or_insert_with(Vec::new).extend(found);
+        }
+        let tx = self.transaction();
+        if tx.has_begun() {
+            // Earlier statements would run again under other modes.
+            tx.log = None;
+        }
+        self.shared.deferred.set(constraints, deferred);
+        self.check_deferred(false).await
+    }
+
+    /// Checks what is no longer deferred; everything, if the transaction `commits`.
+    pub(super) async fn check_deferred(&mut self, commits: bool) -> Result<(), SqlError> {
+        if !self.shared.deferred.is_pending(None) {
+            return Ok(());
+        }
+        let checked = async move {
+            let (txn, catalog) = self.begin_work().await?;
+            // The statements of the events have named the tables.
+            txn.rest_on(&[]);
+            let runner = self.runner(txn);
+            let cx = runner.context(&catalog, Arc::from([]));
+            runner
+                .bounds
+                .run(integrity::check_deferred(commits, &cx))
+                .await
+        };
+        checked.boxed().await
+    }
+}
+
+/// All constraints of that name in the first schema that has one.
+fn constraints_named(
+    catalog: &CatalogSnapshot,
+    search_path: &[String],
+    name: &Name,
+    must_be_deferrable: bool,
+) -> Result<Vec<Oid>, SqlError> {
+    let (schema, name) = names::split(name)?;
+    let schemas: Vec<Oid> = match schema.as_deref() {
+        None => names::path_schemas(catalog, search_path).collect(),
+        Some(schema) => match catalog.schema_named(schema) {
+            Some(oid) => vec![oid],
+            None => return Err(names::missing(catalog, "constraint", Some(schema), &name)),
+        },
+    };
+    for schema in schemas {
+        let tables = catalog.tables.values().filter(|t| t.schema == schema);
+        let all = tables.flat_map(|table| table.constraints());
+        let found: Vec<_> = all.filter(|(_, known, _)| *known == name).collect();
+        if must_be_deferrable && found.iter().any(|(.., when)| !when.is_deferrable()) {
+            let message = format!("constraint \"{name}\" is not deferrable");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if !found.is_empty() {
+            return Ok(found.iter().map(|(oid, ..)| *oid).collect());
+        }
+    }
+    let message = format!("constraint \"{name}\" does not exist");
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+}

@@ -1,0 +1,145 @@
+//! Foreign keys and deferred unique keys with sessions beside each other: which wait, and what they hear.
+//!
+//! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
+
+use std::thread;
+use std::time::Duration;
+
+use pontoon_sqllogictest::server::{Engine, Server};
+use pontoon_sqllogictest::wire::Client;
+
+/// The parent's key is its storage key or a secondary index; children have an index or none.
+const SCHEMAS: [&str; 2] = [
+    "CREATE TABLE p (id int PRIMARY KEY, n int); CREATE TABLE c (p int); CREATE INDEX ON c (p)",
+    "CREATE TABLE p (id int UNIQUE, n int); CREATE TABLE c (p int)",
+];
+/// A rollback to a savepoint keeps Pontoon from hiding a conflict by running the transaction again.
+const NO_RETRY: &str = "SAVEPOINT s; ROLLBACK TO s";
+
+struct Sessions {
+    first: Client,
+    second: Client,
+    observer: Client,
+    _server: Server,
+}
+
+/// The SQLSTATE, or the last value.
+fn answer(client: &mut Client, sql: &str) -> String {
+    match client.scalar(sql) {
+        Ok(value) => value.unwrap_or_default(),
+        Err(error) => error.code().unwrap().to_owned(),
+    }
+}
+
+impl Sessions {
+    fn start() -> Self {
+        let server = Server::start(Engine::under_test()).unwrap();
+        let [first, second, observer] = [(); 3].map(|()| server.session().unwrap());
+        Self {
+            first,
+            second,
+            observer,
+            _server: server,
+        }
+    }
+
+    /// New tables with the parents 1 and 2, and an open transaction in both sessions.
+    fn begin(&mut self, schema: &str, clause: &str, level: &str) {
+        for client in [&mut self.first, &mut self.second] {
+            client.simple("ROLLBACK").unwrap();
+        }
+        let tables = format!(
+            "DROP TABLE IF EXISTS c, p; {schema}; INSERT INTO p VALUES (1, 0), (2, 0);
+             ALTER TABLE c ADD FOREIGN KEY (p) REFERENCES p (id) {clause}"
+        );
+        self.observer.simple(&tables).unwrap();
+        let begin = format!("BEGIN ISOLATION LEVEL {level}; SELECT 1; {NO_RETRY}");
+        for client in [&mut self.first, &mut self.second] {
+            client.simple(&begin).unwrap();
+        }
+    }
+
+    /// The second session's answer to a statement that must wait until the first has committed.
+    fn race(&mut self, first: &str, second: &str) -> String {
+        self.first.simple(first).unwrap();
+        let blocked = format!("SELECT pg_blocking_pids({})", self.second.pid());
+        thread::scope(|scope| {
+            let waiting = scope.spawn(|| answer(&mut self.second, second));
+            while answer(&mut self.observer, &blocked) == "{}" {
+                assert!(!waiting.is_finished(), "{second} did not wait");
+                thread::sleep(Duration::from_millis(10));
+            }
+            self.first.simple("COMMIT").unwrap();
+            waiting.join().unwrap()
+        })
+    }
+}
+
+#[test]
+fn a_new_child_and_the_removal_of_its_parent_wait_for_each_other() {
+    let (insert, delete) = ("INSERT INTO c VALUES (1)", "DELETE FROM p WHERE id = 1");
+    let mut sessions = Sessions::start();
+    for schema in SCHEMAS {
+        for removal in [delete, "UPDATE p SET id = 7 WHERE id = 1"] {
+            sessions.begin(schema, "", "READ COMMITTED");
+            assert_eq!(sessions.race(insert, removal), "23503");
+            sessions.begin(schema, "", "READ COMMITTED");
+            assert_eq!(sessions.race(removal, insert), "23503");
+        }
+        sessions.begin(schema, "INITIALLY DEFERRED", "READ COMMITTED");
+        sessions.second.simple(insert).unwrap();
+        assert_eq!(sessions.race(delete, "COMMIT"), "23503");
+        sessions.begin(schema, "ON DELETE CASCADE", "READ COMMITTED");
+        let rest = format!("{delete}; COMMIT; SELECT count(*) FROM c");
+        assert_eq!(sessions.race(insert, &rest), "0");
+        for (first, second) in [(insert, delete), (delete, insert)] {
+            sessions.begin(schema, "ON DELETE CASCADE", "REPEATABLE READ");
+            assert_eq!(sessions.race(first, second), "40001");
+        }
+    }
+}
+
+#[test]
+fn updates_of_a_parent_and_children_of_other_parents_are_no_conflict() {
+    let mut sessions = Sessions::start();
+    for schema in SCHEMAS {
+        for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
+            for change in [
+                "UPDATE p SET n = 1 WHERE id = 1",
+                "DELETE FROM p WHERE id = 2",
+            ] {
+                sessions.begin(schema, "", level);
+                sessions.first.simple("INSERT INTO c VALUES (1)").unwrap();
+                sessions.second.simple(change).unwrap();
+                sessions
+                    .observer
+                    .simple("INSERT INTO c VALUES (1)")
+                    .unwrap();
+                sessions.second.simple("COMMIT").unwrap();
+                sessions.first.simple("COMMIT").unwrap();
+                assert_eq!(answer(&mut sessions.first, "SELECT count(*) FROM c"), "2");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_deferrable_key_is_unique_across_sessions() {
+    let mut sessions = Sessions::start();
+    let schema = format!("{}; ALTER TABLE c ADD UNIQUE (p) DEFERRABLE", SCHEMAS[1]);
+    sessions.begin(&schema, "", "READ COMMITTED");
+    let insert = "INSERT INTO c VALUES (1)";
+    assert_eq!(sessions.race(insert, insert), "23505");
+}
+
+#[test]
+fn copy_checks_its_rows_at_its_end() {
+    let client = &mut Sessions::start().first;
+    client
+        .simple("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t)")
+        .unwrap();
+    let rows: String = (1..=5_000).map(|id| format!("{id}\t0\n")).collect();
+    let mut copy = |rows: &str| client.simple_with_copy("COPY t FROM STDIN", Some(rows.as_bytes()));
+    assert_eq!(copy(&rows).unwrap_err().code(), Some("23503"));
+    copy(&(rows + "0\t0\n")).unwrap();
+}
