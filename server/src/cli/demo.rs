@@ -67,7 +67,7 @@ pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
             settings: vec![("application_name".to_owned(), "pontoon demo".to_owned())],
             pid: 0,
         };
-        let mut session = engine.session(start)?;
+        let mut session = engine.session(start).await?;
         match run(&mut session, script).await {
             // It is there from the last time, with what the user has made of it.
             Err(e) if e.state == SqlState::DUPLICATE_TABLE => session.fail(),

@@ -146,7 +146,7 @@ impl<S: Stream> Connection<S> {
         self.io.close().await;
     }
 
-    /// Waits for input, with the time limit of an idle transaction. Ends when advisory locks are lost.
+    /// Waits for input, with the time limit of an idle transaction. Ends when the session must.
     async fn wait(&mut self) -> Woken {
         let idle = self.session.status() == TransactionStatus::Idle;
         let limit = match idle {
@@ -158,11 +158,11 @@ impl<S: Stream> Connection<S> {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
             let look = self.session.has_locks().then_some(LOCKS_EVERY);
             let woken = match left.into_iter().chain(look).min() {
-                None => return self.io.wait().await,
+                None => Some(self.io.wait().await),
                 Some(limit) => tokio::time::timeout(limit, self.io.wait()).await.ok(),
             };
-            let error = match (self.session.lost_locks(), woken) {
-                (Some(lost), _) => lost,
+            let error = match (self.session.reason_to_end(), woken) {
+                (Some(reason), _) => reason,
                 (None, Some(woken)) => return woken,
                 (None, None) if left.is_some_and(|left| left <= LOCKS_EVERY) => SqlError::new(
                     SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,

@@ -237,23 +237,18 @@ async fn open(
             format!("role \"{user}\" does not exist"),
         ));
     }
-    if database != "postgres" {
-        return Err(SqlError::new(
-            SqlState::INVALID_CATALOG_NAME,
-            format!("database \"{database}\" does not exist"),
-        ));
-    }
     let place = front.admission.session(user == "postgres").await?;
     if negotiate {
         let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
         out::negotiate(answer, (3 << 16) | minor, &unknown);
     }
-    let session = front.engine.session(SessionStart {
+    let start = SessionStart {
         user,
         database,
         settings,
         pid,
-    })?;
+    };
+    let session = Box::pin(front.engine.session(start)).await?;
     answer.extend_from_slice(out::AUTHENTICATION_OK);
     for (name, value) in session.parameter_statuses() {
         out::parameter_status(answer, name, &value);

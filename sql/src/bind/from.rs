@@ -358,6 +358,11 @@ impl Binder<'_> {
             .and_then(|p| p.as_ident())
             .map_or(at, |i| i.span.start.line as usize);
         let catalog = self.cx.catalog;
+        if let ([database, _, _], Some(schema)) = (name.0.as_slice(), schema) {
+            let database = database.as_ident().map_or("", |ident| &ident.value);
+            let checked = catalog.check_own_database([database, schema, &table.value]);
+            checked.map_err(|error| error.at(first_at))?;
+        }
         let look = |schema: &str| -> Option<Result<Relation, SqlError>> {
             if let Some(v) = (self.cx.virtual_table)(schema, &table.value) {
                 *self.named.borrow_mut() = None;

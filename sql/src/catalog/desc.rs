@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::database::{Databases, POSTGRES_DATABASE};
 use super::foreign_key::{Deferral, ForeignKeyDesc};
+use crate::error::{SqlError, SqlState};
 use crate::types::{Oid, PgType};
 
 /// Number of the schema pg_catalog.
@@ -328,12 +330,16 @@ pub struct SequenceDesc {
     pub comment: Option<String>,
 }
 
-/// Everything that one transaction sees of the catalog, its own changes included.
-#[derive(Clone, Debug, Default)]
+/// Everything that one transaction sees of the catalog of one database, its own changes included.
+#[derive(Clone, Debug)]
 pub struct CatalogSnapshot {
     /// Raised by every committed change; caches of plans compare it. A snapshot with changes of
     /// its own transaction has a version of its own.
     pub version: u64,
+    /// The database.
+    pub database: Oid,
+    /// All databases; not this one, once it is dropped.
+    pub databases: Arc<Databases>,
     /// Schemas by number.
     pub schemas: BTreeMap<Oid, Arc<SchemaDesc>>,
     /// Tables and views by number.
@@ -395,7 +401,45 @@ impl Relation {
     }
 }
 
+impl Default for CatalogSnapshot {
+    fn default() -> Self {
+        Self::empty(POSTGRES_DATABASE, Arc::default())
+    }
+}
+
 impl CatalogSnapshot {
+    /// That of a database without any object.
+    pub fn empty(database: Oid, databases: Arc<Databases>) -> Self {
+        Self {
+            version: 0,
+            database,
+            databases,
+            schemas: BTreeMap::new(),
+            tables: BTreeMap::new(),
+            sequences: BTreeMap::new(),
+            names: BTreeMap::new(),
+        }
+    }
+
+    /// Name of the database.
+    pub fn database_name(&self) -> &str {
+        self.databases
+            .0
+            .get(&self.database)
+            .map_or("", |own| &own.name)
+    }
+
+    /// Refuses a name of three parts whose first is another database.
+    pub fn check_own_database(&self, [database, schema, name]: [&str; 3]) -> Result<(), SqlError> {
+        if database == self.database_name() {
+            return Ok(());
+        }
+        let message = format!(
+            "cross-database references are not implemented: \"{database}.{schema}.{name}\""
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    }
+
     /// The relation of that number.
     pub fn relation(&self, oid: Oid) -> Option<Relation> {
         if let Some(table) = self.tables.get(&oid) {

@@ -2,6 +2,7 @@
 //! views, as rows of the same transactional store; the snapshot of them that a transaction sees.
 
 pub mod cache;
+pub mod database;
 pub mod desc;
 pub mod foreign_key;
 pub(crate) mod oids;
@@ -10,4 +11,4 @@ pub(crate) mod rows;
 mod stored_only;
 pub mod virtual_tables;
 
-pub use cache::CatalogCache;
+pub use cache::{CatalogCache, Catalogs};

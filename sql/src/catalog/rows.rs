@@ -3,6 +3,7 @@
 //! ```text
 //! catalog ‖ 'v'                 version of the catalog (8 bytes)
 //! catalog ‖ 'o'                 next object number (4 bytes)
+//! catalog ‖ 'b' ‖ oid (4)       database
 //! catalog ‖ 'n' ‖ oid (4)       schema
 //! catalog ‖ 't' ‖ oid (4)       table or view, with its indexes and constraints
 //! catalog ‖ 's' ‖ oid (4)       sequence
@@ -12,6 +13,10 @@
 //! state   ‖ 'u' ‖ oid (4)       a table that was dropped, by its name: when, its version says
 //! ```
 //!
+//! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`
+//! and `'s'` of the catalog, and `database (4)` follows the key of a dropped table. An object that exists
+//! without a row is dropped by a row that holds `null`.
+//!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
 //! conversion. An unknown format byte is an error, never a guess.
 
@@ -20,6 +25,7 @@ use pontoon_kv::{Key, Span, keys};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::database::POSTGRES_DATABASE;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
@@ -37,6 +43,8 @@ pub(crate) const DROPPED_INDEX: u8 = 3;
 /// A kind of descriptor rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RowKind {
+    /// Databases; all of them see the same rows.
+    Database,
     /// Schemas.
     Schema,
     /// Tables and views.
@@ -48,23 +56,31 @@ pub(crate) enum RowKind {
 impl RowKind {
     fn byte(self) -> u8 {
         match self {
+            Self::Database => b'b',
             Self::Schema => b'n',
             Self::Table => b't',
             Self::Sequence => b's',
         }
     }
 
-    /// All rows of the kind.
-    pub(crate) fn span(self) -> Span {
+    fn prefix(self, database: Oid) -> Vec<u8> {
         let mut prefix = keys::catalog_prefix();
+        if database != POSTGRES_DATABASE && self != Self::Database {
+            prefix.push(b'D');
+            prefix.extend_from_slice(&database.0.to_be_bytes());
+        }
         prefix.push(self.byte());
-        Span::prefix(&prefix)
+        prefix
+    }
+
+    /// All rows of the kind that a database sees.
+    pub(crate) fn span(self, database: Oid) -> Span {
+        Span::prefix(&self.prefix(database))
     }
 
     /// The row of one object.
-    pub(crate) fn key(self, oid: Oid) -> Key {
-        let mut key = keys::catalog_prefix();
-        key.push(self.byte());
+    pub(crate) fn key(self, database: Oid, oid: Oid) -> Key {
+        let mut key = self.prefix(database);
         key.extend_from_slice(&oid.0.to_be_bytes());
         key.into()
     }
@@ -108,15 +124,20 @@ pub(crate) fn dropped_index_key(storage: u32, index: u32) -> Key {
 /// The name of a table that was dropped.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Gone {
+    /// `None` stands for `postgres`.
+    pub(crate) database: Option<Oid>,
     pub(crate) schema_name: String,
     pub(crate) name: String,
 }
 
 /// What is remembered of a dropped table.
-pub(crate) fn gone_key(oid: Oid) -> Key {
+pub(crate) fn gone_key(database: Oid, oid: Oid) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'u');
     key.extend_from_slice(&oid.0.to_be_bytes());
+    if database != POSTGRES_DATABASE {
+        key.extend_from_slice(&database.0.to_be_bytes());
+    }
     key.into()
 }
 

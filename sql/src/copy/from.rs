@@ -515,9 +515,11 @@ impl Session {
         };
         let mut context = runner.context(&catalog, Arc::from([]));
         context.collect_events(&table);
-        self.shared.engine.catalog.hold(&context.txn);
+        self.shared.catalog.hold(&context.txn);
         let tied = catalog.tied_to(&table).into_iter();
-        let rows: Vec<_> = tied.map(|oid| RowKind::Table.key(oid)).collect();
+        let rows: Vec<_> = tied
+            .map(|oid| RowKind::Table.key(catalog.database, oid))
+            .collect();
         context.txn.rest_on(&rows);
         self.transaction().statements += 1;
         Ok(Outcome::CopyIn(Box::new(CopyIn {
@@ -547,7 +549,7 @@ fn copied_table(
     name: &Name,
     direction: &str,
 ) -> Result<Arc<TableDesc>, SqlError> {
-    let (schema, relation) = names::split(name)?;
+    let (schema, relation) = names::split(catalog, name)?;
     match names::find(
         catalog,
         &runner.values.search_path,

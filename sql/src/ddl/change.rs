@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::{LockStrength, LockWait, Txn, keys};
+use pontoon_kv::{Key, LockStrength, LockWait, Txn, keys};
 
 use crate::catalog::cache::OWN_VERSIONS;
+use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use crate::catalog::desc::{
-    CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL, Relation, RelationKind, SchemaDesc,
-    SequenceDesc, TableDesc,
+    CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation, RelationKind,
+    SchemaDesc, SequenceDesc, TableDesc,
 };
 use crate::catalog::placement::rule_of;
 use crate::catalog::rows::{self, Gone, RowKind};
@@ -67,6 +68,56 @@ impl Change {
         })
     }
 
+    fn key(&self, kind: RowKind, oid: Oid) -> Key {
+        kind.key(self.snapshot.database, oid)
+    }
+
+    /// A change of another database's objects, as a part of this one.
+    pub(crate) fn of_database(&mut self, snapshot: CatalogSnapshot) -> Result<Self, SqlError> {
+        self.touch()?;
+        Ok(Self {
+            txn: self.txn.clone(),
+            snapshot,
+            next_version: None,
+            dirty: true,
+        })
+    }
+
+    /// Writes a database, new or changed.
+    pub(crate) fn put_database(&mut self, database: DatabaseDesc) -> Result<(), SqlError> {
+        self.touch()?;
+        let key = self.key(RowKind::Database, database.oid);
+        self.txn.put(key, rows::encode(&database)?)?;
+        let databases = Arc::make_mut(&mut self.snapshot.databases);
+        databases.0.insert(database.oid, Arc::new(database));
+        Ok(())
+    }
+
+    /// Removes a database with all of its objects; their storage goes after the commit.
+    pub(crate) fn remove_database(&mut self, objects: &CatalogSnapshot) -> Result<(), SqlError> {
+        let mut inside = self.of_database(objects.clone())?;
+        for table in objects.tables.values() {
+            inside.erase_table(table)?;
+        }
+        for sequence in objects.sequences.values() {
+            inside.remove_sequence(sequence)?;
+        }
+        for schema in objects.schemas.keys().chain([&PUBLIC]) {
+            self.txn.delete(inside.key(RowKind::Schema, *schema))?;
+        }
+        let oid = objects.database;
+        Arc::make_mut(&mut self.snapshot.databases).0.remove(&oid);
+        self.remove_row(self.key(RowKind::Database, oid), oid.0 < FIRST_USER_OID)
+    }
+
+    /// An object that would exist without a row keeps one that says it is dropped.
+    fn remove_row(&self, key: Key, exists_without: bool) -> Result<(), SqlError> {
+        match exists_without {
+            true => Ok(self.txn.put(key, rows::encode(&None::<()>)?)?),
+            false => Ok(self.txn.delete(key)?),
+        }
+    }
+
     /// Before each write.
     fn touch(&mut self) -> Result<(), SqlError> {
         if let Some(version) = self.next_version.take() {
@@ -104,7 +155,7 @@ impl Change {
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
         self.txn
-            .put(RowKind::Table.key(table.oid), rows::encode(&table)?)?;
+            .put(self.key(RowKind::Table, table.oid), rows::encode(&table)?)?;
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.put_rule(old.as_deref(), Some(&table))?;
         if let Some(old) = &old {
@@ -180,24 +231,34 @@ impl Change {
         }
     }
 
-    /// Removes a table or view; its storage goes after the commit.
+    /// Removes a table or view, and remembers a table for UNDROP.
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn.delete(RowKind::Table.key(table.oid))?;
-        self.put_rule(Some(table), None)?;
-        self.remove_names(table);
-        self.snapshot.tables.remove(&table.oid);
+        self.erase_table(table)?;
         self.update_parents(table)?;
         if table.kind == RelationKind::Table {
+            let database = self.snapshot.database;
             let gone = Gone {
+                database: Some(database),
                 schema_name: table.schema_name.clone(),
                 name: table.name.clone(),
             };
             self.txn
-                .put(rows::gone_key(table.oid), rows::encode(&gone)?)?;
-            self.drop_storage(table.storage)?;
+                .put(rows::gone_key(database, table.oid), rows::encode(&gone)?)?;
         }
         Ok(())
+    }
+
+    /// Removes the descriptor of a table or view; its storage goes after the commit.
+    fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
+        self.touch()?;
+        self.txn.delete(self.key(RowKind::Table, table.oid))?;
+        self.put_rule(Some(table), None)?;
+        self.remove_names(table);
+        self.snapshot.tables.remove(&table.oid);
+        match table.kind {
+            RelationKind::Table => self.drop_storage(table.storage),
+            RelationKind::View => Ok(()),
+        }
     }
 
     /// Marks the storage of a table for removal after the commit.
@@ -224,7 +285,7 @@ impl Change {
     pub(crate) fn put_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
         self.touch()?;
         self.txn.put(
-            RowKind::Sequence.key(sequence.oid),
+            self.key(RowKind::Sequence, sequence.oid),
             rows::encode(&sequence)?,
         )?;
         if let Some(old) = self.snapshot.sequences.get(&sequence.oid).map(Arc::clone) {
@@ -245,7 +306,7 @@ impl Change {
     /// Removes a sequence; its position goes after the commit.
     pub(crate) fn remove_sequence(&mut self, sequence: &SequenceDesc) -> Result<(), SqlError> {
         self.touch()?;
-        self.txn.delete(RowKind::Sequence.key(sequence.oid))?;
+        self.txn.delete(self.key(RowKind::Sequence, sequence.oid))?;
         self.snapshot
             .names
             .remove(&(sequence.schema, sequence.name.clone()));
@@ -263,8 +324,10 @@ impl Change {
             .with_detail("The schema is computed, not stored."));
         }
         self.touch()?;
-        self.txn
-            .put(RowKind::Schema.key(schema.oid), rows::encode(&schema)?)?;
+        self.txn.put(
+            self.key(RowKind::Schema, schema.oid),
+            rows::encode(&schema)?,
+        )?;
         self.snapshot.schemas.insert(schema.oid, Arc::new(schema));
         Ok(())
     }
@@ -272,7 +335,8 @@ impl Change {
     /// Removes a schema.
     pub(crate) fn remove_schema(&mut self, schema: Oid) -> Result<(), SqlError> {
         self.touch()?;
-        self.txn.delete(RowKind::Schema.key(schema))?;
+        let exists_without = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
+        self.remove_row(self.key(RowKind::Schema, schema), exists_without)?;
         self.snapshot.schemas.remove(&schema);
         Ok(())
     }

@@ -15,18 +15,7 @@ impl Ddl {
         let text = comment.text.clone().filter(|t| !t.is_empty());
         match &comment.target {
             CommentTarget::Object(ObjectKind::Schema, name) => {
-                let shown = names::parts(name).join(".");
-                let schema = self
-                    .catalog()
-                    .schema_named(&shown)
-                    .and_then(|oid| self.catalog().schemas.get(&oid))
-                    .map(Arc::clone)
-                    .ok_or_else(|| {
-                        SqlError::new(
-                            SqlState::INVALID_SCHEMA_NAME,
-                            format!("schema \"{shown}\" does not exist"),
-                        )
-                    })?;
+                let schema = self.schema(&names::parts(name).join("."))?;
                 let mut new = SchemaDesc::clone(&schema);
                 new.comment = text;
                 self.change.put_schema(new)?;
@@ -67,8 +56,10 @@ impl Ddl {
                 new.constraint_comments.extend(text.map(|text| (oid, text)));
                 self.change.put_table(new)?;
             }
-            CommentTarget::Database(_) => {
-                return Err(SqlError::unsupported("COMMENT ON DATABASE"));
+            CommentTarget::Database(name) => {
+                let mut new = Arc::unwrap_or_clone(self.catalog().databases.named(name)?);
+                new.comment = text;
+                self.change.put_database(new)?;
             }
         }
         Ok(TAG)

@@ -309,7 +309,7 @@ impl Ddl {
                 continue;
             };
             let name = match &want.options.name {
-                Some(name) => names::split(name)?.1,
+                Some(name) => names::split(self.catalog(), name)?.1,
                 None => names::choose_relation(
                     &self.change,
                     table.schema,

@@ -79,7 +79,7 @@ impl Ddl {
                 )))
             }
             None => {
-                let (schema, relation) = names::split(name)?;
+                let (schema, relation) = names::split(self.catalog(), name)?;
                 if !if_exists {
                     let error = match &schema {
                         Some(_) => self.missing(word, name),

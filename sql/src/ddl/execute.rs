@@ -50,6 +50,8 @@ pub(crate) async fn execute(
         Statement::CreateView(s) => ddl.create_view(s).await?.to_owned(),
         Statement::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         Statement::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
+        Statement::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
+        Statement::Database(name, command) => ddl.database(name, command).await?.to_owned(),
         Statement::Truncate(s) => ddl.truncate(s).await?.to_owned(),
         Statement::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         Statement::Comment(s) => ddl.comment(s)?.to_owned(),
@@ -88,7 +90,7 @@ impl Ddl {
 
     /// The relation of that name, `None` if there is none.
     pub(crate) fn find(&self, name: &Name) -> Result<Option<Relation>, SqlError> {
-        let (schema, relation) = names::split(name)?;
+        let (schema, relation) = names::split(self.catalog(), name)?;
         if let Some(schema) = &schema
             && crate::session::engine::virtual_table(schema, &relation).is_some()
         {
@@ -107,7 +109,7 @@ impl Ddl {
 
     /// The error for a name that does not exist.
     pub(crate) fn missing(&self, what: &str, name: &Name) -> SqlError {
-        match names::split(name) {
+        match names::split(self.catalog(), name) {
             Ok((schema, relation)) => {
                 names::missing(self.catalog(), what, schema.as_deref(), &relation)
             }

@@ -11,6 +11,7 @@ mod comment;
 mod constraint;
 mod create_as;
 mod create_table;
+mod database;
 mod drop;
 mod execute;
 mod expression;
@@ -26,5 +27,6 @@ mod truncate;
 mod undrop;
 mod view;
 
+pub(crate) use database::template_name;
 pub(crate) use execute::execute;
 pub(crate) use expression::column_default;

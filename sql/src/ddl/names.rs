@@ -38,7 +38,10 @@ pub(crate) fn ident_position(ident: &Ident) -> usize {
 }
 
 /// Schema (if written) and name.
-pub(crate) fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
+pub(crate) fn split(
+    catalog: &CatalogSnapshot,
+    name: &ObjectName,
+) -> Result<(Option<String>, String), SqlError> {
     let mut parts = parts(name);
     let (Some(last), rest) = (parts.pop(), &parts) else {
         return Err(SqlError::new(
@@ -49,13 +52,10 @@ pub(crate) fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlEr
     match rest.as_slice() {
         [] => Ok((None, last)),
         [schema] => Ok((Some(schema.clone()), last)),
-        [database, schema] if database == "postgres" => Ok((Some(schema.clone()), last)),
-        [database, schema] => Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!(
-                "cross-database references are not implemented: \"{database}.{schema}.{last}\""
-            ),
-        )),
+        [database, schema] => {
+            catalog.check_own_database([database, schema, &last])?;
+            Ok((Some(schema.clone()), last))
+        }
         _ => Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
             format!(
@@ -119,7 +119,7 @@ pub(crate) fn table(
     search_path: &[String],
     name: &Name,
 ) -> Result<std::sync::Arc<TableDesc>, SqlError> {
-    let (schema, relation) = split(name)?;
+    let (schema, relation) = split(catalog, name)?;
     match find(catalog, search_path, schema.as_deref(), &relation) {
         Some(Relation::Table(table)) => Ok(table),
         Some(other) => Err(SqlError::new(
@@ -136,7 +136,7 @@ pub(crate) fn creation(
     search_path: &[String],
     name: &Name,
 ) -> Result<(Oid, String, String), SqlError> {
-    let (schema, relation) = split(name)?;
+    let (schema, relation) = split(catalog, name)?;
     let oid = match &schema {
         Some(schema) => catalog.schema_named(schema).ok_or_else(|| {
             SqlError::new(

@@ -1,4 +1,4 @@
-//! CREATE SCHEMA, ALTER SCHEMA ... RENAME.
+//! CREATE SCHEMA, ALTER SCHEMA.
 
 use std::sync::Arc;
 
@@ -64,22 +64,29 @@ impl Ddl {
         Ok(TAG)
     }
 
+    /// The schema of that name.
+    pub(crate) fn schema(&self, name: &str) -> Result<Arc<SchemaDesc>, SqlError> {
+        let found = self.catalog().schemas.values().find(|s| s.name == name);
+        let missing = || format!("schema \"{name}\" does not exist");
+        found
+            .map(Arc::clone)
+            .ok_or_else(|| SqlError::new(SqlState::INVALID_SCHEMA_NAME, missing()))
+    }
+
+    /// OWNER TO: there is one role, which also owns every database.
+    pub(crate) fn schema_owner(&self, name: &Ident, role: &str) -> Result<&'static str, SqlError> {
+        if role != "pg_database_owner" {
+            check_owner(role)?;
+        }
+        self.schema(&name.value).map(|_| "ALTER SCHEMA")
+    }
+
     pub(crate) fn rename_schema(
         &mut self,
         name: &Ident,
         to: &Ident,
     ) -> Result<&'static str, SqlError> {
-        let schema = self
-            .catalog()
-            .schema_named(&name.value)
-            .and_then(|oid| self.catalog().schemas.get(&oid))
-            .map(Arc::clone)
-            .ok_or_else(|| {
-                SqlError::new(
-                    SqlState::INVALID_SCHEMA_NAME,
-                    format!("schema \"{}\" does not exist", name.value),
-                )
-            })?;
+        let schema = self.schema(&name.value)?;
         check_name(&schema.name)?;
         check_name(&to.value)?;
         self.check_free_schema(&to.value)?;

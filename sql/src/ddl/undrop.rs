@@ -10,6 +10,7 @@ use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
 use super::execute::Ddl;
 use super::names;
+use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::rows::{self, Gone};
 use crate::error::{SqlError, SqlState};
@@ -42,7 +43,9 @@ impl Ddl {
         table.foreign_keys.clear();
         self.take_back_sequences(&reader, &past, &old).await?;
         let table = self.change.put_table(table)?;
-        self.runner.txn.delete(rows::gone_key(old.oid))?;
+        self.runner
+            .txn
+            .delete(rows::gone_key(past.database, old.oid))?;
         self.copy_keys(&reader, old.storage, table.storage).await?;
         self.take_back_foreign_keys(&old).await?;
         Ok("UNDROP TABLE")
@@ -50,7 +53,7 @@ impl Ddl {
 
     /// The last moment at which a table of that name was there.
     async fn dropped_at(&self, name: &Name) -> Result<Timestamp, SqlError> {
-        let (schema, table) = names::split(name)?;
+        let (schema, table) = names::split(self.catalog(), name)?;
         let within = |gone: &Gone| match &schema {
             Some(schema) => *schema == gone.schema_name,
             None => self.search_path().contains(&gone.schema_name),
@@ -61,7 +64,8 @@ impl Ddl {
         while let Some(batch) = scan.next_batch().await? {
             for (key, value) in batch.iter() {
                 let gone: Gone = rows::decode(value)?;
-                if gone.name == table && within(&gone) {
+                let database = gone.database.unwrap_or(POSTGRES_DATABASE);
+                if database == self.catalog().database && gone.name == table && within(&gone) {
                     last = last.max(txn.written_at(&Key::copy_from_slice(key)).await?);
                 }
             }
@@ -112,7 +116,12 @@ impl Ddl {
     }
 
     /// Copies rows and index entries as they were from one storage to another.
-    async fn copy_keys(&self, reader: &Runner, from: u32, to: u32) -> Result<(), SqlError> {
+    pub(crate) async fn copy_keys(
+        &self,
+        reader: &Runner,
+        from: u32,
+        to: u32,
+    ) -> Result<(), SqlError> {
         let txn = &self.runner.txn;
         let (old, new) = (keys::table_span(from), keys::table_span(to));
         let mut scan = reader.txn.scan(old.clone(), ScanOptions::default());

@@ -16,8 +16,8 @@ use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use crate::error::SqlError;
 use crate::table::Layout;
+use crate::types::Datum;
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid};
 
 use super::integrity::{Deferred, Events};
 use super::memory::QueryMemory;
@@ -90,7 +90,6 @@ pub struct BoundCheck {
 #[derive(Clone)]
 struct Derived {
     version: u32,
-    storage: u32,
     columns: Arc<[ColumnDesc]>,
     layout: Arc<Layout>,
     checks: Option<Arc<[BoundCheck]>>,
@@ -113,7 +112,8 @@ const CACHED_COLUMNS_MAX: usize = 1 << 17;
 pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
-    tables: Mutex<HashMap<Oid, Derived>>,
+    /// By storage: the copies of a template have the same numbers in pg_class.
+    tables: Mutex<HashMap<u32, Derived>>,
     /// Rows of each table, by storage, when it was last read whole, and what was inserted since.
     sizes: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
@@ -256,22 +256,19 @@ impl Runtime {
     fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<Derived, SqlError> {
         // Of two transactions that both alter the table each makes a descriptor of the same
         // version, and one is rolled back: the number alone does not tell them apart.
-        let fits = |d: &Derived| {
-            d.version == table.version && d.storage == table.storage && *d.columns == *table.columns
-        };
-        if let Some(found) = self.tables.lock().get(&table.oid).filter(|d| fits(d)) {
+        let fits = |d: &Derived| d.version == table.version && *d.columns == *table.columns;
+        if let Some(found) = self.tables.lock().get(&table.storage).filter(|d| fits(d)) {
             return Ok(found.clone());
         }
         // The layout of a new version with the same slots (an index was added) stays the same
         // allocation, by which the column cache knows it.
-        let known = self.tables.lock().get(&table.oid).cloned();
+        let known = self.tables.lock().get(&table.storage).cloned();
         let layout = match known.filter(|d| same_slots(&d.columns, &table.columns)) {
             Some(known) => known.layout,
             None => Arc::new(Layout::new(table, eval)?),
         };
         let derived = Derived {
             version: table.version,
-            storage: table.storage,
             columns: table.columns.clone().into(),
             layout,
             checks: None,
@@ -281,7 +278,7 @@ impl Runtime {
         if tables.len() >= CACHED_MAX || columns >= CACHED_COLUMNS_MAX {
             tables.clear();
         }
-        tables.insert(table.oid, derived.clone());
+        tables.insert(table.storage, derived.clone());
         Ok(derived)
     }
 
@@ -299,7 +296,7 @@ impl Runtime {
             return Ok(checks);
         }
         let checks: Arc<[BoundCheck]> = super::write::bind_checks(table, cx)?.into();
-        if let Some(entry) = self.tables.lock().get_mut(&table.oid)
+        if let Some(entry) = self.tables.lock().get_mut(&table.storage)
             && entry.version == table.version
         {
             entry.checks = Some(Arc::clone(&checks));

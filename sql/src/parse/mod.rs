@@ -3,6 +3,7 @@
 
 mod constraint;
 mod cursor;
+mod database;
 pub mod depth;
 mod dml;
 mod expr;

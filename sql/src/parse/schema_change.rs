@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
-use super::statement::Name;
+use super::statement::{Name, SetValue};
 use crate::catalog::foreign_key::{Deferral, ReferentialAction};
 
 /// CREATE TABLE.
@@ -468,4 +468,39 @@ pub struct Comment {
     pub target: CommentTarget,
     /// The text; `None` removes it.
     pub text: Option<String>,
+}
+
+/// What is done to a database.
+#[derive(Debug, Clone)]
+pub enum DatabaseCommand {
+    /// CREATE DATABASE.
+    Create(Vec<DatabaseOption>),
+    /// ALTER DATABASE with options.
+    Alter(Vec<DatabaseOption>),
+    /// RENAME TO.
+    Rename(String),
+    /// OWNER TO.
+    Owner(String),
+    /// SET a variable; without values, RESET it.
+    Set(String, Option<Vec<SetValue>>),
+    /// RESET ALL.
+    ResetAll,
+    /// DROP DATABASE.
+    Drop {
+        /// IF EXISTS.
+        if_exists: bool,
+        /// WITH (FORCE).
+        force: bool,
+    },
+}
+
+/// An option of CREATE or ALTER DATABASE.
+#[derive(Debug, Clone)]
+pub struct DatabaseOption {
+    /// Its name, folded.
+    pub name: String,
+    /// `None` for DEFAULT.
+    pub value: Option<String>,
+    /// Where it stands in the statement.
+    pub position: usize,
 }

@@ -12,7 +12,7 @@ use super::cursor::{Cursor, Parse, raised};
 use super::depth::{self, with_stack};
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::{ObjectKind, Parsed, Prepare, Statement};
-use super::{dml, object, past, table, utility};
+use super::{database, dml, object, past, table, utility};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::room;
 
@@ -412,6 +412,9 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
 
 fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
     p.need(&["create"])?;
+    if p.eat(&["database"]) {
+        return database::create(p);
+    }
     let replace = p.eat(&["or", "replace"]);
     let temporary = (p.eat(&["global"]) || p.eat(&["local"])) & true
         | (p.eat(&["temporary"]) || p.eat(&["temp"]));
@@ -430,7 +433,6 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         "event" => Some("CREATE EVENT TRIGGER"),
         "type" => Some("CREATE TYPE"),
         "domain" => Some("CREATE DOMAIN"),
-        "database" => Some("CREATE DATABASE"),
         "role" | "user" | "group" => Some("CREATE ROLE"),
         "extension" => Some("CREATE EXTENSION"),
         "aggregate" => Some("CREATE AGGREGATE"),
@@ -475,6 +477,9 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
 
 fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["drop"])?;
+    if p.eat(&["database"]) {
+        return database::drop(p);
+    }
     if let Some(kind) = object::object_kind(p) {
         return object::drop_objects(p, kind);
     }
@@ -484,7 +489,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "trigger" => "DROP TRIGGER",
         "type" => "DROP TYPE",
         "domain" => "DROP DOMAIN",
-        "database" => "DROP DATABASE",
         "role" | "user" | "group" => "DROP ROLE",
         "extension" => "DROP EXTENSION",
         "aggregate" => "DROP AGGREGATE",
@@ -511,6 +515,9 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
 
 fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["alter"])?;
+    if p.eat(&["database"]) {
+        return database::alter(p);
+    }
     let what = match p.word().unwrap_or("") {
         "table" => {
             p.advance_token();
@@ -534,8 +541,8 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         "schema" => {
             p.advance_token();
             let name = p.column_id()?;
-            if p.at(&["owner"]) {
-                return Ok(rest(p, "ALTER SCHEMA OWNER"));
+            if p.eat(&["owner", "to"]) {
+                return Ok(Statement::SchemaOwner(name, p.label()?.value));
             }
             p.need(&["rename", "to"])?;
             return Ok(Statement::RenameSchema {
@@ -546,7 +553,6 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         "function" | "procedure" | "routine" => "ALTER FUNCTION",
         "type" => "ALTER TYPE",
         "domain" => "ALTER DOMAIN",
-        "database" => "ALTER DATABASE",
         "role" | "user" | "group" => "ALTER ROLE",
         "extension" => "ALTER EXTENSION",
         "system" => "ALTER SYSTEM",

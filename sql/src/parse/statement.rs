@@ -114,6 +114,10 @@ pub enum Statement {
     },
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
+    /// CREATE, ALTER or DROP DATABASE, with its name.
+    Database(String, DatabaseCommand),
+    /// ALTER SCHEMA name OWNER TO role.
+    SchemaOwner(Ident, String),
     /// SET CONSTRAINTS.
     SetConstraints {
         /// Which; empty for ALL.

@@ -179,7 +179,7 @@ pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
     }))
 }
 
-fn set_value(p: &mut Parser<'_>) -> Parse<SetValue> {
+pub(super) fn set_value(p: &mut Parser<'_>) -> Parse<SetValue> {
     let token = p.next_token();
     Ok(match token.token {
         Token::SingleQuotedString(s) => SetValue::String(s),

@@ -5,7 +5,7 @@ use super::definitions::{
     check_constraint, foreign_key_constraint, index_column, index_definition, key_constraint,
     qualified, quoted, view_definition,
 };
-use super::objects::{DATABASE, DATABASE_COMMENT, PG_DATABASE};
+use super::objects::PG_DATABASE;
 use super::pretty::pretty;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
@@ -69,8 +69,12 @@ pub fn describe(
             t_or_null(column.and_then(|c| c.comment.as_deref()))
         }
         "shobj_description" => {
-            let database = oid(0).0 == DATABASE && text(1) == Some("pg_database");
-            t_or_null(database.then_some(DATABASE_COMMENT))
+            let database = s
+                .databases
+                .0
+                .get(&oid(0))
+                .filter(|_| text(1) == Some("pg_database"));
+            t_or_null(database.and_then(|d| d.comment.as_deref()))
         }
         "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
             t_or_null(registry().function(oid(0)).map(function_arguments))
@@ -330,7 +334,11 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
             .schemas
             .get(&oid)
             .map(|x| format!("schema {}", quoted(&x.name))),
-        PG_DATABASE => (oid.0 == DATABASE).then(|| "database postgres".to_owned()),
+        PG_DATABASE => s
+            .databases
+            .0
+            .get(&oid)
+            .map(|d| format!("database {}", d.name)),
         _ => None,
     }
 }

@@ -19,12 +19,14 @@ use crate::types::{Datum, Oid, PgType};
 type Rows = Result<Vec<Row>, SqlError>;
 
 /// Name of the database, the catalog of the standard.
-const CATALOG: &str = "postgres";
+fn catalog(s: &CatalogSnapshot) -> Datum {
+    t(s.database_name())
+}
 
 /// The function that computes a view.
 pub(super) fn rows(name: &str) -> Option<OfCatalog> {
     Some(match name {
-        "information_schema_catalog_name" => |_, _| Ok(vec![vec![t(CATALOG)]]),
+        "information_schema_catalog_name" => |s, _| Ok(vec![vec![catalog(s)]]),
         "schemata" => schemata,
         "tables" => tables,
         "columns" => columns,
@@ -53,14 +55,14 @@ fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         } else {
             "postgres"
         };
-        vec![t(CATALOG), t(name), t(owner), NULL, NULL, NULL, NULL]
+        vec![catalog(s), t(name), t(owner), NULL, NULL, NULL, NULL]
     };
     Ok(s.schemas.values().map(|x| row(&x.name)).collect())
 }
 
-fn table_row(schema: &str, name: &str, view: bool, writable: bool) -> Row {
+fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable: bool) -> Row {
     vec![
-        t(CATALOG),
+        catalog(s),
         t(schema),
         t(name),
         t(if view { "VIEW" } else { "BASE TABLE" }),
@@ -78,11 +80,11 @@ fn table_row(schema: &str, name: &str, view: bool, writable: bool) -> Row {
 fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows: Vec<Row> = TABLES
         .iter()
-        .map(|v| table_row(v.schema, v.name, v.kind == 'v', false))
+        .map(|v| table_row(s, v.schema, v.name, v.kind == 'v', false))
         .collect();
     for x in s.tables.values() {
         let view = x.kind == RelationKind::View;
-        rows.push(table_row(&x.schema_name, &x.name, view, !view));
+        rows.push(table_row(s, &x.schema_name, &x.name, view, !view));
     }
     Ok(rows)
 }
@@ -218,7 +220,7 @@ fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
         .and_then(|c| c.default.as_deref());
     let not_null = d.column.is_some_and(|c| c.not_null);
     let mut row = vec![
-        t(CATALOG),
+        catalog(s),
         t(d.schema),
         t(d.table),
         t(d.name),
@@ -236,10 +238,10 @@ fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
     row.extend(std::iter::repeat_n(NULL, 5));
     // Only a collation other than the default one is named; name columns have C.
     match collation_of(d.ty.oid) {
-        950 => row.extend([t(CATALOG), t("pg_catalog"), t("C")]),
+        950 => row.extend([catalog(s), t("pg_catalog"), t("C")]),
         _ => row.extend([NULL, NULL, NULL]),
     }
-    row.extend([NULL, NULL, NULL, t(CATALOG), t("pg_catalog"), t(x.udt_name)]);
+    row.extend([NULL, NULL, NULL, catalog(s), t("pg_catalog"), t(x.udt_name)]);
     row.extend([NULL, NULL, NULL, NULL, t(d.ordinal.to_string()), yes(false)]);
     row.extend([
         yes(identity.is_some()),
@@ -266,7 +268,7 @@ fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
 
 fn views(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |schema: &str, name: &str, text: Datum| {
-        let mut row = vec![t(CATALOG), t(schema), t(name), text, t("NONE")];
+        let mut row = vec![catalog(s), t(schema), t(name), text, t("NONE")];
         row.resize(10, yes(false));
         row
     };
@@ -290,7 +292,7 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
         let x = shape(PgType::new(q.ty));
         vec![
-            t(CATALOG),
+            catalog(s),
             t(q.schema_name.as_str()),
             t(q.name.as_str()),
             t(x.data_type),
@@ -313,7 +315,7 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 /// Catalog, schema and name of an object in the schema of a table.
 fn three(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
-    [t(CATALOG), t(table.schema_name.as_str()), t(name)]
+    [catalog(s), t(table.schema_name.as_str()), t(name)]
 }
 
 /// The same twice: of a constraint and of its table.
@@ -437,11 +439,11 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             for column in column_names(used, &columns) {
                 let schema = table.schema_name.as_str();
                 rows.push(vec![
-                    t(CATALOG),
+                    catalog(s),
                     t(used.schema_name.as_str()),
                     t(used.name.as_str()),
                     t(column),
-                    t(CATALOG),
+                    catalog(s),
                     t(schema),
                     t(constraint),
                 ]);
@@ -487,7 +489,7 @@ fn check_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for check in &table.checks {
             let clause = parenthesized(&check.expr);
             rows.push(vec![
-                t(CATALOG),
+                catalog(s),
                 t(schema),
                 t(check.name.as_str()),
                 t(clause),
@@ -496,7 +498,7 @@ fn check_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for column in not_nulls(table) {
             let clause = format!("{} IS NOT NULL", column.name);
             rows.push(vec![
-                t(CATALOG),
+                catalog(s),
                 t(schema),
                 t(not_null_name(table, column)),
                 t(clause),
@@ -506,26 +508,26 @@ fn check_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn character_sets(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn character_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![vec![
         NULL,
         NULL,
         t("UTF8"),
         t("UCS"),
         t("UTF8"),
-        t(CATALOG),
+        catalog(s),
         t("pg_catalog"),
         t("default"),
     ]])
 }
 
-fn collations(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| vec![t(CATALOG), t("pg_catalog"), t(name), t("NO PAD")];
+fn collations(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |name: &str| vec![catalog(s), t("pg_catalog"), t(name), t("NO PAD")];
     Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
-fn collation_sets(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| vec![t(CATALOG), t("pg_catalog"), t(name), NULL, NULL, t("UTF8")];
+fn collation_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |name: &str| vec![catalog(s), t("pg_catalog"), t(name), NULL, NULL, t("UTF8")];
     Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
@@ -545,7 +547,7 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             rows.push(vec![
                 t("postgres"),
                 t("postgres"),
-                t(CATALOG),
+                catalog(s),
                 t(x.schema_name.as_str()),
                 t(x.name.as_str()),
                 t(right),
@@ -565,7 +567,7 @@ fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 rows.push(vec![
                     t("postgres"),
                     t("postgres"),
-                    t(CATALOG),
+                    catalog(s),
                     t(x.schema_name.as_str()),
                     t(x.name.as_str()),
                     t(column.name.as_str()),

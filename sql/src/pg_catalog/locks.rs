@@ -7,7 +7,6 @@ use pontoon_kv::LockStrength;
 use pontoon_kv::concurrency::LockInfo;
 
 use super::key_text::Storages;
-use super::objects::DATABASE;
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
@@ -42,7 +41,7 @@ pub(super) fn pg_locks(
     let storages = Storages::of(catalog);
     let row = |lock: &LockInfo| {
         let owner = &lock.owner;
-        let advisory = named(&lock.key);
+        let (advisory, database) = named(&lock.key).unzip();
         let table = storages.table(&lock.key);
         let (kind, mode) = match advisory {
             Some(_) => ("advisory", advisory_mode(lock.strength)),
@@ -51,7 +50,7 @@ pub(super) fn pg_locks(
         let of = |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
         vec![
             t(kind),
-            n(DATABASE),
+            database.or(table.map(|_| catalog.database)).map_or(NULL, o),
             table.map_or(NULL, |table| o(table.oid)),
             NULL,
             NULL,

@@ -1,4 +1,4 @@
-//! Schemas, the database, comments, and the fixed objects: access methods, operator classes,
+//! Schemas, databases, comments, and the fixed objects: access methods, operator classes,
 //! collations, languages, tablespaces.
 
 use std::sync::LazyLock;
@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::relations::PG_CLASS;
 use super::row::*;
+use crate::catalog::database::LOCALE;
 use crate::catalog::desc::{
     CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, SchemaDesc,
 };
@@ -13,8 +14,6 @@ use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
-/// Number of the database.
-pub(super) const DATABASE: u32 = 5;
 /// Oid of pg_database.
 pub(super) const PG_DATABASE: u32 = 1262;
 const PG_AM: u32 = 2601;
@@ -176,25 +175,40 @@ pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(s.schemas.values().map(|x| row(x)).collect())
 }
 
-pub(super) fn pg_database(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![vec![
-        n(DATABASE),
-        t("postgres"),
-        n(10),
-        i4(6),
-        t("c"),
-        b(false),
-        b(true),
-        i4(-1),
-        NONE,
-        NONE,
-        n(1663),
-        t("C.UTF-8"),
-        t("C.UTF-8"),
-        NULL,
-        NULL,
-        NULL,
-    ]])
+pub(super) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s.databases.0.values().map(|d| {
+        vec![
+            o(d.oid),
+            t(d.name.as_str()),
+            o(d.owner),
+            i4(6),
+            t("c"),
+            b(d.is_template),
+            b(d.allows_connections),
+            i4(d.connection_limit),
+            NONE,
+            NONE,
+            n(1663),
+            t(LOCALE),
+            t(LOCALE),
+            NULL,
+            NULL,
+            NULL,
+        ]
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let databases = s.databases.0.values().filter(|d| !d.settings.is_empty());
+    let rows = databases.map(|d| {
+        let settings = d
+            .settings
+            .iter()
+            .map(|(name, value)| t(format!("{name}={value}")));
+        vec![o(d.oid), NONE, array(Oid::TEXT, settings.collect())]
+    });
+    Ok(rows.collect())
 }
 
 pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -236,9 +250,11 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-/// Comment of the database.
-pub(super) const DATABASE_COMMENT: &str = "default administrative connection database";
-
-pub(super) fn pg_shdescription(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![vec![n(DATABASE), n(PG_DATABASE), t(DATABASE_COMMENT)]])
+pub(super) fn pg_shdescription(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s
+        .databases
+        .0
+        .values()
+        .filter_map(|d| Some(vec![o(d.oid), n(PG_DATABASE), t(d.comment.as_deref()?)]));
+    Ok(rows.collect())
 }

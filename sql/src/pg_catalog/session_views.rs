@@ -1,6 +1,5 @@
 //! Views about settings and the session itself.
 
-use super::objects::DATABASE;
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
@@ -88,9 +87,9 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
 }
 
 /// The session that asks; of other sessions nothing is shown yet.
-pub(super) fn pg_stat_activity(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+pub(super) fn pg_stat_activity(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(vec![vec![
-        n(DATABASE),
+        o(s.database),
         t(cx.current_database()),
         i4(cx.backend_pid()),
         NULL,
@@ -116,10 +115,13 @@ pub(super) fn pg_stat_activity(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Row
 }
 
 /// Nothing is counted yet: NULL, not zero.
-pub(super) fn pg_stat_database(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let mut row = vec![n(DATABASE), t(cx.current_database())];
-    row.resize(28, NULL);
-    Ok(vec![row])
+pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s.databases.0.values().map(|database| {
+        let mut row = vec![o(database.oid), t(database.name.as_str())];
+        row.resize(28, NULL);
+        row
+    });
+    Ok(rows.collect())
 }
 
 pub(super) fn pg_timezone_names(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {

@@ -128,6 +128,7 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_shdescription" => objects::pg_shdescription,
         "pg_namespace" => objects::pg_namespace,
         "pg_database" => objects::pg_database,
+        "pg_db_role_setting" => objects::pg_db_role_setting,
         "pg_tablespace" => objects::pg_tablespace,
         "pg_am" => objects::pg_am,
         "pg_collation" => objects::pg_collation,

@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use pontoon_kv::{Db, LastingLock, LockWait};
 
 use super::eval::Shared;
+use crate::catalog::database::POSTGRES_DATABASE;
 use crate::error::{Severity, SqlError, SqlState};
+use crate::types::Oid;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 /// Locks that a session has at most, and calls that a transaction makes.
@@ -120,7 +122,7 @@ impl AdvisoryLocks {
                     true => LockWait::Wait((ms > 0).then_some(ms)),
                     false => LockWait::NoWait,
                 };
-                let of = (&shared.engine.db, shared.pid);
+                let of = (&shared.engine.db, shared.catalog.database, shared.pid);
                 let Some(taken) = self.take(of, lock, together, wait).boxed().await? else {
                     return Ok(false);
                 };
@@ -176,7 +178,7 @@ impl AdvisoryLocks {
     /// The lock, if it was free or was waited for.
     async fn take(
         &self,
-        (db, pid): (&Db, i32),
+        (db, database, pid): (&Db, Oid, i32),
         lock: AdvisoryLock,
         shared: bool,
         wait: LockWait,
@@ -190,7 +192,7 @@ impl AdvisoryLocks {
         };
         let taken = match known {
             Some(taken) => taken,
-            None => Arc::new(LastingLock::new(db, &name(lock), pid).await?),
+            None => Arc::new(LastingLock::new(db, &name(lock, database), pid).await?),
         };
         match taken.take(!shared, wait).await {
             Ok(free) => Ok(free.then_some(taken)),
@@ -312,22 +314,28 @@ fn too_many(detail: &'static str) -> SqlError {
 }
 
 /// The name of a lock in the store.
-fn name(lock: AdvisoryLock) -> Vec<u8> {
+fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
     let mut name = vec![KIND];
     name.extend_from_slice(&lock.class.to_be_bytes());
     name.extend_from_slice(&lock.object.to_be_bytes());
     name.push(lock.numbers);
+    if database != POSTGRES_DATABASE {
+        name.extend_from_slice(&database.0.to_be_bytes());
+    }
     name
 }
 
-/// The advisory lock whose key in the store this is.
-pub(crate) fn named(key: &[u8]) -> Option<AdvisoryLock> {
+/// The advisory lock whose key in the store this is, and its database.
+pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
     let name = pontoon_kv::keys::lasting_lock_name(key)?;
     let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
     let (object, rest) = rest.split_first_chunk()?;
-    Some(AdvisoryLock {
+    let (numbers, rest) = rest.split_first()?;
+    let database = rest.first_chunk().map(|oid| Oid(u32::from_be_bytes(*oid)));
+    let lock = AdvisoryLock {
         class: u32::from_be_bytes(*class),
         object: u32::from_be_bytes(*object),
-        numbers: *rest.first()?,
-    })
+        numbers: *numbers,
+    };
+    Some((lock, database.unwrap_or(POSTGRES_DATABASE)))
 }

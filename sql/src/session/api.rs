@@ -141,22 +141,3 @@ pub enum SideMessage {
     /// A reported variable has a new value.
     Parameter(&'static str, String),
 }
-
-// The methods of `Session` (in session.rs):
-//
-// Engine::open(db: pontoon_kv::Db, config: EngineConfig) -> Result<Arc<Engine>, SqlError>
-// Engine::session(self: &Arc<Self>, start: SessionStart { user, database, settings, pid }) -> Result<Session, SqlError>
-// Session::split(&self, sql: &str) -> Result<Vec<Parsed>, SqlError>            simple protocol: parse the whole string
-// async Session::run(&mut self, statement: &Parsed, last: bool) -> Result<Outcome, SqlError>     one statement of it
-// async Session::finish(&mut self) -> Result<(), SqlError>      end of the string / Sync: commits the implicit transaction, drops its portals
-// Session::fail(&mut self)                                      an error was sent: rolls back the implicit transaction, marks a block failed
-// async Session::prepare(&mut self, name: &str, sql: &str, types: &[Oid]) -> Result<(), SqlError>    Parse
-// Session::describe_statement(&mut self, name) -> Result<StatementDescription, SqlError>
-// async Session::bind(&mut self, portal, statement, parameters: Vec<WireValue>, result_formats: &[Format]) -> Result<(), SqlError>
-// Session::describe_portal(&mut self, name) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>, SqlError>
-// async Session::execute(&mut self, portal) -> Result<Outcome, SqlError>   starts a portal; the server keeps a suspended source and its formats
-// Session::close_statement(name), close_portal(name)
-// Session::status() -> TransactionStatus
-// Session::take_messages() -> Vec<SideMessage>
-// Session::cancel_handle() -> CancelHandle (Arc<AtomicBool> + Notify; usable from another task)
-// Session::parameter_statuses() -> Vec<(&'static str, String)>   at start-up

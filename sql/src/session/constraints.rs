@@ -67,7 +67,7 @@ fn constraints_named(
     name: &Name,
     must_be_deferrable: bool,
 ) -> Result<Vec<Oid>, SqlError> {
-    let (schema, name) = names::split(name)?;
+    let (schema, name) = names::split(catalog, name)?;
     let schemas: Vec<Oid> = match schema.as_deref() {
         None => names::path_schemas(catalog, search_path).collect(),
         Some(schema) => match catalog.schema_named(schema) {

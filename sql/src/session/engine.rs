@@ -3,15 +3,17 @@
 
 use std::sync::Arc;
 
-use pontoon_kv::{Db, TxnOptions};
+use pontoon_kv::{Db, Txn, TxnOptions};
 use tokio::sync::Notify;
 
-use super::eval::{DATABASE, DATABASE_OWNER, Shared};
+use super::databases::OpenSessions;
+use super::eval::{DATABASE_OWNER, Shared};
 use super::sequences::Sequences;
 use super::session::Session;
 use super::settings::Settings;
-use crate::catalog::CatalogCache;
+use crate::catalog::Catalogs;
 use crate::catalog::cache::bootstrap;
+use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::oids::OidAllocator;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
@@ -56,7 +58,8 @@ pub struct SessionStart {
 /// The SQL layer of a node.
 pub struct Engine {
     pub(crate) db: Db,
-    pub(crate) catalog: CatalogCache,
+    pub(crate) catalogs: Catalogs,
+    pub(super) sessions: OpenSessions,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) runtime: Arc<exec::Runtime>,
@@ -77,7 +80,8 @@ impl Engine {
         let threads = LongThreads::start().map_err(SqlError::internal)?;
         let engine = Arc::new(Self {
             db,
-            catalog: CatalogCache::default(),
+            catalogs: Catalogs::default(),
+            sessions: OpenSessions::default(),
             oids: OidAllocator::default(),
             sequences: Sequences::default(),
             runtime: Arc::new(runtime),
@@ -86,14 +90,8 @@ impl Engine {
             removal: Arc::new(Notify::new()),
         });
         engine.runtime.belong_to(engine.db.clone());
-        let txn = engine
-            .db
-            .begin(TxnOptions {
-                read_only: true,
-                ..TxnOptions::default()
-            })
-            .await?;
-        engine.catalog.load(&txn).await?;
+        let txn = engine.begin_reading().await?;
+        engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
         let wake = Arc::clone(&engine.removal);
         tokio::spawn(super::removal::run(Arc::downgrade(&engine), wake));
         engine.removal.notify_one();
@@ -110,8 +108,17 @@ impl Engine {
         Arc::clone(&self.threads)
     }
 
+    /// A transaction that only reads.
+    pub(super) async fn begin_reading(&self) -> Result<Txn, SqlError> {
+        let options = TxnOptions {
+            read_only: true,
+            ..TxnOptions::default()
+        };
+        Ok(self.db.begin(options).await?)
+    }
+
     /// Opens a session.
-    pub fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
+    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
         if start.user != DATABASE_OWNER {
             return Err(SqlError::notice(
                 crate::error::Severity::Fatal,
@@ -119,16 +126,11 @@ impl Engine {
                 format!("role \"{}\" does not exist", start.user),
             ));
         }
-        if start.database != DATABASE {
-            return Err(SqlError::notice(
-                crate::error::Severity::Fatal,
-                SqlState::INVALID_CATALOG_NAME,
-                format!("database \"{}\" does not exist", start.database),
-            ));
-        }
-        let settings = Settings::new(&start.settings)?;
+        let database = self.connectable(&start.database).await?;
+        let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
         Ok(Session::new(Shared::new(
             Arc::clone(self),
+            database.oid,
             start.user,
             start.pid,
             settings,

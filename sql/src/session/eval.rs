@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use super::engine::Engine;
 use super::past;
 use super::sequences::Position;
 use super::settings::{SavedSettings, Settings, Values, isolation_name};
+use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
@@ -25,14 +27,16 @@ use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::{Datum, Oid};
 
-/// Name of the only database.
-pub(crate) const DATABASE: &str = "postgres";
 /// The role that exists from the start.
 pub(crate) const DATABASE_OWNER: &str = "postgres";
 
 /// What a session shares with the statements that it runs.
 pub(crate) struct Shared {
     pub(crate) engine: Arc<Engine>,
+    /// The catalog of its database.
+    pub(crate) catalog: Arc<CatalogCache>,
+    /// Its database is dropped.
+    pub(super) is_terminated: AtomicBool,
     pub(crate) user: String,
     pub(crate) pid: i32,
     pub(crate) settings: Mutex<Settings>,
@@ -74,8 +78,16 @@ impl TakenValues {
 }
 
 impl Shared {
-    pub(crate) fn new(engine: Arc<Engine>, user: String, pid: i32, settings: Settings) -> Self {
+    pub(crate) fn new(
+        engine: Arc<Engine>,
+        database: Oid,
+        user: String,
+        pid: i32,
+        settings: Settings,
+    ) -> Self {
         Self {
+            catalog: engine.catalogs.of(database),
+            is_terminated: AtomicBool::new(false),
             engine,
             user,
             pid,
@@ -340,7 +352,7 @@ impl EvalContext for StatementContext {
     }
 
     fn current_database(&self) -> &str {
-        DATABASE
+        self.catalog.database_name()
     }
 
     fn backend_pid(&self) -> i32 {

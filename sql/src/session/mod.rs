@@ -7,6 +7,7 @@ pub mod api;
 pub(crate) mod cancel;
 mod constraints;
 mod cursor;
+mod databases;
 pub(crate) mod engine;
 pub(crate) mod eval;
 mod extended;
@@ -32,6 +33,7 @@ pub use crate::parse::Parsed;
 pub use engine::{Engine, EngineConfig, SessionStart};
 pub use session::Session;
 pub(crate) use session::{Work, read_only};
+pub(crate) use statement::set_text;
 
 #[cfg(test)]
 mod tests;

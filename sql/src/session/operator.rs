@@ -4,13 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::{Span, TxnOptions};
+use pontoon_kv::Span;
 
 use super::api::SideMessage;
-use super::engine::{Engine, SessionStart};
-use super::eval::{DATABASE, DATABASE_OWNER};
+use super::engine::Engine;
+use super::eval::{DATABASE_OWNER, Shared};
 use super::session::Session;
-use crate::catalog::desc::CatalogSnapshot;
+use super::settings::Settings;
+use crate::catalog::database::POSTGRES_DATABASE;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::pg_catalog::{NamedSpan, name_spans};
@@ -25,12 +26,13 @@ impl Engine {
     /// # Errors
     /// In plain words.
     pub async fn name_spans(self: &Arc<Self>, spans: &[Span]) -> Result<Vec<NamedSpan>, String> {
-        let loaded = tokio::time::timeout(CATALOG_TIME_MAX, self.load_catalog()).await;
-        let catalog = match loaded {
-            Ok(Ok(catalog)) => catalog,
-            _ => self.catalog.latest(),
-        };
         let session = self.operator().map_err(|e| told(&e))?;
+        let cache = Arc::clone(&session.shared.catalog);
+        let newest = async { cache.load(&self.begin_reading().await?).await };
+        let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
+            Ok(Ok(catalog)) => catalog,
+            _ => cache.latest(),
+        };
         let eval = session.output_context();
         Ok(name_spans(spans, &catalog, &*eval))
     }
@@ -64,23 +66,18 @@ impl Engine {
         Ok(notices.collect())
     }
 
-    /// A session of whoever may do everything.
+    /// A session of the superuser in the database `postgres`. It needs no answer of the cluster.
     fn operator(self: &Arc<Self>) -> Result<Session, SqlError> {
-        self.session(SessionStart {
-            user: DATABASE_OWNER.to_owned(),
-            database: DATABASE.to_owned(),
-            settings: Vec::new(),
-            pid: 0,
-        })
-    }
-
-    async fn load_catalog(&self) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        let options = TxnOptions {
-            read_only: true,
-            ..TxnOptions::default()
-        };
-        let txn = self.db.begin(options).await?;
-        self.catalog.load(&txn).await
+        let database = self.catalogs.latest_databases().named("postgres");
+        let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);
+        let (user, settings) = (DATABASE_OWNER.to_owned(), Settings::new(&[])?);
+        Ok(Session::new(Shared::new(
+            Arc::clone(self),
+            database,
+            user,
+            0,
+            settings,
+        )))
     }
 }
 

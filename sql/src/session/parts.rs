@@ -12,6 +12,7 @@ use super::engine::Engine;
 use super::eval::{DATABASE_OWNER, Shared};
 use super::run::Runner;
 use super::settings::Settings;
+use crate::catalog::database::TEMPLATE0;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
 use crate::exec::ExecContext;
@@ -35,14 +36,21 @@ impl Engine {
     /// Only for what cannot be read, or has no encoding.
     pub async fn answer(self: &Arc<Self>, question: Bytes) -> Result<Bytes, SqlError> {
         let context = |part: &Part| self.context_of(part);
-        self.cursors.answer(&question, context).await
+        let sessions = |asked| self.sessions.count(asked);
+        self.cursors.answer(&question, context, sessions).await
     }
 
     /// What a part of a query is run with: the settings of nobody in particular, and a catalog that
     /// is empty, as all that depends on either has stayed where the query came from.
     fn context_of(self: &Arc<Self>, part: &Part) -> Result<(ExecContext, Bounds), SqlError> {
         let settings = Settings::new(&[])?;
-        let shared = Shared::new(Arc::clone(self), DATABASE_OWNER.to_owned(), 0, settings);
+        let shared = Shared::new(
+            Arc::clone(self),
+            TEMPLATE0,
+            DATABASE_OWNER.to_owned(),
+            0,
+            settings,
+        );
         let bounds = Bounds {
             cancel: shared.cancel.clone(),
             deadline: None,

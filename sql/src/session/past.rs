@@ -95,7 +95,7 @@ impl Runner {
             ..TxnOptions::default()
         };
         let txn = engine.db.begin(options).await?;
-        let catalog = engine.catalog.load(&txn).await?;
+        let catalog = self.shared.load_catalog(&txn).await?;
         let reader = Self {
             txn,
             read_only: true,

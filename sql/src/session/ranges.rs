@@ -117,7 +117,7 @@ impl Target {
         catalog: &CatalogSnapshot,
         split: &SplitAt,
     ) -> Result<Option<Self>, SqlError> {
-        let (schema, name) = names::split(&split.name)?;
+        let (schema, name) = names::split(catalog, &split.name)?;
         let schema = schema.as_deref();
         let found = names::find(catalog, &runner.values.search_path, schema, &name);
         let wrong = |message| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

@@ -38,13 +38,7 @@ pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
 impl Engine {
     /// Deletes the keys of all storages marked as dropped, in bounded transactions.
     async fn remove_dropped(&self) -> Result<(), SqlError> {
-        let txn = self
-            .db
-            .begin(TxnOptions {
-                read_only: true,
-                ..TxnOptions::default()
-            })
-            .await?;
+        let txn = self.begin_reading().await?;
         let mut marks = Vec::new();
         let mut scan = txn.scan(rows::dropped_span(), ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {

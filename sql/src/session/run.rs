@@ -111,7 +111,7 @@ impl Runner {
             // For its parameters.
             binder.standalone(when, None, super::past::CLAUSE)?;
         }
-        let row = |oid: Oid| RowKind::Table.key(oid);
+        let row = |oid: Oid| RowKind::Table.key(catalog.database, oid);
         let named = binder.named.take();
         Ok(Bound {
             is_long: binder.is_long.get(),

@@ -8,6 +8,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -17,6 +18,7 @@ use super::ahead::Next;
 use super::api::{Outcome, SideMessage, TransactionStatus};
 use super::cancel::{Bounds, CancelHandle};
 use super::cursor::Cursor;
+use super::databases::{Listing, terminated};
 use super::eval::{Shared, now_micros};
 use super::extended::Portal;
 use super::log::is_conflict;
@@ -80,12 +82,15 @@ pub struct Session {
     deadline: Option<Instant>,
     /// What the client has sent already: the statement that is run next, if there are more, and those.
     pub(super) ahead: VecDeque<Next>,
+    _listing: Listing,
 }
 
 impl Session {
     pub(crate) fn new(shared: Shared) -> Self {
+        let shared = Arc::new(shared);
         Self {
-            shared: Arc::new(shared),
+            _listing: Listing::of(&shared),
+            shared,
             transaction: None,
             statements: HashMap::new(),
             portals: HashMap::new(),
@@ -197,7 +202,7 @@ impl Session {
                 catalog: Some(catalog),
                 ..
             }) => Arc::clone(catalog),
-            _ => self.shared.engine.catalog.latest(),
+            _ => self.shared.catalog.latest(),
         };
         Arc::new(super::eval::StatementContext {
             shared: Arc::clone(&self.shared),
@@ -299,9 +304,12 @@ impl Session {
         is_conflict(error) && !(is_deadlock && self.shared.advisory.is_any())
     }
 
-    /// Why the session must end: its node was cut off from the cluster, and somebody else may have its
-    /// advisory locks.
-    pub fn lost_locks(&self) -> Option<SqlError> {
+    /// Why the session must end: its database is dropped, or its node was cut off from the cluster and
+    /// other sessions may have its advisory locks.
+    pub fn reason_to_end(&self) -> Option<SqlError> {
+        if self.shared.is_terminated.load(Ordering::Relaxed) {
+            return Some(terminated());
+        }
         self.shared.advisory.is_one_lost().then(|| {
             let message = "terminating connection because its advisory locks were lost";
             SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
@@ -310,9 +318,9 @@ impl Session {
         })
     }
 
-    /// Whether [`Self::lost_locks`] may ever say something.
+    /// Whether it holds advisory locks or the catalog's. Then [`Self::reason_to_end`] matters while it is idle.
     pub fn has_locks(&self) -> bool {
-        self.shared.advisory.is_any()
+        self.shared.advisory.is_any() || self.transaction.as_ref().is_some_and(|tx| tx.own_catalog)
     }
 
     /// Waits a little before the next attempt.
@@ -412,7 +420,7 @@ impl Session {
             return Err(read_only("SELECT FOR UPDATE"));
         }
         if writes {
-            self.shared.engine.catalog.hold(&runner.txn);
+            self.shared.catalog.hold(&runner.txn);
         }
         if let Some(rows) = &rests_on {
             runner.txn.rest_on(rows);
@@ -501,14 +509,10 @@ impl Session {
             txn.rest_on(&[]);
             return Ok((self.runner(txn), catalog));
         }
-        let engine = Arc::clone(&self.shared.engine);
-        let options = pontoon_kv::TxnOptions {
-            read_only: true,
-            ..pontoon_kv::TxnOptions::default()
-        };
+        let shared = Arc::clone(&self.shared);
         let begun = async {
-            let txn = engine.db.begin(options).await?;
-            let catalog = engine.catalog.load(&txn).await?;
+            let txn = shared.engine.begin_reading().await?;
+            let catalog = shared.load_catalog(&txn).await?;
             Ok((txn, catalog))
         };
         let (txn, catalog) = self.bounds().run(begun).await?;

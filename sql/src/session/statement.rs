@@ -14,7 +14,7 @@ use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::{self, ExplainOptions};
 use crate::parse::statement::{
-    DiscardWhat, Execute, Explain, LockTable, Name, Prepare, Set, SetValue,
+    DatabaseCommand, DiscardWhat, Execute, Explain, LockTable, Name, Prepare, Set, SetValue,
 };
 use crate::parse::{Parsed, Statement};
 use crate::place;
@@ -53,7 +53,10 @@ fn ddl_name(statement: &Statement) -> Option<&'static str> {
         Statement::AlterSequence(_) => "ALTER SEQUENCE",
         Statement::CreateView(_) => "CREATE VIEW",
         Statement::CreateSchema(_) => "CREATE SCHEMA",
-        Statement::RenameSchema { .. } => "ALTER SCHEMA",
+        Statement::RenameSchema { .. } | Statement::SchemaOwner(..) => "ALTER SCHEMA",
+        Statement::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",
+        Statement::Database(_, DatabaseCommand::Drop { .. }) => "DROP DATABASE",
+        Statement::Database(..) => "ALTER DATABASE",
         Statement::Truncate(_) => "TRUNCATE TABLE",
         Statement::Undrop(_) => "UNDROP TABLE",
         Statement::Comment(_) => "COMMENT",
@@ -109,6 +112,11 @@ impl Session {
             };
             if is_read_only {
                 return Err(read_only(name));
+            }
+            if let Statement::Database(database, command) = statement {
+                self.prepare_database_command(database, command, name)
+                    .boxed()
+                    .await?;
             }
             return self.run_ddl(statement, alone).await;
         }
@@ -408,7 +416,7 @@ impl Session {
         let bounds = runner.bounds.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
         if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
-            self.shared.engine.catalog.hold(&runner.txn);
+            self.shared.catalog.hold(&runner.txn);
         }
         let context = runner.context(&catalog, params);
         let lines = bounds
@@ -508,7 +516,7 @@ fn show_columns(name: &str) -> Arc<[OutputColumn]> {
 }
 
 /// The values of SET as one text; `None` resets.
-fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
+pub(crate) fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
     let list = matches!(name, "search_path" | "datestyle" | "temp_tablespaces");
     match values {
         [SetValue::Word(word)] if word == "default" => Ok(None),

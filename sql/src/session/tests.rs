@@ -28,7 +28,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         settings: Vec::new(),
         pid: 1,
     };
-    Client(engine.session(start).unwrap())
+    Client(super::cancel::wait(engine.session(start)).unwrap())
 }
 
 /// What a client would see, as lines.

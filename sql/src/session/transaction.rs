@@ -196,7 +196,7 @@ impl Session {
         let catalog = match &tx.catalog {
             Some(catalog) if !fresh && (tx.own_catalog || !moves) => Arc::clone(catalog),
             _ => {
-                let catalog = engine.catalog.load(&txn).await?;
+                let catalog = shared.load_catalog(&txn).await?;
                 tx.catalog = Some(Arc::clone(&catalog));
                 catalog
             }

@@ -23,6 +23,7 @@ use crate::threads::LongThreads;
 
 use super::part::Part;
 use super::produce::{Piece, Progress, produce};
+use super::sessions::SessionsOf;
 use super::wire::{Page, Reply, decode, encode};
 
 /// Parts that a node runs for others at one time; more are refused, and run where they came from.
@@ -52,6 +53,8 @@ pub(super) enum Question {
     Finish(Number),
     /// Whether it has few groups; it begins now.
     Few(Number),
+    /// For the sessions of a database.
+    Sessions(SessionsOf),
 }
 
 /// Names a part that is run, among all nodes.
@@ -128,6 +131,7 @@ impl Cursors {
         &self,
         question: &[u8],
         context: impl FnOnce(&Part) -> Result<(ExecContext, Bounds), SqlError>,
+        sessions: impl FnOnce(SessionsOf) -> usize,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(question)? {
             Question::Open(number, part) => match context(&part) {
@@ -138,6 +142,7 @@ impl Cursors {
                 },
                 Err(error) => Reply::Failed(error.into()),
             },
+            Question::Sessions(asked) => Reply::Sessions(sessions(asked)),
             Question::Next(number) => self.next(number, 0).await,
             Question::Take(number, partition) => self.next(number, partition).await,
             Question::Close(number) => {

@@ -28,6 +28,8 @@ pub(super) enum Reply {
     Finished(Finished),
     /// Whether a part whose groups are shuffled has few.
     Few(bool),
+    /// How many sessions use a database.
+    Sessions(usize),
 }
 
 /// What became of a part whose rows were shuffled.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pontoon_kv::{Db, KvBatch, Scan, ScanOptions, Timestamp, TxnOptions, keys};
 
-use crate::catalog::cache::CatalogCache;
+use crate::catalog::Catalogs;
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::table::{Layout, key};
@@ -32,7 +32,7 @@ impl Then {
     /// `None` when the table was not there.
     async fn open(
         store: &Db,
-        table: Oid,
+        (database, table): (Oid, Oid),
         at: Timestamp,
         eval: &dyn EvalContext,
     ) -> Result<Option<Self>, SqlError> {
@@ -41,7 +41,7 @@ impl Then {
             ..TxnOptions::default()
         };
         let txn = store.begin(options).await?;
-        let catalog = CatalogCache::default().load(&txn).await?;
+        let catalog = Catalogs::default().of(database).load(&txn).await?;
         let Some(table) = catalog.tables.get(&table).map(Arc::clone) else {
             return Ok(None);
         };
@@ -145,8 +145,8 @@ impl Executor {
             ] => (*table, moment(*from)?, moment(*to)?),
             _ => return Err(SqlError::internal("arguments of another function")),
         };
-        let mut old = Then::open(store, table, from, eval).await?;
-        let mut new = Then::open(store, table, to, eval).await?;
+        let mut old = Then::open(store, (self.cx.catalog.database, table), from, eval).await?;
+        let mut new = Then::open(store, (self.cx.catalog.database, table), to, eval).await?;
         if old.is_none() && new.is_none() {
             let message = "pontoon_diff: there was no such table at either moment";
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));

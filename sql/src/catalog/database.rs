@@ -1,0 +1,101 @@
+//! Descriptors of databases.
+//!
+//! A database is a row of the catalog and a prefix for the descriptors of its objects. Tables of all
+//! databases share the ranges, so a database costs nothing but these rows. `postgres`, `template0` and
+//! `template1` exist without a row until they are changed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::cache::POSTGRES_ROLE;
+use crate::error::{SqlError, SqlState};
+use crate::types::Oid;
+
+/// The database `template1`.
+pub const TEMPLATE1: Oid = Oid(1);
+/// The database `template0`.
+pub const TEMPLATE0: Oid = Oid(4);
+/// The database `postgres` that exists from the start.
+pub const POSTGRES_DATABASE: Oid = Oid(5);
+/// The locale of every database: texts sort by code points, and letters are Unicode's.
+pub const LOCALE: &str = "C.UTF-8";
+
+/// A database.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DatabaseDesc {
+    /// Number in pg_database.
+    pub oid: Oid,
+    /// Its name.
+    pub name: String,
+    /// Role that owns it.
+    pub owner: Oid,
+    /// IS_TEMPLATE: it cannot be dropped.
+    pub is_template: bool,
+    /// ALLOW_CONNECTIONS.
+    pub allows_connections: bool,
+    /// CONNECTION LIMIT, -1 for none. As in PostgreSQL it does not apply to superusers.
+    pub connection_limit: i32,
+    /// ALTER DATABASE SET: variables and their values at the start of a session.
+    pub settings: Vec<(String, String)>,
+    /// COMMENT.
+    pub comment: Option<String>,
+}
+
+impl DatabaseDesc {
+    /// A database with the defaults of CREATE DATABASE.
+    pub fn new(oid: Oid, name: &str) -> Self {
+        Self {
+            oid,
+            name: name.to_owned(),
+            owner: POSTGRES_ROLE,
+            is_template: false,
+            allows_connections: true,
+            connection_limit: -1,
+            settings: Vec::new(),
+            comment: None,
+        }
+    }
+}
+
+/// All databases by number. The default are those of a new cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Databases(pub BTreeMap<Oid, Arc<DatabaseDesc>>);
+
+impl Default for Databases {
+    fn default() -> Self {
+        let first = [
+            (TEMPLATE1, "template1", "default template for new databases"),
+            (TEMPLATE0, "template0", "unmodifiable empty database"),
+            (
+                POSTGRES_DATABASE,
+                "postgres",
+                "default administrative connection database",
+            ),
+        ];
+        Self(BTreeMap::from(first.map(|(oid, name, comment)| {
+            let database = DatabaseDesc {
+                is_template: oid != POSTGRES_DATABASE,
+                allows_connections: oid != TEMPLATE0,
+                comment: Some(comment.to_owned()),
+                ..DatabaseDesc::new(oid, name)
+            };
+            (oid, Arc::new(database))
+        })))
+    }
+}
+
+impl Databases {
+    /// The database of that name.
+    ///
+    /// # Errors
+    /// `3D000` if there is none.
+    pub fn named(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
+        let found = self.0.values().find(|database| database.name == name);
+        found.map(Arc::clone).ok_or_else(|| {
+            let message = format!("database \"{name}\" does not exist");
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
+        })
+    }
+}

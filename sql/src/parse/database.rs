@@ -1,0 +1,85 @@
+//! CREATE, ALTER and DROP DATABASE.
+
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+use super::cursor::{Cursor, Parse, raise};
+use super::statement::{DatabaseCommand, DatabaseOption, SetValue, Statement};
+use super::table::refuse;
+use super::utility;
+use crate::error::{SqlError, SqlState};
+
+fn statement(name: String, command: DatabaseCommand) -> Parse<Statement> {
+    Ok(Statement::Database(name, command))
+}
+
+fn options(p: &mut Parser<'_>) -> Parse<Vec<DatabaseOption>> {
+    p.eat(&["with"]);
+    let mut options: Vec<DatabaseOption> = Vec::new();
+    while !p.finished() {
+        let position = p.position();
+        let name = match p.eat(&["connection", "limit"]) {
+            true => "connection_limit".to_owned(),
+            false => p.label()?.value,
+        };
+        if options.iter().any(|known| known.name == name) {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
+            return Err(raise(&error.at(position)));
+        }
+        let _ = p.consume_token(&Token::Eq);
+        let value = (!p.eat(&["default"]))
+            .then(|| utility::set_value(p))
+            .transpose()?;
+        let value = value.as_ref().map(SetValue::text).map(str::to_owned);
+        options.push(DatabaseOption {
+            name,
+            value,
+            position,
+        });
+    }
+    Ok(options)
+}
+
+/// CREATE DATABASE behind DATABASE.
+pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
+    statement(p.column_id()?.value, DatabaseCommand::Create(options(p)?))
+}
+
+/// ALTER DATABASE behind DATABASE.
+pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
+    let name = p.column_id()?.value;
+    let command = if p.eat(&["rename", "to"]) {
+        DatabaseCommand::Rename(p.column_id()?.value)
+    } else if p.eat(&["owner", "to"]) {
+        DatabaseCommand::Owner(p.label()?.value)
+    } else if p.at(&["refresh"]) || p.at(&["set", "tablespace"]) {
+        return refuse(p, "this form of ALTER DATABASE");
+    } else if p.at(&["set"]) || p.at(&["reset"]) {
+        let parse = if p.at(&["set"]) {
+            utility::set
+        } else {
+            utility::reset
+        };
+        p.advance_token();
+        match parse(p)? {
+            Statement::Set(set) if !set.local => DatabaseCommand::Set(set.name, set.values),
+            Statement::Reset(Some(variable)) => DatabaseCommand::Set(variable, None),
+            Statement::Reset(None) => DatabaseCommand::ResetAll,
+            _ => return refuse(p, "this form of ALTER DATABASE"),
+        }
+    } else {
+        DatabaseCommand::Alter(options(p)?)
+    };
+    statement(name, command)
+}
+
+/// DROP DATABASE behind DATABASE.
+pub(super) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
+    let if_exists = p.eat(&["if", "exists"]);
+    let name = p.column_id()?.value;
+    let force = p.eat(&["with"]) || !p.finished();
+    if force {
+        p.parens(|p| p.commas(|p| p.need(&["force"])))?;
+    }
+    statement(name, DatabaseCommand::Drop { if_exists, force })
+}

@@ -1,0 +1,210 @@
+//! Which sessions use which database, in the whole cluster.
+//!
+//! A database is dropped, renamed or copied only while no other session uses it. That is a courtesy: a
+//! session that connects meanwhile, or whose node does not answer, cannot commit to tables that are
+//! dropped, and ends with its next statement.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use pontoon_kv::Txn;
+use tokio::time::{sleep, timeout};
+
+use super::engine::Engine;
+use super::eval::Shared;
+use super::session::Session;
+use crate::catalog::database::DatabaseDesc;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::ddl::template_name;
+use crate::error::{SqlError, SqlState};
+use crate::exec::remote::SessionsOf;
+use crate::parse::statement::DatabaseCommand;
+use crate::types::Oid;
+
+/// How long other sessions get to end, as in PostgreSQL.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
+/// How often they are counted meanwhile.
+const COUNT_EVERY: Duration = Duration::from_millis(20);
+/// How long another node gets to count its sessions.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a new session waits for the newest list of databases when the node knows its database. So a
+/// node that is cut off still accepts sessions.
+const KNOWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
+
+/// The sessions of a node, by database and a number of their own.
+#[derive(Default)]
+pub(super) struct OpenSessions {
+    next: AtomicU64,
+    by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
+}
+
+/// Lists a session as long as it lives.
+pub(super) struct Listing {
+    engine: Arc<Engine>,
+    key: (Oid, u64),
+}
+
+impl Listing {
+    pub(super) fn of(shared: &Arc<Shared>) -> Self {
+        let engine = Arc::clone(&shared.engine);
+        let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
+        let key = (shared.catalog.database, number);
+        engine
+            .sessions
+            .by_database
+            .lock()
+            .insert(key, Arc::downgrade(shared));
+        Self { engine, key }
+    }
+}
+
+impl Drop for Listing {
+    fn drop(&mut self) {
+        self.engine.sessions.by_database.lock().remove(&self.key);
+    }
+}
+
+impl OpenSessions {
+    /// Counts the sessions of a database that are not terminated; terminates them first if asked.
+    pub(super) fn count(&self, asked: SessionsOf) -> usize {
+        let sessions = self.by_database.lock();
+        let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
+        let mut count = 0;
+        for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
+            if asked.terminates {
+                shared.is_terminated.store(true, Ordering::Relaxed);
+                shared.cancel.cancel();
+            }
+            count += usize::from(!shared.is_terminated.load(Ordering::Relaxed));
+        }
+        count
+    }
+}
+
+/// The error with which a session of a dropped database ends.
+pub(super) fn terminated() -> SqlError {
+    let message = "terminating connection due to administrator command";
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message).with_detail("The database was dropped.")
+}
+
+impl Shared {
+    /// The catalog that a transaction of this session sees.
+    pub(super) async fn load_catalog(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        let catalog = self.catalog.load(txn).await?;
+        if catalog.databases.0.contains_key(&catalog.database) {
+            return Ok(catalog);
+        }
+        if txn.options().as_of.or(txn.options().snapshot).is_some() {
+            let message = "the database did not exist at that time";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        self.is_terminated.store(true, Ordering::Relaxed);
+        Err(terminated())
+    }
+}
+
+impl Engine {
+    /// The database to which a session may connect under that name.
+    pub(super) async fn connectable(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
+        let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };
+        let database = match self.catalogs.latest_databases().named(name) {
+            Ok(known) => match timeout(KNOWN_LOOKUP_MAX, newest).await {
+                Ok(Ok(newest)) => newest.named(name)?,
+                _ => known,
+            },
+            Err(_) => newest.await?.named(name)?,
+        };
+        if !database.allows_connections {
+            let message = format!("database \"{name}\" is not currently accepting connections");
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
+        Ok(database)
+    }
+
+    /// [`OpenSessions::count`] of all nodes that answer.
+    async fn count_everywhere(&self, asked: SessionsOf) -> usize {
+        let mut count = self.sessions.count(asked);
+        if let Some(fellows) = self.runtime.fellows() {
+            let view = self.db.node().view();
+            let nodes = view
+                .nodes
+                .iter()
+                .filter(|node| node.alive)
+                .map(|node| node.row.place.node);
+            let others = nodes.filter(|node| *node != fellows.me);
+            let asks: Vec<_> = others
+                .map(|node| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)))
+                .collect();
+            count += join_all(asks)
+                .await
+                .into_iter()
+                .flatten()
+                .flatten()
+                .sum::<usize>();
+        }
+        count
+    }
+}
+
+impl Session {
+    /// What a command needs before it changes the catalog: no transaction block, and no other session in
+    /// its database. Everything else that is wrong with it is left to the change.
+    pub(super) async fn prepare_database_command(
+        &mut self,
+        name: &str,
+        command: &DatabaseCommand,
+        tag: &str,
+    ) -> Result<(), SqlError> {
+        let (used, what, terminates) = match command {
+            DatabaseCommand::Create(options) => (template_name(options), "source database", false),
+            DatabaseCommand::Drop { force, .. } => (name, "database", *force),
+            DatabaseCommand::Rename(_) => (name, "database", false),
+            _ => return Ok(()),
+        };
+        let is_part = self
+            .transaction
+            .as_ref()
+            .is_some_and(|tx| tx.block || tx.own_catalog);
+        if is_part && !matches!(command, DatabaseCommand::Rename(_)) {
+            let message = format!("{tag} cannot run inside a transaction block");
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        let (runner, catalog) = self.catalog_now().await?;
+        let Ok(database) = catalog.databases.named(used) else {
+            return Ok(());
+        };
+        let is_own = database.oid == catalog.database;
+        let is_refused = match command {
+            DatabaseCommand::Create(_) => catalog.databases.named(name).is_ok(),
+            DatabaseCommand::Drop { .. } => is_own || database.is_template,
+            _ => is_own,
+        };
+        if is_refused {
+            return Ok(());
+        }
+        let asked = SessionsOf {
+            database: database.oid,
+            terminates,
+        };
+        let until = Instant::now() + LEAVE_TIME_MAX;
+        let detail = loop {
+            let count = runner.shared.engine.count_everywhere(asked).await;
+            match count.saturating_sub(usize::from(is_own)) {
+                0 => return Ok(()),
+                _ if Instant::now() < until => sleep(COUNT_EVERY).await,
+                1 => break "There is 1 other session using the database.".to_owned(),
+                others => break format!("There are {others} other sessions using the database."),
+            }
+            runner.bounds.check()?;
+        };
+        let message = format!("{what} \"{used}\" is being accessed by other users");
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))
+    }
+}
