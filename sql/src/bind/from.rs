@@ -376,10 +376,8 @@ impl Binder<'_> {
                 }
                 return Some(Ok(Relation::Table(Arc::clone(t))));
             }
-            if catalog.sequences.contains_key(&oid) {
-                return Some(Err(
-                    SqlError::unsupported("a sequence as a table").at(first_at)
-                ));
+            if let Some(sequence) = catalog.sequences.get(&oid) {
+                return Some(Ok(Relation::Table(Arc::new(sequence.as_view()))));
             }
             Some(Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

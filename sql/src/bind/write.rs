@@ -95,6 +95,10 @@ impl Binder<'_> {
                 }
                 Ok(t)
             }
+            Relation::Table(t) if self.cx.catalog.sequences.contains_key(&t.oid) => {
+                let message = format!("cannot change sequence \"{}\"", t.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
             Relation::Table(t) => Err(SqlError::unsupported(format!("{what} view \"{}\"", t.name))),
             Relation::Virtual(v) => Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::database::{Databases, POSTGRES_DATABASE};
 use super::foreign_key::{Deferral, ForeignKeyDesc};
 use crate::error::{SqlError, SqlState};
-use crate::types::{Oid, PgType};
+use crate::types::{Oid, PgType, SEQUENCE_COLUMNS};
 
 /// Number of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
@@ -328,6 +328,26 @@ pub struct SequenceDesc {
     /// COMMENT.
     #[serde(default)]
     pub comment: Option<String>,
+}
+
+impl SequenceDesc {
+    /// The view that stands for it where it is read as a table.
+    pub fn as_view(&self) -> TableDesc {
+        let columns = (1..)
+            .zip(SEQUENCE_COLUMNS)
+            .map(|(attnum, (name, ty))| ColumnDesc::plain(attnum, *name, PgType::new(*ty)));
+        let oid = self.oid.0;
+        TableDesc {
+            oid: self.oid,
+            name: self.name.clone(),
+            schema: self.schema,
+            schema_name: self.schema_name.clone(),
+            kind: RelationKind::View,
+            columns: columns.collect(),
+            view: Some(format!("SELECT * FROM pontoon_sequence_row('{oid}')")),
+            ..TableDesc::default()
+        }
+    }
 }
 
 /// Everything that one transaction sees of the catalog of one database, its own changes included.

@@ -7,6 +7,8 @@ use sqlparser::ast::{DataType, Expr, Ident};
 use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
+use super::expression::nextval;
+use super::named_relations::to_show;
 use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
@@ -109,7 +111,15 @@ impl Ddl {
             Some(expr) => Some(self.bind_default(expr, &name.value, old.ty)?.0),
             None => None,
         };
+        // With `nextval` of a sequence that it owns, the column is a serial one, as dumps write those.
+        let catalog = self.catalog();
+        let own = catalog.sequences.values().find(|s| {
+            let serial = || to_show(&nextval(&s.schema_name, &s.name), catalog, &[]);
+            s.owned_by == Some((table.oid, position)) && default == Some(serial())
+        });
+        let sequence = own.map(|sequence| sequence.oid);
         self.change_column(table, name, |_, column| {
+            column.sequence = sequence;
             column.default = default.filter(|text| !text.eq_ignore_ascii_case("null"));
             Ok(())
         })

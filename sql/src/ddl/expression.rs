@@ -8,6 +8,7 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::execute::Ddl;
+use super::named_relations::to_store;
 use super::names;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::bind::{BindContext, StoredKind, canonical, default_value, expression_text};
@@ -138,7 +139,7 @@ impl Ddl {
         let (bound, text) = self
             .bind_stored(expr, StoredKind::Default(ty), "", &[])
             .map_err(|e| default_mismatch(e, column, ty))?;
-        Ok((text, bound))
+        Ok((to_store(&text, self.catalog(), self.search_path()), bound))
     }
 
     /// Binds a CHECK over columns.

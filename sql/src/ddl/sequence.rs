@@ -5,10 +5,9 @@ use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{Relation, SequenceDesc};
-use crate::catalog::rows;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
-use crate::session::sequences::Position;
+use crate::session::sequences::{Position, Sequences};
 use crate::types::Oid;
 
 fn invalid(message: String) -> SqlError {
@@ -278,9 +277,7 @@ impl Ddl {
         position: Position,
     ) -> Result<(), SqlError> {
         sequence.storage = self.new_oid().await?.0;
-        self.runner
-            .txn
-            .put(rows::sequence_key(sequence.storage), position.encode())?;
+        Sequences::place(&self.engine().db, &sequence, position).await?;
         self.change.put_sequence(sequence)
     }
 }

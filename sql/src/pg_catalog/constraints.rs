@@ -1,12 +1,14 @@
 //! pg_constraint and pg_depend.
 
 use super::definitions::{columns_named, default_text};
+use super::extension::{self, EXTENSION, PG_EXTENSION};
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, RelationKind, TableDesc,
 };
 use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
+use crate::ddl::named_relations::named_in;
 use crate::error::SqlError;
 use crate::exec::integrity::compared_types;
 use crate::types::registry::{EvalContext, registry};
@@ -200,9 +202,10 @@ fn edge_row(e: Edge) -> Row {
 }
 
 pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let mut edges: Vec<Edge> = Vec::new();
+    let member = |(class, oid)| (class, oid, 0, PG_EXTENSION, EXTENSION, 0, "e");
+    let mut edges: Vec<Edge> = extension::members().map(member).collect();
     for table in s.tables.values() {
-        table_edges(table, &mut edges);
+        table_edges(s, table, &mut edges);
         for (key, parent) in foreign_keys(s, table) {
             edges.push((
                 PG_CONSTRAINT,
@@ -237,7 +240,7 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(edges.into_iter().map(edge_row).collect())
 }
 
-fn table_edges(table: &TableDesc, edges: &mut Vec<Edge>) {
+fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     edges.push((PG_CLASS, table.oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
     if table.kind == RelationKind::View {
         let rule = derived_oid(table.oid, 0);
@@ -247,11 +250,11 @@ fn table_edges(table: &TableDesc, edges: &mut Vec<Edge>) {
         }
     }
     for (_, column) in table.live_columns() {
-        if default_text(column).is_some() {
+        if let Some(text) = default_text(column) {
             let oid = derived_oid(table.oid, column.attnum);
             let attnum = i32::from(column.attnum);
             edges.push((PG_ATTRDEF, oid, 0, PG_CLASS, table.oid, attnum, "a"));
-            if let Some(sequence) = column.sequence {
+            for sequence in named_in(text, s) {
                 edges.push((PG_ATTRDEF, oid, 0, PG_CLASS, sequence, 0, "n"));
             }
         }

@@ -1,9 +1,13 @@
 //! SQL text of definitions, in PostgreSQL's layout.
 
 use super::pretty::pretty;
-use crate::catalog::desc::{CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc};
+use crate::bind::{BindContext, Binder};
+use crate::catalog::desc::{
+    CatalogSnapshot, CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc,
+};
 use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
-use crate::parse::keywords;
+use crate::parse::{keywords, query_text};
+use crate::types::registry::EvalContext;
 
 /// An identifier as PostgreSQL prints it.
 pub(super) fn quoted(name: &str) -> String {
@@ -24,10 +28,31 @@ pub(super) fn default_text(column: &ColumnDesc) -> Option<&str> {
     column.generated.as_deref().or(column.default.as_deref())
 }
 
-/// The query of a view as pg_get_viewdef gives it.
-pub(super) fn view_definition(view: &TableDesc) -> String {
+/// The query of a view as pg_get_viewdef gives it. Its columns have the view's names, which a dump has
+/// from nowhere else.
+pub(super) fn view_definition(
+    view: &TableDesc,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> String {
     let text = view.view.as_deref().unwrap_or("").trim();
     let text = text.strip_suffix(';').unwrap_or(text);
+    let cx = BindContext {
+        catalog,
+        search_path: &[],
+        params: &[],
+        eval,
+        virtual_table: super::find,
+    };
+    let bound = query_text(text).and_then(|query| Binder::new(&cx).without_folding().query(&query));
+    let names = || view.columns.iter().map(|column| column.name.as_str());
+    if bound.is_ok_and(|bound| !bound.output.iter().map(|c| &*c.name).eq(names())) {
+        let (alias, list) = (
+            quoted(&view.name),
+            names().map(quoted).collect::<Vec<_>>().join(", "),
+        );
+        return format!(" SELECT {list}\n   FROM ({text}) {alias}({list});");
+    }
     format!(" {text};")
 }
 

@@ -13,15 +13,17 @@ use super::roles::{role_name, role_oid};
 use super::row::*;
 use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
+use crate::ddl::named_relations::{name_parts, to_show, visible_name};
 use crate::ddl::names;
 use crate::error::{SqlError, SqlState};
-use crate::types::registry::{Function, FunctionBody, registry};
+use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
 /// Answers a look-up by the name of the SQL function that asks. Functions of PostgreSQL that give
 /// NULL for an object that does not exist give NULL here.
 pub fn describe(
     s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
     search_path: &[String],
     function: &str,
     args: &[Datum],
@@ -40,18 +42,19 @@ pub fn describe(
     Ok(match function {
         "pg_get_userbyid" => t(role_name(oid(0))),
         "to_regrole" => text(0).and_then(role_oid).map_or(NULL, o),
-        "pg_get_expr" if flag(2) => text(0).map_or(NULL, |expr| t(pretty(expr))),
-        "pg_get_expr" => text(0).map_or(NULL, t),
+        "pg_get_expr" => {
+            let shown = text(0).map(|expr| to_show(expr, s, search_path));
+            t_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
+        }
         "pg_get_indexdef" => indexdef(s, oid(0), number(1), flag(2)),
         "pg_get_constraintdef" => t_or_null(constraintdef(s, search_path, oid(0), flag(1))),
-        "pg_get_viewdef" => match text(0) {
-            Some(name) => {
-                let found = relation_named(s, search_path, name).ok();
-                t_or_null(found.and_then(|oid| view(s, oid)).map(view_definition))
-            }
-            None => t_or_null(view(s, oid(0)).map(view_definition)),
-        },
-        "pg_get_ruledef" => t_or_null(ruledef(s, oid(0))),
+        "pg_get_viewdef" => {
+            let found = text(0).map_or(Some(oid(0)), |name| {
+                relation_named(s, search_path, name).ok()
+            });
+            t_or_null(found.and_then(|oid| Some(view_definition(view(s, oid)?, s, cx))))
+        }
+        "pg_get_ruledef" => t_or_null(ruledef(s, cx, oid(0))),
         "pg_get_serial_sequence" => {
             let table = relation_named(s, search_path, text(0).unwrap_or(""))?;
             serial_sequence(s, table, text(1).unwrap_or(""))?
@@ -158,14 +161,6 @@ fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
     name.map_or(NULL, |c| t(quoted(&c.name)))
 }
 
-/// A table's name, with its schema unless the search path finds it.
-fn visible_name(s: &CatalogSnapshot, search_path: &[String], table: &TableDesc) -> String {
-    match names::find(s, search_path, None, &table.name) {
-        Some(found) if found.oid() == table.oid => quoted(&table.name),
-        _ => qualified(&table.schema_name, &table.name),
-    }
-}
-
 fn constraintdef(
     s: &CatalogSnapshot,
     search_path: &[String],
@@ -174,7 +169,7 @@ fn constraintdef(
 ) -> Option<String> {
     s.tables.values().find_map(|x| {
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
-            let name = visible_name(s, search_path, parent);
+            let name = visible_name(s, search_path, parent.schema, &parent.name);
             return Some(foreign_key_constraint(x, key, parent, &name));
         }
         let check = x.checks.iter().find(|c| c.oid == oid);
@@ -197,36 +192,14 @@ fn relation_named(
     found.ok_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
 }
 
-fn ruledef(s: &CatalogSnapshot, oid: Oid) -> Option<String> {
+fn ruledef(s: &CatalogSnapshot, cx: &dyn EvalContext, oid: Oid) -> Option<String> {
     let mut views = s.tables.values().filter(|x| x.kind == RelationKind::View);
     let view = views.find(|x| super::relations::derived_oid(x.oid, 0) == oid)?;
     let name = qualified(&view.schema_name, &view.name);
     Some(format!(
         "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {}",
-        view_definition(view)
+        view_definition(view, s, cx)
     ))
-}
-
-/// Splits a name as a user writes it: quoted parts keep their case, others are folded.
-fn name_parts(text: &str) -> Vec<String> {
-    let mut parts = vec![String::new()];
-    let mut quoted = false;
-    for c in text.trim().chars() {
-        match c {
-            '"' => quoted = !quoted,
-            '.' if !quoted => parts.push(String::new()),
-            c => {
-                if let Some(part) = parts.last_mut() {
-                    if quoted {
-                        part.push(c)
-                    } else {
-                        part.extend(c.to_lowercase())
-                    }
-                }
-            }
-        }
-    }
-    parts
 }
 
 fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datum, SqlError> {

@@ -12,6 +12,7 @@ use crate::catalog::desc::{
 };
 use crate::catalog::foreign_key::Deferral;
 use crate::catalog::virtual_tables::OfCatalog;
+use crate::ddl::named_relations::to_show;
 use crate::error::SqlError;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType};
@@ -167,12 +168,14 @@ struct Described<'a> {
     writable: bool,
 }
 
-fn columns(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let search_path = cx.catalog().search_path(false);
     let mut rows = Vec::new();
     for v in TABLES.iter() {
         for (ordinal, (name, ty)) in (1..).zip(v.columns) {
             rows.push(column_row(
                 s,
+                &search_path,
                 &Described {
                     schema: v.schema,
                     table: v.name,
@@ -189,6 +192,7 @@ fn columns(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for (_, column) in table.live_columns() {
             rows.push(column_row(
                 s,
+                &search_path,
                 &Described {
                     schema: &table.schema_name,
                     table: &table.name,
@@ -204,7 +208,7 @@ fn columns(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
+fn column_row(s: &CatalogSnapshot, search_path: &[String], d: &Described<'_>) -> Row {
     let x = shape(d.ty);
     let identity = d.column.and_then(|c| c.identity);
     let sequence: Option<&SequenceDesc> = identity
@@ -225,7 +229,7 @@ fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
         t(d.table),
         t(d.name),
         i4(d.ordinal),
-        t_or_null(default),
+        t_or_null(default.map(|text| to_show(text, s, search_path))),
         yes(!not_null),
         t(x.data_type),
         x.length,
@@ -266,7 +270,7 @@ fn column_row(s: &CatalogSnapshot, d: &Described<'_>) -> Row {
     row
 }
 
-fn views(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |schema: &str, name: &str, text: Datum| {
         let mut row = vec![catalog(s), t(schema), t(name), text, t("NONE")];
         row.resize(10, yes(false));
@@ -275,7 +279,7 @@ fn views(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
     let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, NULL)).collect();
     let own = s.tables.values().filter(|x| x.kind == RelationKind::View);
-    rows.extend(own.map(|x| row(&x.schema_name, &x.name, t(view_definition(x)))));
+    rows.extend(own.map(|x| row(&x.schema_name, &x.name, t(view_definition(x, s, cx)))));
     Ok(rows)
 }
 

@@ -13,6 +13,7 @@ mod cluster;
 mod constraints;
 mod definitions;
 mod describe;
+mod extension;
 mod information_schema;
 mod key_text;
 mod locks;

@@ -155,6 +155,23 @@ fn acl(items: &[&str]) -> Datum {
     array(Oid::ACLITEM, items.iter().map(|i| t(*i)).collect())
 }
 
+/// The rights on the schemas of the system.
+const SYSTEM_RIGHTS: &[&str] = &["postgres=UC/postgres", "=U/postgres"];
+
+/// pg_dump writes GRANT for rights that differ from these.
+pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |(schema, source): (Oid, &str)| {
+        vec![
+            o(schema),
+            n(PG_NAMESPACE),
+            i4(0),
+            t(source),
+            acl(SYSTEM_RIGHTS),
+        ]
+    };
+    Ok([(PG_CATALOG, "i"), (PONTOON_INTERNAL, "e")].map(row).into())
+}
+
 pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |schema: &SchemaDesc| {
         let (owner, rights) = match schema.oid {
@@ -166,7 +183,7 @@ pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 ]),
             ),
             PG_CATALOG | INFORMATION_SCHEMA | PONTOON_INTERNAL => {
-                (schema.owner, acl(&["postgres=UC/postgres", "=U/postgres"]))
+                (schema.owner, acl(SYSTEM_RIGHTS))
             }
             _ => (schema.owner, NULL),
         };

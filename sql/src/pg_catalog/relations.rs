@@ -12,7 +12,7 @@ use crate::catalog::desc::{
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, Oid, PgType};
+use crate::types::{Datum, Oid, PgType, SEQUENCE_COLUMNS};
 
 /// Oid of pg_class, for the class columns of other catalogs.
 pub(super) const PG_CLASS: u32 = 1259;
@@ -336,13 +336,8 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             }
         }
     }
-    let columns = [
-        ("last_value", Oid::INT8),
-        ("log_cnt", Oid::INT8),
-        ("is_called", Oid::BOOL),
-    ];
     for seq in s.sequences.values() {
-        for (attnum, (name, ty)) in numbered(columns.iter()) {
+        for (attnum, (name, ty)) in numbered(SEQUENCE_COLUMNS.iter()) {
             let mut column = Attribute::plain(seq.oid, name, PgType::new(*ty), attnum);
             column.not_null = true;
             rows.push(column.row());
@@ -449,7 +444,7 @@ fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
         .filter(|t| t.kind == RelationKind::Table)
 }
 
-pub(super) fn pg_rewrite(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |v: &TableDesc| {
         vec![
             o(derived_oid(v.oid, 0)),
@@ -459,7 +454,7 @@ pub(super) fn pg_rewrite(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             t("O"),
             b(true),
             t("<>"),
-            t(view_definition(v)),
+            t(view_definition(v, s, cx)),
         ]
     };
     Ok(views(s).map(row).collect())
@@ -486,7 +481,7 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-pub(super) fn pg_views(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
     let mut rows: Vec<Row> = computed
         .map(|v| vec![t(v.schema), t(v.name), t("postgres"), NULL])
@@ -496,7 +491,7 @@ pub(super) fn pg_views(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             t(v.schema_name.as_str()),
             t(v.name.as_str()),
             t(role_name(v.owner)),
-            t(view_definition(v)),
+            t(view_definition(v, s, cx)),
         ]
     }));
     Ok(rows)
@@ -522,9 +517,10 @@ pub(super) fn pg_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-pub(super) fn pg_sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
-        vec![
+        let (last, called) = cx.sequence_position(q.oid)?;
+        Ok(vec![
             t(q.schema_name.as_str()),
             t(q.name.as_str()),
             t(role_name(q.owner)),
@@ -535,10 +531,10 @@ pub(super) fn pg_sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             i8(q.increment),
             b(q.cycle),
             i8(q.cache),
-            NULL,
-        ]
+            if called { i8(last) } else { NULL },
+        ])
     };
-    Ok(s.sequences.values().map(|q| row(q)).collect())
+    s.sequences.values().map(|q| row(q)).collect()
 }
 
 /// Nothing is counted yet: NULL, not zero.

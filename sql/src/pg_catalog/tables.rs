@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use super::row::Row;
 use super::{
-    cluster, constraints, information_schema, locks, objects, registered, relations, roles,
-    session_views,
+    cluster, constraints, extension, information_schema, locks, objects, registered, relations,
+    roles, session_views,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::virtual_tables::{OfCatalog as RowsFn, Rows, VirtualTable};
@@ -129,6 +129,8 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_namespace" => objects::pg_namespace,
         "pg_database" => objects::pg_database,
         "pg_db_role_setting" => objects::pg_db_role_setting,
+        "pg_extension" => extension::pg_extension,
+        "pg_init_privs" => objects::pg_init_privs,
         "pg_tablespace" => objects::pg_tablespace,
         "pg_am" => objects::pg_am,
         "pg_collation" => objects::pg_collation,

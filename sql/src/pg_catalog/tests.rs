@@ -253,7 +253,7 @@ fn keys_and_conditions_name_their_columns() {
 fn definitions() {
     let s = sample();
     let told =
-        |function: &str, args: &[Datum]| match describe(&s, &["public".to_owned()], function, args)
+        |function: &str, args: &[Datum]| match describe(&s, &CONTEXT, &["public".to_owned()], function, args)
             .unwrap()
         {
             Datum::Text(text) => text.to_string(),
@@ -296,7 +296,7 @@ fn definitions() {
     );
     assert_eq!(told("pg_get_userbyid", &of(10)), "postgres");
     assert_eq!(told("pg_get_userbyid", &of(99)), "unknown (OID=99)");
-    assert!(describe(&s, &["public".to_owned()], "no_such_thing", &[]).is_err());
+    assert!(describe(&s, &CONTEXT, &["public".to_owned()], "no_such_thing", &[]).is_err());
 }
 
 #[test]

@@ -343,6 +343,15 @@ impl EvalContext for StatementContext {
         Ok(value)
     }
 
+    fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
+        let (engine, desc) = (&self.shared.engine, self.sequence(sequence)?);
+        let position = wait(
+            self.bounds
+                .run(engine.sequences.position(&engine.db, &desc)),
+        )?;
+        Ok((position.last, position.called))
+    }
+
     fn catalog(&self) -> &dyn CatalogLookup {
         self
     }
@@ -449,6 +458,12 @@ impl CatalogLookup for StatementContext {
     }
 
     fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError> {
-        crate::pg_catalog::describe(&self.catalog, &self.values.search_path, function, args)
+        crate::pg_catalog::describe(
+            &self.catalog,
+            self,
+            &self.values.search_path,
+            function,
+            args,
+        )
     }
 }

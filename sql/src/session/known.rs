@@ -66,6 +66,7 @@ pub static VARIABLES: &[Variable] = &[
     row("default_transaction_deferrable", Kind::Bool, "", "off", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the default deferrable status of new transactions."),
     row("default_transaction_isolation", Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]), "", "serializable", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the transaction isolation level of each new transaction."),
     row("default_transaction_read_only", Kind::Bool, "", "off", Changeable::User, true, "Client Connection Defaults / Statement Behavior", "Sets the default read-only status of new transactions."),
+    row("default_with_oids", Kind::Bool, "", "off", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "WITH OIDS is no longer supported; this can only be false."),
     row("effective_cache_size", int(1, 2147483647), "8kB", "524288", Changeable::User, false, "Query Tuning / Planner Cost Constants", "Sets the planner's assumption about the total size of the data caches."),
     row("effective_io_concurrency", int(0, 1000), "", "1", Changeable::User, false, "Resource Usage / Asynchronous Behavior", "Number of simultaneous requests that can be handled efficiently by the disk subsystem."),
     row("enable_async_append", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Enables the planner's use of async append plans."),

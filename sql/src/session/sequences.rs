@@ -106,6 +106,8 @@ struct Ready {
     left: i64,
     size: i64,
     filled: Option<Instant>,
+    /// The stored position after this block was taken.
+    end: Option<Position>,
 }
 
 #[derive(Default)]
@@ -165,7 +167,8 @@ impl Sequences {
         })
     }
 
-    /// Where the sequence stands for this node: what `SELECT last_value` shows.
+    /// Where the sequence stands: no node has given out a later value. Exact where this node has the
+    /// newest block, else the end of that block.
     pub(crate) async fn position(
         &self,
         db: &Db,
@@ -173,28 +176,37 @@ impl Sequences {
     ) -> Result<Position, SqlError> {
         let block = self.block(sequence.storage);
         let _refill = block.refill.lock().await;
-        {
-            let ready = block.ready.lock();
-            if ready.filled.is_some() {
-                return Ok(Position {
-                    last: ready.next - sequence.increment,
-                    called: true,
-                });
-            }
-        }
         let txn = db
             .begin(TxnOptions {
                 read_only: true,
                 ..TxnOptions::default()
             })
             .await?;
-        match txn.get(&rows::sequence_key(sequence.storage)).await? {
-            Some(bytes) => Position::decode(&bytes),
-            None => Ok(Position {
+        let stored = match txn.get(&rows::sequence_key(sequence.storage)).await? {
+            Some(bytes) => Position::decode(&bytes)?,
+            None => Position {
                 last: sequence.start,
                 called: false,
-            }),
-        }
+            },
+        };
+        let ready = block.ready.lock();
+        Ok(match ready.end == Some(stored) && ready.left > 0 {
+            true => Position {
+                last: ready.next - sequence.increment,
+                called: true,
+            },
+            false => stored,
+        })
+    }
+
+    /// Writes the first position of a new storage. Like every position it is written outside of the
+    /// user's transaction, whose `nextval` would otherwise neither see it nor let it commit.
+    pub(crate) async fn place(
+        db: &Db,
+        sequence: &SequenceDesc,
+        position: Position,
+    ) -> Result<(), SqlError> {
+        alter(db, sequence, |_| Ok((position, ()))).await
     }
 
     /// Forgets what is known of a sequence whose descriptor changed.
@@ -228,9 +240,9 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         };
         size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
     };
-    let (first, count) = alter(db, sequence, |position| {
+    let (first, count, end) = alter(db, sequence, |position| {
         let (first, count, after) = Position::take(position, sequence, wanted)?;
-        Ok((after, (first, count)))
+        Ok((after, (first, count, after)))
     })
     .await?;
     let mut ready = block.ready.lock();
@@ -239,6 +251,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         left: count,
         size: wanted,
         filled: Some(Instant::now()),
+        end: Some(end),
     };
     give(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
 }

@@ -282,6 +282,7 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         "standard_conforming_strings" | "integer_datetimes" => only(&["on"]),
         "IntervalStyle" => only(&["postgres"]),
         "bytea_output" => only(&["hex"]),
+        "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),

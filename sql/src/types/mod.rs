@@ -47,6 +47,7 @@ pub use call::call;
 pub use compare::compare;
 pub use datum::{Datum, Interval};
 pub use format_type::format_type;
+pub(crate) use functions::SEQUENCE_COLUMNS;
 pub use numeric::Numeric;
 pub use oid::{OWN_BLANKS, Oid, PgType};
 pub use record::{RecordValue, RowNames};

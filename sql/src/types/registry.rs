@@ -78,6 +78,8 @@ pub trait EvalContext: Send + Sync {
     fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError>;
     /// Sets a sequence.
     fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError>;
+    /// The last value of a sequence, and whether it was given out.
+    fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError>;
     /// Catalog look-ups (`regclass` input and output, `format_type`, `pg_get_indexdef` ...).
     fn catalog(&self) -> &dyn CatalogLookup;
     /// The session's user, database, backend number.

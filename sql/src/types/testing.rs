@@ -59,6 +59,9 @@ impl EvalContext for Fixed {
     fn sequence_set(&self, _: Oid, value: i64, _: bool) -> Result<i64, SqlError> {
         Ok(value)
     }
+    fn sequence_position(&self, _: Oid) -> Result<(i64, bool), SqlError> {
+        Ok((1, true))
+    }
     fn catalog(&self) -> &dyn CatalogLookup {
         self
     }

@@ -15,6 +15,7 @@ mod number_read;
 mod number_template;
 mod number_write;
 mod numeric;
+mod sequence;
 mod series;
 mod system;
 mod system_catalog;
@@ -22,6 +23,7 @@ mod system_catalog;
 pub(super) use cast::date_micros;
 pub(super) use cluster::cluster;
 pub(super) use comparison::comparison;
+pub(crate) use sequence::SEQUENCE_COLUMNS;
 
 use super::body::{Scalar, Set};
 
@@ -38,6 +40,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         float::SCALARS,
         integer::SCALARS,
         numeric::SCALARS,
+        sequence::SCALARS,
         system::SCALARS,
         system_catalog::SCALARS,
     ]
@@ -46,7 +49,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
 
 /// All set-returning bodies of this module.
 pub(super) fn sets() -> Vec<Set> {
-    [access::SETS, series::SETS, array_sets::SETS].concat()
+    [access::SETS, sequence::SETS, series::SETS, array_sets::SETS].concat()
 }
 
 /// DataFusion's name of a window function of ours.

@@ -56,7 +56,6 @@ described! {
     index_property "pg_index_has_property";
     index_column_property "pg_index_column_has_property";
     indexam_property "pg_indexam_has_property";
-    sequence_last "pg_sequence_last_value";
     sequence_parameters "pg_sequence_parameters";
     postmaster_start "pg_postmaster_start_time";
     xact_id "txid_current";
@@ -188,7 +187,6 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_index_has_property", index_property),
     ("pg_index_column_has_property", index_column_property),
     ("pg_indexam_has_property", indexam_property),
-    ("pg_sequence_last_value", sequence_last),
     ("pg_sequence_parameters", sequence_parameters),
     ("pg_postmaster_start_time", postmaster_start),
     ("pg_current_xact_id", xact_id),

@@ -1,0 +1,44 @@
+//! The extension `pontoon`, which holds the schema pontoon_internal with its views and functions.
+//!
+//! It exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
+
+use super::constraints::PG_NAMESPACE;
+use super::relations::PG_CLASS;
+use super::row::*;
+use super::tables::TABLES;
+use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL};
+use crate::error::SqlError;
+use crate::types::Oid;
+use crate::types::registry::{EvalContext, registry};
+
+/// Oid of pg_extension.
+pub(super) const PG_EXTENSION: u32 = 3079;
+const PG_PROC: u32 = 1255;
+/// Below the numbers of users' objects, which makes it a built-in one.
+pub(super) const EXTENSION: Oid = Oid(15_999);
+const SCHEMA: &str = "pontoon_internal";
+
+pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
+    Ok(vec![vec![
+        o(EXTENSION),
+        t("pontoon"),
+        n(10),
+        o(PG_CATALOG),
+        b(false),
+        t("1.0"),
+        NULL,
+        NULL,
+    ]])
+}
+
+/// Catalog and number of each member.
+pub(super) fn members() -> impl Iterator<Item = (u32, Oid)> {
+    let views = TABLES.iter().filter(|view| view.schema == SCHEMA);
+    let functions = registry()
+        .functions()
+        .filter(|f| f.qualified().0 == Some(SCHEMA));
+    views
+        .map(|view| (PG_CLASS, view.oid))
+        .chain(functions.map(|function| (PG_PROC, function.oid)))
+        .chain([(PG_NAMESPACE, PONTOON_INTERNAL)])
+}

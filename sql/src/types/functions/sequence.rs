@@ -1,0 +1,38 @@
+//! Functions that show where a sequence stands.
+
+use crate::error::SqlError;
+use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::datum::Datum;
+use crate::types::oid::Oid;
+use crate::types::registry::EvalContext;
+
+/// NULL until a value was given out.
+fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    Ok(if called {
+        Datum::Int8(last)
+    } else {
+        Datum::Null
+    })
+}
+
+/// The row of a sequence that is read as a table. No values are logged ahead.
+fn row(cx: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let (last, called) = cx.sequence_position(a.oid(0)?)?;
+    Ok(vec![vec![
+        Datum::Int8(last),
+        Datum::Int8(0),
+        Datum::Bool(called),
+    ]])
+}
+
+/// The columns of a sequence.
+pub(crate) const SEQUENCE_COLUMNS: &[(&str, Oid)] = &[
+    ("last_value", Oid::INT8),
+    ("log_cnt", Oid::INT8),
+    ("is_called", Oid::BOOL),
+];
+
+pub(super) const SCALARS: &[Scalar] = &[("pg_sequence_last_value", last_value)];
+
+pub(super) const SETS: &[Set] = &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];
