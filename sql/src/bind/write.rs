@@ -87,6 +87,10 @@ impl Binder<'_> {
         what: &str,
     ) -> Result<Arc<TableDesc>, SqlError> {
         match self.relation(name)? {
+            Relation::Table(t) if t.is_materialized() => {
+                let message = format!("cannot change materialized view \"{}\"", t.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
             Relation::Table(t) if t.kind == RelationKind::Table => {
                 if let Some(named) = self.named.borrow_mut().as_mut()
                     && t.has_late_checks()

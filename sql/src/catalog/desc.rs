@@ -213,7 +213,7 @@ pub struct TableDesc {
     pub checks: Vec<CheckDesc>,
     /// Role that owns it.
     pub owner: Oid,
-    /// The query of a view, as SQL text.
+    /// The query of a view, as SQL text. A table that has one is a materialized view.
     pub view: Option<String>,
     /// The relations that a view reads.
     #[serde(default)]
@@ -232,9 +232,27 @@ pub struct TableDesc {
     /// COMMENT ON CONSTRAINT, by the constraint's number.
     #[serde(default, with = "super::stored_only")]
     pub constraint_comments: Vec<(Oid, String)>,
+    /// A materialized view WITH NO DATA.
+    #[serde(default, with = "super::stored_only")]
+    pub is_unpopulated: bool,
 }
 
 impl TableDesc {
+    /// Whether it is a materialized view: stored as a table, and written by REFRESH only.
+    pub fn is_materialized(&self) -> bool {
+        self.kind == RelationKind::Table && self.view.is_some()
+    }
+
+    /// Refuses to read a materialized view WITH NO DATA.
+    pub fn check_populated(&self) -> Result<(), SqlError> {
+        if !self.is_unpopulated {
+            return Ok(());
+        }
+        let message = format!("materialized view \"{}\" has not been populated", self.name);
+        let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        Err(error.with_hint("Use the REFRESH MATERIALIZED VIEW command."))
+    }
+
     /// Number, name and deferral of each constraint.
     pub fn constraints(&self) -> impl Iterator<Item = (Oid, &str, Deferral)> {
         let checks = self
@@ -413,6 +431,7 @@ impl Relation {
     /// PostgreSQL's word for what it is.
     pub fn word(&self) -> &'static str {
         match self {
+            Self::Table(t) | Self::View(t) if t.is_materialized() => "materialized view",
             Self::Table(_) => "table",
             Self::View(_) => "view",
             Self::Sequence(_) => "sequence",

@@ -556,7 +556,7 @@ fn copied_table(
         schema.as_deref(),
         &relation,
     ) {
-        Some(Relation::Table(table)) => Ok(table),
+        Some(Relation::Table(table)) if !table.is_materialized() => Ok(table),
         Some(other) => {
             let error = SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -38,6 +38,7 @@ impl Ddl {
         let (tag, word) = match alter.kind {
             ObjectKind::Table | ObjectKind::Schema => ("ALTER TABLE", "relation"),
             ObjectKind::View => ("ALTER VIEW", "relation"),
+            ObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
             ObjectKind::Index => ("ALTER INDEX", "relation"),
             ObjectKind::Sequence => ("ALTER SEQUENCE", "relation"),
         };
@@ -55,6 +56,7 @@ impl Ddl {
         let expected = match alter.kind {
             ObjectKind::Table | ObjectKind::Schema => None,
             ObjectKind::View => Some("view"),
+            ObjectKind::MaterializedView => Some("materialized view"),
             ObjectKind::Index => Some("index"),
             ObjectKind::Sequence => Some("sequence"),
         };
@@ -120,7 +122,7 @@ impl Ddl {
             _ => {}
         }
         let table = match relation {
-            Relation::Table(table) => table,
+            Relation::Table(table) if !table.is_materialized() => table,
             other => return Err(not_a_table(&other)),
         };
         match action {

@@ -235,7 +235,7 @@ impl Change {
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.erase_table(table)?;
         self.update_parents(table)?;
-        if table.kind == RelationKind::Table {
+        if table.view.is_none() {
             let database = self.snapshot.database;
             let gone = Gone {
                 database: Some(database),

@@ -73,6 +73,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let expected = match kind {
             ObjectKind::View => "view",
+            ObjectKind::MaterializedView => "materialized view",
             ObjectKind::Index => "index",
             ObjectKind::Sequence => "sequence",
             ObjectKind::Table | ObjectKind::Schema => "table",

@@ -1,44 +1,45 @@
-//! CREATE TABLE AS and SELECT INTO.
+//! Tables that a query fills: CREATE TABLE AS, SELECT INTO, materialized views and their REFRESH.
 
 use std::sync::Arc;
 
+use sqlparser::ast::Query;
+
 use super::create_table::{query_columns, row_id_column};
 use super::execute::Ddl;
+use super::expression::relations_named;
 use super::{names, options};
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{RelationKind, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
-use crate::parse::Statement;
-use crate::parse::statement::CreateTableAs;
-use crate::session::run::{output_of, rows_of};
+use crate::parse::statement::{CreateTableAs, Refresh};
+use crate::parse::{Statement, query_text};
+use crate::session::run::{Runner, output_of, rows_of};
+
+/// What a query runs with.
+type QuerySource = (Runner, Arc<CatalogSnapshot>);
 
 impl Ddl {
     pub(crate) async fn create_table_as(
         &mut self,
         create: &CreateTableAs,
     ) -> Result<String, SqlError> {
+        let tag = match create.view_text {
+            Some(_) => "CREATE MATERIALIZED VIEW",
+            None => "CREATE TABLE AS",
+        };
         let (schema, schema_name, name) =
             names::creation(self.catalog(), self.search_path(), &create.name)?;
-        if self.change.relation_in(schema, &name).is_some() {
-            if create.if_not_exists {
-                self.notice(
-                    SqlState::DUPLICATE_TABLE,
-                    format!("relation \"{name}\" already exists, skipping"),
-                );
-                return Ok("CREATE TABLE AS".to_owned());
-            }
-            self.change.check_free(schema, &name)?;
+        if create.if_not_exists && self.change.relation_in(schema, &name).is_some() {
+            let message = format!("relation \"{name}\" already exists, skipping");
+            self.notice(SqlState::DUPLICATE_TABLE, message);
+            return Ok(tag.to_owned());
         }
-        let query = Statement::Query(create.query.clone());
-        let past = self.runner.in_the_past().await?;
-        let before = match &past {
-            Some((_, catalog)) => Arc::clone(catalog),
-            None => self.change.published(),
-        };
-        let reader = past.as_ref().map_or(&self.runner, |(reader, _)| reader);
-        let bound = reader.bind(&before, &query, &[])?.statement;
-        let output = output_of(&bound).unwrap_or_else(|| Arc::from([]));
+        self.change.check_free(schema, &name)?;
+        let source = self.query_source().await?;
+        let (reader, before) = &source;
+        let bound = reader.bind(before, &Statement::Query(create.query.clone()), &[])?;
+        let output = output_of(&bound.statement).unwrap_or_default();
         if create.columns.len() > output.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -48,39 +49,106 @@ impl Ddl {
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
-        let table = TableDesc {
+        let mut table = TableDesc {
             oid,
             name,
             schema,
             schema_name,
-            kind: RelationKind::Table,
-            version: 0,
             storage_key: vec![columns.len() - 1],
             columns,
             storage: oid.0,
-            indexes: Vec::new(),
             next_index: 2,
-            checks: Vec::new(),
             owner: POSTGRES_ROLE,
-            view: None,
-            depends: Vec::new(),
-            comment: None,
             options: options::of_new_table(&create.options)?,
             ..TableDesc::default()
         };
+        if let Some(text) = &create.view_text {
+            if self.runner.source_at.is_some() {
+                return Err(SqlError::unsupported(
+                    "a materialized view AS OF SYSTEM TIME",
+                ));
+            }
+            table.view = Some(reader.view_text(before, text)?);
+            table.depends = relations_named(text, before, self.search_path())?;
+            table.is_unpopulated = !create.with_data;
+        }
         let table = self.change.put_table(table)?;
         self.warn_of_places(&table);
         if !create.with_data {
-            return Ok("CREATE TABLE AS".to_owned());
+            return Ok(tag.to_owned());
         }
-        let after = self.change.published();
-        let reader = past.as_ref().map_or(&self.runner, |(reader, _)| reader);
-        let (mut source, shown) = reader.stream_statement(&before, &query).await?;
-        let context = self.runner.context(&after, Arc::from([]));
-        let mut count = 0;
-        while let Some(batch) = source.next().await? {
-            count += exec::insert_in_batches(&table, rows_of(batch, &shown), &context).await?;
-        }
+        let count = self.fill(&table, create.query.clone(), &source).await?;
         Ok(format!("SELECT {count}"))
     }
+
+    /// REFRESH MATERIALIZED VIEW fills a new storage. Readers never wait for it, so CONCURRENTLY only
+    /// has PostgreSQL's conditions.
+    pub(crate) async fn refresh(&mut self, refresh: &Refresh) -> Result<&'static str, SqlError> {
+        let old = match self.find(&refresh.name)? {
+            Some(Relation::Table(table)) if table.is_materialized() => table,
+            Some(other) => {
+                let message = format!("\"{}\" is not a materialized view", other.name());
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            None => return Err(self.missing("relation", &refresh.name)),
+        };
+        if refresh.concurrently {
+            check_concurrent(&old, refresh.with_data)?;
+        }
+        let source = self.query_source().await?;
+        let new = TableDesc {
+            storage: self.new_oid().await?.0,
+            is_unpopulated: !refresh.with_data,
+            ..TableDesc::clone(&old)
+        };
+        let new = self.change.put_table(new)?;
+        self.change.drop_storage(old.storage)?;
+        if let Some(text) = old.view.as_ref().filter(|_| refresh.with_data) {
+            self.fill(&new, query_text(text)?, &source).await?;
+        }
+        Ok("REFRESH MATERIALIZED VIEW")
+    }
+
+    async fn query_source(&mut self) -> Result<QuerySource, SqlError> {
+        let past = self.runner.in_the_past().await?;
+        Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.published())))
+    }
+
+    /// Inserts the rows of a query into a new storage; returns their number.
+    async fn fill(
+        &mut self,
+        table: &Arc<TableDesc>,
+        query: Box<Query>,
+        (reader, catalog): &QuerySource,
+    ) -> Result<u64, SqlError> {
+        // No constraint rests on these reads: the isolation level decides, as for INSERT ... SELECT.
+        self.runner.txn.validate_reads(false);
+        let query = Statement::Query(query);
+        let (mut rows, shown) = reader.stream_statement(catalog, &query).await?;
+        let context = self.runner.context(&self.change.published(), Arc::from([]));
+        let mut count = 0;
+        while let Some(batch) = rows.next().await? {
+            count += exec::insert_in_batches(table, rows_of(batch, &shown), &context).await?;
+        }
+        Ok(count)
+    }
+}
+
+fn check_concurrent(view: &TableDesc, with_data: bool) -> Result<(), SqlError> {
+    if view.is_unpopulated {
+        let message = "CONCURRENTLY cannot be used when the materialized view is not populated";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if !with_data {
+        let message = "CONCURRENTLY and WITH NO DATA options cannot be used together";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    if view.indexes.iter().any(|index| index.is_unique()) {
+        return Ok(());
+    }
+    let (schema, name) = (&view.schema_name, &view.name);
+    let message = format!("cannot refresh materialized view \"{schema}.{name}\" concurrently");
+    let hint = "Create a unique index with no WHERE clause on one or more columns of the \
+                materialized view.";
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
 }

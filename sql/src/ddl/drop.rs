@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use super::execute::Ddl;
 use super::names;
-use crate::catalog::desc::{
-    INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, RelationKind, TableDesc,
-};
+use crate::catalog::desc::{INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
@@ -20,6 +18,7 @@ impl Ddl {
         let (tag, word) = match drop.kind {
             ObjectKind::Table => ("DROP TABLE", "table"),
             ObjectKind::View => ("DROP VIEW", "view"),
+            ObjectKind::MaterializedView => ("DROP MATERIALIZED VIEW", "materialized view"),
             ObjectKind::Index => ("DROP INDEX", "index"),
             ObjectKind::Sequence => ("DROP SEQUENCE", "sequence"),
             ObjectKind::Schema => ("DROP SCHEMA", "schema"),
@@ -111,7 +110,7 @@ impl Ddl {
         self.catalog()
             .tables
             .values()
-            .filter(|t| t.kind == RelationKind::View && t.depends.contains(&oid) && t.oid != oid)
+            .filter(|t| t.depends.contains(&oid) && t.oid != oid)
             .map(Arc::clone)
             .collect()
     }
@@ -154,7 +153,7 @@ impl Ddl {
             for view in self.dependent_views(relation.oid()) {
                 if gone.insert(view.oid) {
                     let view = Relation::View(view);
-                    lines.push((format!("view {}", self.shown(&view)), on.clone()));
+                    lines.push((format!("{} {}", view.word(), self.shown(&view)), on.clone()));
                     views.push(view.oid());
                     queue.push(view);
                 }

@@ -52,6 +52,7 @@ pub(crate) async fn execute(
         Statement::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
         Statement::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
         Statement::Database(name, command) => ddl.database(name, command).await?.to_owned(),
+        Statement::Refresh(s) => ddl.refresh(s).await?.to_owned(),
         Statement::Truncate(s) => ddl.truncate(s).await?.to_owned(),
         Statement::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         Statement::Comment(s) => ddl.comment(s)?.to_owned(),

@@ -160,7 +160,7 @@ impl Ddl {
         let table = self.table_now(table)?;
         let name = self.foreign_key_name(&table, constraint, def)?;
         let parent = match self.find(&def.parent)? {
-            Some(Relation::Table(parent)) => parent,
+            Some(Relation::Table(parent)) if !parent.is_materialized() => parent,
             Some(other) => {
                 let message = format!("referenced relation \"{}\" is not a table", other.name());
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

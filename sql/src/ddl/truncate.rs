@@ -14,7 +14,7 @@ impl Ddl {
         let mut tables = Vec::with_capacity(truncate.tables.len());
         for name in &truncate.tables {
             match self.find(name)? {
-                Some(Relation::Table(table)) => tables.push(table),
+                Some(Relation::Table(table)) if !table.is_materialized() => tables.push(table),
                 Some(other) => return Err(not_a_table(&other)),
                 None => {
                     let error = self.missing("relation", name);

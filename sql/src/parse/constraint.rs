@@ -90,7 +90,8 @@ pub(super) fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
     }
 }
 
-fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
+/// A list of columns, if one comes.
+pub(super) fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
     match p.peek_token_ref().token {
         Token::LParen => p.column_list(),
         _ => Ok(Vec::new()),

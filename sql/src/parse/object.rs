@@ -4,12 +4,14 @@ use sqlparser::ast::Ident;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
+use super::constraint::optional_columns;
 use super::cursor::{Cursor, Parse, raise};
 use super::query::query;
 use super::statement::{
     AlterAction, AlterSequence, AlterTable, Comment, CommentTarget, CreateSchema, CreateSequence,
-    CreateView, Drop, ObjectKind, SequenceOptions, Statement, Truncate,
+    CreateTableAs, CreateView, Drop, ObjectKind, Refresh, SequenceOptions, Statement, Truncate,
 };
+use super::storage::storage_options;
 use super::type_name::type_name;
 use crate::error::SqlError;
 
@@ -143,10 +145,7 @@ pub(crate) fn create_view(
     text: &dyn Fn(usize, usize) -> String,
 ) -> Parse<Statement> {
     let name = p.qualified()?;
-    let columns = match p.peek_token_ref().token {
-        Token::LParen => p.column_list()?,
-        _ => Vec::new(),
-    };
+    let columns = optional_columns(p)?;
     if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {
         return Err(raise(
             &SqlError::unsupported("an option of a view").at(p.position()),
@@ -168,6 +167,42 @@ pub(crate) fn create_view(
         query,
         query_text,
     })))
+}
+
+/// False after WITH NO DATA.
+pub(crate) fn with_data(p: &mut Parser<'_>) -> bool {
+    p.eat(&["with", "data"]) || !p.eat(&["with", "no", "data"])
+}
+
+/// CREATE MATERIALIZED VIEW behind VIEW.
+pub(crate) fn create_materialized(
+    p: &mut Parser<'_>,
+    text: &dyn Fn(usize, usize) -> String,
+) -> Parse<Statement> {
+    let if_not_exists = p.eat(&["if", "not", "exists"]);
+    let (name, columns, options) = (p.qualified()?, optional_columns(p)?, storage_options(p)?);
+    p.need(&["as"])?;
+    let start = p.index();
+    Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
+        name,
+        if_not_exists,
+        columns,
+        query: query(p)?,
+        view_text: Some(text(start, p.index())),
+        with_data: with_data(p),
+        select_into: false,
+        options,
+    })))
+}
+
+/// REFRESH MATERIALIZED VIEW.
+pub(crate) fn refresh(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["refresh", "materialized", "view"])?;
+    Ok(Statement::Refresh(Refresh {
+        concurrently: p.eat(&["concurrently"]),
+        name: p.qualified()?,
+        with_data: with_data(p),
+    }))
 }
 
 /// CREATE SCHEMA behind SCHEMA.
@@ -199,6 +234,9 @@ pub(crate) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// The kind of object that the next word names.
 pub(crate) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
+    if p.eat(&["materialized", "view"]) {
+        return Some(ObjectKind::MaterializedView);
+    }
     let kind = match p.word() {
         Some("table") => ObjectKind::Table,
         Some("view") => ObjectKind::View,

@@ -155,7 +155,18 @@ pub enum ConstraintKind {
     ForeignKey(Box<ForeignKeyDef>),
 }
 
-/// CREATE TABLE AS, SELECT INTO.
+/// REFRESH MATERIALIZED VIEW.
+#[derive(Debug, Clone)]
+pub struct Refresh {
+    /// Which.
+    pub name: Name,
+    /// CONCURRENTLY.
+    pub concurrently: bool,
+    /// WITH DATA (the default).
+    pub with_data: bool,
+}
+
+/// CREATE TABLE AS, SELECT INTO, CREATE MATERIALIZED VIEW.
 #[derive(Debug, Clone)]
 pub struct CreateTableAs {
     /// Its name.
@@ -170,6 +181,8 @@ pub struct CreateTableAs {
     pub with_data: bool,
     /// Came as SELECT INTO (other command tag).
     pub select_into: bool,
+    /// The text of the query, for CREATE MATERIALIZED VIEW.
+    pub view_text: Option<String>,
     /// WITH (...).
     pub options: Vec<StorageOption>,
 }
@@ -181,6 +194,8 @@ pub enum ObjectKind {
     Table,
     /// VIEW
     View,
+    /// MATERIALIZED VIEW
+    MaterializedView,
     /// INDEX
     Index,
     /// SEQUENCE

@@ -277,7 +277,7 @@ fn statement(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         "call" => Ok(rest(p, "CALL")),
         "reindex" => Ok(rest(p, "REINDEX")),
         "cluster" => Ok(rest(p, "CLUSTER")),
-        "refresh" => Ok(rest(p, "REFRESH MATERIALIZED VIEW")),
+        "refresh" => object::refresh(p),
         "reassign" => Ok(rest(p, "REASSIGN OWNED")),
         "security" => Ok(rest(p, "SECURITY LABEL")),
         "import" => Ok(rest(p, "IMPORT FOREIGN SCHEMA")),
@@ -415,6 +415,9 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
     if p.eat(&["database"]) {
         return database::create(p);
     }
+    if p.eat(&["materialized", "view"]) {
+        return object::create_materialized(p, text);
+    }
     let replace = p.eat(&["or", "replace"]);
     let temporary = (p.eat(&["global"]) || p.eat(&["local"])) & true
         | (p.eat(&["temporary"]) || p.eat(&["temp"]));
@@ -425,7 +428,6 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         "table" if temporary => Some("CREATE TEMPORARY TABLE"),
         "view" if temporary => Some("CREATE TEMPORARY VIEW"),
         "sequence" if temporary => Some("CREATE TEMPORARY SEQUENCE"),
-        "materialized" => Some("CREATE MATERIALIZED VIEW"),
         "recursive" => Some("CREATE RECURSIVE VIEW"),
         "function" => Some("CREATE FUNCTION"),
         "procedure" => Some("CREATE PROCEDURE"),
@@ -496,7 +498,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "rule" => "DROP RULE",
         "policy" => "DROP POLICY",
         "statistics" => "DROP STATISTICS",
-        "materialized" => "DROP MATERIALIZED VIEW",
         "collation" => "DROP COLLATION",
         "cast" => "DROP CAST",
         "owned" => "DROP OWNED",
@@ -558,7 +559,10 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         "system" => "ALTER SYSTEM",
         "default" => "ALTER DEFAULT PRIVILEGES",
         "trigger" | "event" => "ALTER TRIGGER",
-        "materialized" => "ALTER MATERIALIZED VIEW",
+        "materialized" => {
+            p.need(&["materialized", "view"])?;
+            return table::alter_table(p, ObjectKind::MaterializedView);
+        }
         "aggregate" | "operator" | "collation" | "conversion" | "foreign" | "language"
         | "large" | "policy" | "publication" | "rule" | "server" | "statistics"
         | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",

@@ -118,6 +118,8 @@ pub enum Statement {
     Database(String, DatabaseCommand),
     /// ALTER SCHEMA name OWNER TO role.
     SchemaOwner(Ident, String),
+    /// REFRESH MATERIALIZED VIEW.
+    Refresh(Refresh),
     /// SET CONSTRAINTS.
     SetConstraints {
         /// Which; empty for ALL.

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::Token;
 use super::constraint::{self, include, nulls_distinct, table_constraint};
 use super::cursor::{Cursor, Parse, raise};
 use super::expr::{b_expr, expr};
-use super::object::sequence_options;
+use super::object::{sequence_options, with_data};
 use super::primary::call;
 use super::query::{query, with_clause};
 use super::statement::{
@@ -49,12 +49,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
             return refuse(p, "CREATE TABLE AS EXECUTE");
         }
         let query = query(p)?;
-        let with_data = if p.eat(&["with", "no", "data"]) {
-            false
-        } else {
-            p.eat(&["with", "data"]);
-            true
-        };
+        let with_data = with_data(p);
         return Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
             name,
             if_not_exists,
@@ -62,6 +57,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
             query,
             with_data,
             select_into: false,
+            view_text: None,
             options,
         })));
     }
@@ -613,6 +609,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
             query: q,
             with_data: true,
             select_into: true,
+            view_text: None,
             options: Vec::new(),
         }))),
     }

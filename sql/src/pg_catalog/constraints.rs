@@ -4,9 +4,7 @@ use super::definitions::{columns_named, default_text};
 use super::extension::{self, EXTENSION, PG_EXTENSION};
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
-use crate::catalog::desc::{
-    CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, RelationKind, TableDesc,
-};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
 use crate::ddl::named_relations::named_in;
 use crate::error::SqlError;
@@ -242,7 +240,7 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     edges.push((PG_CLASS, table.oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
-    if table.kind == RelationKind::View {
+    if table.view.is_some() {
         let rule = derived_oid(table.oid, 0);
         edges.push((PG_REWRITE, rule, 0, PG_CLASS, table.oid, 0, "i"));
         for read in &table.depends {

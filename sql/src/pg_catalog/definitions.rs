@@ -45,7 +45,7 @@ pub(super) fn view_definition(
         virtual_table: super::find,
     };
     let bound = query_text(text).and_then(|query| Binder::new(&cx).without_folding().query(&query));
-    let names = || view.columns.iter().map(|column| column.name.as_str());
+    let names = || view.live_columns().map(|(_, column)| column.name.as_str());
     if bound.is_ok_and(|bound| !bound.output.iter().map(|c| &*c.name).eq(names())) {
         let (alias, list) = (
             quoted(&view.name),

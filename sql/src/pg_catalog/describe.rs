@@ -125,7 +125,7 @@ fn view(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
     s.tables
         .get(&oid)
         .map(AsRef::as_ref)
-        .filter(|x| x.kind == RelationKind::View)
+        .filter(|x| x.view.is_some())
 }
 
 fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
@@ -193,7 +193,7 @@ fn relation_named(
 }
 
 fn ruledef(s: &CatalogSnapshot, cx: &dyn EvalContext, oid: Oid) -> Option<String> {
-    let mut views = s.tables.values().filter(|x| x.kind == RelationKind::View);
+    let mut views = s.tables.values().filter(|x| x.view.is_some());
     let view = views.find(|x| super::relations::derived_oid(x.oid, 0) == oid)?;
     let name = qualified(&view.schema_name, &view.name);
     Some(format!(

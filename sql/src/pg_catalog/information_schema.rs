@@ -49,6 +49,14 @@ pub(super) fn rows(name: &str) -> Option<OfCatalog> {
     })
 }
 
+/// The standard knows no materialized views.
+fn standard_tables(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
+    s.tables
+        .values()
+        .map(AsRef::as_ref)
+        .filter(|x| !x.is_materialized())
+}
+
 fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |name: &str| {
         let owner = if name == "public" {
@@ -83,7 +91,7 @@ fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .iter()
         .map(|v| table_row(s, v.schema, v.name, v.kind == 'v', false))
         .collect();
-    for x in s.tables.values() {
+    for x in standard_tables(s) {
         let view = x.kind == RelationKind::View;
         rows.push(table_row(s, &x.schema_name, &x.name, view, !view));
     }
@@ -188,7 +196,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             ));
         }
     }
-    for table in s.tables.values() {
+    for table in standard_tables(s) {
         for (_, column) in table.live_columns() {
             rows.push(column_row(
                 s,
@@ -546,7 +554,7 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         "TRIGGER",
     ];
     let mut rows = Vec::new();
-    for x in s.tables.values() {
+    for x in standard_tables(s) {
         for right in rights {
             rows.push(vec![
                 t("postgres"),
@@ -565,7 +573,7 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for x in s.tables.values() {
+    for x in standard_tables(s) {
         for (_, column) in x.live_columns() {
             for right in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
                 rows.push(vec![

@@ -54,12 +54,13 @@ struct Class<'a> {
     checks: usize,
     has_rules: bool,
     has_triggers: bool,
+    is_populated: bool,
     options: &'a [String],
 }
 
 fn class_row(c: &Class<'_>) -> Row {
-    let stored = matches!(c.kind, "r" | "i" | "S");
-    let is_table = c.kind == "r";
+    let stored = matches!(c.kind, "r" | "m" | "i" | "S");
+    let is_table = matches!(c.kind, "r" | "m");
     vec![
         o(c.oid),
         t(c.name),
@@ -86,7 +87,7 @@ fn class_row(c: &Class<'_>) -> Row {
         b(false),
         b(false),
         b(false),
-        b(true),
+        b(c.is_populated),
         t(if is_table { "d" } else { "n" }),
         b(false),
         NONE,
@@ -118,6 +119,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             checks: 0,
             has_rules: v.kind == 'v',
             has_triggers: false,
+            is_populated: true,
             options: &[],
         }));
     }
@@ -130,10 +132,15 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             owner: table.owner,
             access_method: if view { 0 } else { 2 },
             has_index: !table.indexes.is_empty(),
-            kind: if view { "v" } else { "r" },
+            kind: match view {
+                true => "v",
+                false if table.is_materialized() => "m",
+                false => "r",
+            },
             columns: table.columns.iter().filter(|c| c.attnum > 0).count(),
             checks: table.checks.len(),
-            has_rules: view,
+            has_rules: table.view.is_some(),
+            is_populated: !table.is_unpopulated,
             has_triggers: table.has_late_checks(),
             options: &table.options,
         }));
@@ -150,6 +157,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 checks: 0,
                 has_rules: false,
                 has_triggers: false,
+                is_populated: true,
                 options: &[],
             }));
         }
@@ -167,6 +175,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             checks: 0,
             has_rules: false,
             has_triggers: false,
+            is_populated: true,
             options: &[],
         }));
     }
@@ -457,7 +466,23 @@ pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             t(view_definition(v, s, cx)),
         ]
     };
-    Ok(views(s).map(row).collect())
+    let materialized = stored(s).filter(|x| x.is_materialized());
+    Ok(views(s).chain(materialized).map(row).collect())
+}
+
+pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let row = |v: &TableDesc| {
+        vec![
+            t(v.schema_name.as_str()),
+            t(v.name.as_str()),
+            t(role_name(v.owner)),
+            NULL,
+            b(!v.indexes.is_empty()),
+            b(!v.is_unpopulated),
+            t(view_definition(v, s, cx)),
+        ]
+    };
+    Ok(stored(s).filter(|x| x.is_materialized()).map(row).collect())
 }
 
 pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -477,7 +502,8 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows: Vec<Row> = computed
         .map(|v| row(v.schema, v.name, Oid(10), false))
         .collect();
-    rows.extend(stored(s).map(|x| row(&x.schema_name, &x.name, x.owner, !x.indexes.is_empty())));
+    let tables = stored(s).filter(|x| !x.is_materialized());
+    rows.extend(tables.map(|x| row(&x.schema_name, &x.name, x.owner, !x.indexes.is_empty())));
     Ok(rows)
 }
 

@@ -117,6 +117,7 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_sequence" => relations::pg_sequence,
         "pg_rewrite" => relations::pg_rewrite,
         "pg_tables" => relations::pg_tables,
+        "pg_matviews" => relations::pg_matviews,
         "pg_views" => relations::pg_views,
         "pg_indexes" => relations::pg_indexes,
         "pg_sequences" => relations::pg_sequences,

@@ -252,13 +252,18 @@ fn keys_and_conditions_name_their_columns() {
 #[test]
 fn definitions() {
     let s = sample();
-    let told =
-        |function: &str, args: &[Datum]| match describe(&s, &CONTEXT, &["public".to_owned()], function, args)
-            .unwrap()
-        {
-            Datum::Text(text) => text.to_string(),
-            other => format!("{other:?}"),
-        };
+    let told = |function: &str, args: &[Datum]| match describe(
+        &s,
+        &CONTEXT,
+        &["public".to_owned()],
+        function,
+        args,
+    )
+    .unwrap()
+    {
+        Datum::Text(text) => text.to_string(),
+        other => format!("{other:?}"),
+    };
     let of = |oid: u32| [Datum::Oid(Oid(oid))];
     assert_eq!(
         told("pg_get_indexdef", &of(20_004)),

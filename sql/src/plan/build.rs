@@ -181,7 +181,10 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     }
     match rel {
         Rel::Unit => over(Op::Unit, Vec::new(), 1.0, conditions, sizes),
-        Rel::Scan { table, columns } => table_scan(table, columns, conditions, sizes),
+        Rel::Scan { table, columns } => {
+            table.check_populated().unwrap_or_else(interrupt::leave);
+            table_scan(table, columns, conditions, sizes)
+        }
         Rel::Virtual { table, columns } => {
             let op = Op::Virtual {
                 table,

@@ -222,6 +222,7 @@ impl PointRead {
         cx: &ExecContext,
         mut take: impl FnMut(&[Datum], &Env<'_>) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
+        self.table.check_populated()?;
         let keys = self.keys(cx)?;
         let mut values = get(cx, &keys).await?;
         if self.access.index.is_some() {

@@ -39,10 +39,13 @@ fn ddl_name(statement: &Statement) -> Option<&'static str> {
     Some(match statement {
         Statement::CreateTable(_) => "CREATE TABLE",
         Statement::CreateTableAs(c) if c.select_into => "SELECT INTO",
+        Statement::CreateTableAs(c) if c.view_text.is_some() => "CREATE MATERIALIZED VIEW",
+        Statement::Refresh(_) => "REFRESH MATERIALIZED VIEW",
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::Drop(d) => match d.kind {
             K::Table => "DROP TABLE",
             K::View => "DROP VIEW",
+            K::MaterializedView => "DROP MATERIALIZED VIEW",
             K::Index => "DROP INDEX",
             K::Sequence => "DROP SEQUENCE",
             K::Schema => "DROP SCHEMA",
