@@ -29,8 +29,8 @@ pub use storage::RoomStats;
 pub use timestamp::Timestamp;
 pub use txn::{
     Asked, CommitInfo, Db, IsolationLevel, Key, KvBatch, LastingLock, Led, LockStrength, LockWait,
-    Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan, ScanOptions, Span, SpanGuard,
-    Txn, TxnOptions, Value,
+    PRIVATE_TABLES, PrivateRows, Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan,
+    ScanOptions, Span, SpanGuard, Txn, TxnOptions, Value,
 };
 
 /// The result of an operation of this crate.

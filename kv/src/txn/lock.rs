@@ -20,6 +20,7 @@ use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock};
 use crate::routing::{Request, Route, plain};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{IsolationLevel, Key, LockStrength, LockWait};
+use crate::txn::private::private_index;
 use crate::txn::rests::RestsOn;
 use crate::txn::state::Inner;
 use crate::txn::transaction::Txn;
@@ -160,7 +161,7 @@ impl Txn {
         };
         let wish = Wish { strength, wait };
         let sorted;
-        let mut left = if keys.is_sorted() {
+        let keys = if keys.is_sorted() {
             keys
         } else {
             sorted = {
@@ -170,6 +171,9 @@ impl Txn {
             };
             &sorted
         };
+        // Private keys come after all others, and need no lock.
+        let shared = keys.partition_point(|key| private_index(key).is_none());
+        let (mut left, private) = keys.split_at(shared);
         let mut held: Vec<Held> = Vec::with_capacity(keys.len());
         while let Some((first, rest)) = left.split_first() {
             let many = self.lock_many_at_once(left, strength);
@@ -192,6 +196,7 @@ impl Txn {
             let done = self.lock_some(left, wish, &mut held).boxed().await?;
             left = left.get(done..).unwrap_or_default();
         }
+        held.extend(private.iter().map(|key| (key.clone(), Some(Some(read)))));
         Ok((read, held))
     }
 

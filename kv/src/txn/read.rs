@@ -10,6 +10,7 @@ use crate::routing::{Route, Rows};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{Key, Led, ScanOptions, Span, Value};
 use crate::txn::asked::Asked;
+use crate::txn::private::private_index;
 use crate::txn::scan::Scan;
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
@@ -188,7 +189,7 @@ impl Txn {
     pub fn scan(&self, span: Span, options: ScanOptions) -> Scan {
         let (read, view) = {
             let mut state = self.inner.state.lock();
-            (state.read, self.own_writes(&mut state))
+            (state.read, self.own_writes(&mut state, &span))
         };
         Scan::new(self.clone(), read, view, span, &options)
     }
@@ -229,7 +230,8 @@ impl Txn {
     /// one range holds the span.
     pub fn watch(&self, span: &Span) -> Option<Watch> {
         let mut state = self.inner.state.lock();
-        if state.finished || self.own_writes(&mut state).touches(span) {
+        let is_private = private_index(&span.start).is_some();
+        if state.finished || is_private || self.own_writes(&mut state, span).touches(span) {
             return None;
         }
         let replica = self.inner.node.held_whole(span)?;
@@ -246,7 +248,7 @@ impl Txn {
             if state.finished {
                 return Err(Error::Finished);
             }
-            (state.read, self.own_writes(&mut state))
+            (state.read, self.own_writes(&mut state, within))
         };
         let node = &self.inner.node;
         let replica = node.held_whole(within);

@@ -28,6 +28,7 @@ use crate::range::ReadEntry;
 #[cfg(test)]
 use crate::range::planted::Fault;
 use crate::txn::api::{Key, LockStrength, LockWait, Span};
+use crate::txn::private::private_index;
 use crate::txn::reads::ReadSet;
 use crate::txn::transaction::Txn;
 
@@ -215,7 +216,7 @@ impl Txn {
     pub async fn guard(&self, spans: &[Span]) -> Result<SpanGuard, Error> {
         self.inner.state.lock().reads.end_statement();
         let (mut reads, read) = (ReadSet::default(), self.read_timestamp());
-        for span in spans {
+        for span in spans.iter().filter(|s| private_index(&s.start).is_none()) {
             reads.add_range(span.clone(), read);
         }
         let mut spans = reads.take();

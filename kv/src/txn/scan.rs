@@ -15,6 +15,7 @@ use crate::routing::Rows;
 use crate::timestamp::Timestamp;
 use crate::txn::api::{KvBatch, ScanOptions, Span};
 use crate::txn::buffer::WriteView;
+use crate::txn::private::private_index;
 use crate::txn::reads::after;
 use crate::txn::transaction::Txn;
 
@@ -39,6 +40,7 @@ pub struct Scan {
     held: Option<(Bytes, Bytes)>,
     met_newer: bool,
     done: bool,
+    is_private: bool,
 }
 
 impl Scan {
@@ -58,6 +60,7 @@ impl Scan {
                 start: span.start.clone(),
                 end: span.start.clone(),
             },
+            is_private: private_index(&span.start).is_some(),
             rest: span,
             reverse: options.reverse,
             left: options.limit.unwrap_or(u64::MAX),
@@ -77,6 +80,9 @@ impl Scan {
 
     /// The next rows, `None` at the end.
     pub async fn next_batch(&mut self) -> Result<Option<KvBatch>, Error> {
+        if self.is_private {
+            return self.private_batch();
+        }
         while !self.done && self.left > 0 {
             let rows = match self.rows.take() {
                 Some(rows) => rows,
@@ -88,6 +94,33 @@ impl Scan {
             }
         }
         Ok(None)
+    }
+
+    /// The next rows of a private span, which has own writes only.
+    fn private_batch(&mut self) -> Result<Option<KvBatch>, Error> {
+        let mut batch = KvBatch::default();
+        while let Some(own) = &self.own
+            && self.left > 0
+            && batch.len() < self.batch_rows
+            && batch.bytes() < BATCH_BYTES_MAX
+        {
+            let (from, to) = (
+                Bound::Included(&self.rest.start),
+                Bound::Excluded(&self.rest.end),
+            );
+            let Some((key, value)) = own.next(from, to, self.reverse)? else {
+                break;
+            };
+            if let Some(value) = value {
+                batch.push(&key, &value);
+                self.left -= 1;
+            }
+            match self.reverse {
+                true => self.rest.end = key,
+                false => self.rest.start = after(&key),
+            }
+        }
+        Ok((!batch.is_empty()).then_some(batch))
     }
 
     /// Opens the scan of the next range.

@@ -17,6 +17,7 @@ use crate::txn::api::{Key, TxnOptions, Value};
 use crate::txn::asked::AskedRanges;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::numbers::Numbers;
+use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
 use crate::txn::rests::RestsOn;
 
@@ -26,6 +27,7 @@ pub(super) type KnownValue = Option<Option<Value>>;
 pub(super) struct Saved {
     pub(super) id: u64,
     pub(super) writes: WriteView,
+    pub(super) private: PrivateRows,
     pub(super) locks: usize,
 }
 
@@ -36,6 +38,7 @@ pub(super) struct State {
     /// What it rests on in the catalog.
     pub(super) rests_on: Option<RestsOn>,
     pub(super) writes: WriteBuffer,
+    pub(super) private: PrivateBuffers,
     /// How large they were, in pieces, when [`Txn::make_room`](super::Txn::make_room) was called last.
     pub(super) pieces: usize,
     pub(super) saved: Vec<Saved>,

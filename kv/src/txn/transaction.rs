@@ -17,11 +17,12 @@ use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::ahead::Ahead;
-use crate::txn::api::{IsolationLevel, Key, Savepoint, TxnOptions, Value};
+use crate::txn::api::{IsolationLevel, Key, Savepoint, Span, TxnOptions, Value};
 use crate::txn::asked::AskedRanges;
 use crate::txn::backlog::{PIECE_BYTES, wait_for_merges};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::numbers::Numbers;
+use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
 use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
@@ -39,7 +40,7 @@ const NEAR_AFTER_MS: u64 = 100;
 pub struct Txn {
     pub(super) inner: Arc<Inner>,
     /// Its own writes that this handle sees; `None`: all of them.
-    pub(super) seen: Option<Arc<WriteView>>,
+    pub(super) seen: Option<Arc<(WriteView, PrivateRows)>>,
     /// Reads through this handle are validated, where those of the transaction are.
     pub(super) is_validated: bool,
 }
@@ -130,6 +131,7 @@ impl Txn {
             announced: moment.announced,
             rests_on: None,
             writes: WriteBuffer::default(),
+            private: PrivateBuffers::default(),
             pieces: 0,
             saved: Vec::new(),
             next_savepoint: 0,
@@ -165,7 +167,8 @@ impl Txn {
     /// A handle that sees what the transaction has written up to now, and nothing that it writes later:
     /// a statement can read on through it while it writes.
     pub fn as_written(&self) -> Self {
-        let seen = self.inner.state.lock().writes.view();
+        let mut state = self.inner.state.lock();
+        let seen = (state.writes.view(), state.private.view());
         Self {
             inner: Arc::clone(&self.inner),
             seen: Some(Arc::new(seen)),
@@ -173,20 +176,26 @@ impl Txn {
         }
     }
 
-    /// Its own write of a key, as this handle sees it.
+    /// Its own write of a key, as this handle sees it. A private key always has one.
     pub(super) fn own_write(&self, state: &State, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
-        match &self.seen {
-            Some(seen) => seen.get(key),
-            None => state.writes.get(key),
-        }
+        let private = match (private_index(key), self.seen.as_deref()) {
+            (None, Some((seen, _))) => return seen.get(key),
+            (None, None) => return state.writes.get(key),
+            (Some(index), Some((_, seen))) => seen.0.get(&index).map(|rows| rows.get(key)),
+            (Some(index), None) => state.private.0.get(&index).map(|rows| rows.get(key)),
+        };
+        Ok(private.transpose()?.flatten().or(Some(private_write(None))))
     }
 
-    /// Its own writes, as this handle sees them.
-    pub(super) fn own_writes(&self, state: &mut State) -> WriteView {
-        match &self.seen {
-            Some(seen) => WriteView::clone(seen),
-            None => state.writes.view(),
-        }
+    /// Its own writes that may lie in a span, as this handle sees them.
+    pub(super) fn own_writes(&self, state: &mut State, span: &Span) -> WriteView {
+        let private = match (private_index(&span.start), self.seen.as_deref()) {
+            (None, Some((seen, _))) => return seen.clone(),
+            (None, None) => return state.writes.view(),
+            (Some(index), Some((_, seen))) => seen.0.get(&index).cloned(),
+            (Some(index), None) => state.private.0.get_mut(&index).map(WriteBuffer::view),
+        };
+        private.unwrap_or_default()
     }
 
     /// Its identity: the timestamp with which it began.
@@ -204,11 +213,12 @@ impl Txn {
         &self.inner.options
     }
 
-    /// Whether it has buffered writes.
+    /// Whether it sees rows that no range has: buffered writes, or private rows.
     pub fn has_writes(&self) -> bool {
-        match &self.seen {
-            Some(seen) => !seen.is_empty(),
-            None => !self.inner.state.lock().writes.is_empty(),
+        let state = self.inner.state.lock();
+        match self.seen.as_deref() {
+            Some((seen, private)) => !seen.is_empty() || !private.is_empty(),
+            None => !state.writes.is_empty() || !state.private.0.is_empty(),
         }
     }
 
@@ -351,6 +361,9 @@ impl Txn {
     }
 
     fn write(&self, key: Key, value: Option<Value>) -> Result<(), Error> {
+        if let Some(index) = private_index(&key) {
+            return self.inner.state.lock().private.put(index, key, value);
+        }
         debug_assert!(
             !self.inner.options.read_only && self.inner.options.as_of.is_none(),
             "a read-only transaction does not write"
@@ -383,12 +396,19 @@ impl Txn {
     /// [`Error::DiskFull`].
     pub async fn make_room(&self) -> Result<(), Error> {
         let most = self.inner.node.config.txn_bytes_max;
-        let (bytes, has_grown) = {
+        let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();
             let bytes = state.writes.bytes();
             let pieces = bytes / PIECE_BYTES;
-            (bytes, std::mem::replace(&mut state.pieces, pieces) < pieces)
+            let has_grown = std::mem::replace(&mut state.pieces, pieces) < pieces;
+            (bytes, has_grown, state.private.surplus())
         };
+        if let Some((index, view)) = private {
+            let run = self.write_run(&view).boxed().await?;
+            if let Some(rows) = self.inner.state.lock().private.0.get_mut(&index) {
+                rows.replace(&view, run);
+            }
+        }
         if has_grown {
             let node = &self.inner.node;
             wait_for_merges(&*node.engine, &node.runtime).boxed().await;
@@ -410,14 +430,19 @@ impl Txn {
         if view.layers().1.is_empty() {
             return Ok(());
         }
+        let run = self.write_run(&view).await?;
+        self.inner.state.lock().writes.replace(&view, run);
+        Ok(())
+    }
+
+    /// Writes what a view has in memory to a file.
+    async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
         let (scratch, written) = (Arc::clone(&self.inner.node.scratch), view.clone());
         let write = move || Run::write(&*scratch, written.layers().1);
         let run = self.inner.node.runtime.blocking(write).await;
-        let run = run.ok_or_else(|| Error::Unavailable {
+        run.ok_or_else(|| Error::Unavailable {
             message: "the node is shutting down".into(),
-        })??;
-        self.inner.state.lock().writes.replace(&view, run);
-        Ok(())
+        })?
     }
 
     /// Marks a point to which [`Self::rollback_to`] can return.
@@ -426,7 +451,13 @@ impl Txn {
         state.next_savepoint += 1;
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.locks.len());
-        state.saved.push(Saved { id, writes, locks });
+        let private = state.private.view();
+        state.saved.push(Saved {
+            id,
+            writes,
+            private,
+            locks,
+        });
         Savepoint(id)
     }
 
@@ -443,6 +474,7 @@ impl Txn {
             return Err(Error::Finished);
         };
         state.writes.restore(&saved.writes);
+        state.private.restore(&saved.private);
         state.referenced.clear();
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
         drop(guard);
@@ -460,6 +492,7 @@ impl Txn {
             return Err(Error::Finished);
         };
         state.writes.restore(&saved.writes);
+        state.private.restore(&saved.private);
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use super::position_of;
 use super::table_oid::TABLEOID;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::catalog::desc::{RelationKind, TableDesc};
+use crate::catalog::temporary::TEMPORARY_ALIAS;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::types::{OWN_BLANKS, Oid, PgType};
@@ -398,6 +399,11 @@ impl Binder<'_> {
         };
         if let Some(schema) = schema {
             return look(schema).unwrap_or_else(|| Err(missing()));
+        }
+        if catalog.searches_temporary_first(self.cx.search_path)
+            && let Some(found) = look(TEMPORARY_ALIAS)
+        {
+            return found;
         }
         if !self.cx.search_path.iter().any(|s| s == "pg_catalog")
             && let Some(found) = look("pg_catalog")

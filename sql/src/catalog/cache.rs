@@ -147,16 +147,7 @@ impl CatalogCache {
         scan_into(&mut snapshot.schemas, txn, span(RowKind::Schema)).await?;
         scan_into(&mut snapshot.tables, txn, span(RowKind::Table)).await?;
         scan_into(&mut snapshot.sequences, txn, span(RowKind::Sequence)).await?;
-        let names = &mut snapshot.names;
-        for table in snapshot.tables.values() {
-            names.insert((table.schema, table.name.clone()), table.oid);
-            for index in &table.indexes {
-                names.insert((table.schema, index.name.clone()), index.oid);
-            }
-        }
-        for sequence in snapshot.sequences.values() {
-            names.insert((sequence.schema, sequence.name.clone()), sequence.oid);
-        }
+        snapshot.index_names();
         add_internal(&mut snapshot);
         Ok(snapshot)
     }
@@ -182,7 +173,7 @@ impl CatalogCache {
 }
 
 /// Adds the descriptors of a span to those that exist without a row, and takes out the dropped ones.
-async fn scan_into<T: DeserializeOwned>(
+pub(super) async fn scan_into<T: DeserializeOwned>(
     objects: &mut BTreeMap<Oid, Arc<T>>,
     txn: &Txn,
     span: Span,

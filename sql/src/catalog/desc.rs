@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::database::{Databases, POSTGRES_DATABASE};
 use super::foreign_key::{Deferral, ForeignKeyDesc};
+use super::temporary::{OnCommit, TEMPORARY, is_temporary};
 use crate::error::{SqlError, SqlState};
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS};
 
@@ -235,6 +236,9 @@ pub struct TableDesc {
     /// A materialized view WITH NO DATA.
     #[serde(default, with = "super::stored_only")]
     pub is_unpopulated: bool,
+    /// ON COMMIT of a temporary table.
+    #[serde(default, with = "super::stored_only")]
+    pub on_commit: Option<OnCommit>,
 }
 
 impl TableDesc {
@@ -374,6 +378,8 @@ pub struct CatalogSnapshot {
     /// Raised by every committed change; caches of plans compare it. A snapshot with changes of
     /// its own transaction has a version of its own.
     pub version: u64,
+    /// The same for the session's temporary objects; 0 without any.
+    pub temporary_version: u64,
     /// The database.
     pub database: Oid,
     /// All databases; not this one, once it is dropped.
@@ -451,6 +457,7 @@ impl CatalogSnapshot {
     pub fn empty(database: Oid, databases: Arc<Databases>) -> Self {
         Self {
             version: 0,
+            temporary_version: 0,
             database,
             databases,
             schemas: BTreeMap::new(),
@@ -458,6 +465,31 @@ impl CatalogSnapshot {
             sequences: BTreeMap::new(),
             names: BTreeMap::new(),
         }
+    }
+
+    /// Makes [`Self::names`] anew.
+    pub(super) fn index_names(&mut self) {
+        let names = &mut self.names;
+        names.clear();
+        for table in self.tables.values() {
+            names.insert((table.schema, table.name.clone()), table.oid);
+            for index in &table.indexes {
+                names.insert((table.schema, index.name.clone()), index.oid);
+            }
+        }
+        for sequence in self.sequences.values() {
+            names.insert((sequence.schema, sequence.name.clone()), sequence.oid);
+        }
+    }
+
+    /// What tells it from every other snapshot that a session sees.
+    pub fn versions(&self) -> (u64, u64) {
+        (self.version, self.temporary_version)
+    }
+
+    /// Whether names are looked for in the temporary schema before this search path.
+    pub fn searches_temporary_first(&self, search_path: &[String]) -> bool {
+        self.schemas.contains_key(&TEMPORARY) && !search_path.iter().any(|name| is_temporary(name))
     }
 
     /// Name of the database.
@@ -502,7 +534,7 @@ impl CatalogSnapshot {
     pub fn schema_named(&self, name: &str) -> Option<Oid> {
         self.schemas
             .values()
-            .find(|s| s.name == name)
+            .find(|s| s.name == name || (s.oid == TEMPORARY && is_temporary(name)))
             .map(|s| s.oid)
     }
 

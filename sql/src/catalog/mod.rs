@@ -9,6 +9,7 @@ pub(crate) mod oids;
 pub(crate) mod placement;
 pub(crate) mod rows;
 mod stored_only;
+pub mod temporary;
 pub mod virtual_tables;
 
 pub use cache::{CatalogCache, Catalogs};

@@ -2,7 +2,7 @@
 //! is never given twice, not even when the transaction that asked for it is rolled back.
 
 use parking_lot::Mutex;
-use pontoon_kv::{Db, TxnOptions};
+use pontoon_kv::{Db, PRIVATE_TABLES, TxnOptions};
 
 use super::desc::FIRST_USER_OID;
 use super::rows;
@@ -45,12 +45,15 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
             Some(bytes) => rows::decode_u32(&bytes)?,
             None => FIRST_USER_OID,
         };
-        let end = start.checked_add(BLOCK).ok_or_else(|| {
-            SqlError::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                "there are no object numbers left",
-            )
-        })?;
+        let end = start
+            .checked_add(BLOCK)
+            .filter(|end| *end < PRIVATE_TABLES)
+            .ok_or_else(|| {
+                SqlError::new(
+                    SqlState::PROGRAM_LIMIT_EXCEEDED,
+                    "there are no object numbers left",
+                )
+            })?;
         txn.put(key.clone(), end.to_be_bytes().to_vec().into())?;
         match txn.commit().await {
             Ok(_) => return Ok(start..end),

@@ -54,7 +54,7 @@ pub(crate) enum RowKind {
 }
 
 impl RowKind {
-    fn byte(self) -> u8 {
+    pub(super) fn byte(self) -> u8 {
         match self {
             Self::Database => b'b',
             Self::Schema => b'n',

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::{Key, LockStrength, LockWait, Txn, keys};
+use pontoon_kv::{Key, LockStrength, LockWait, PRIVATE_TABLES, Txn, keys};
 
 use crate::catalog::cache::OWN_VERSIONS;
 use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
@@ -17,6 +17,7 @@ use crate::catalog::desc::{
 };
 use crate::catalog::placement::rule_of;
 use crate::catalog::rows::{self, Gone, RowKind};
+use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
@@ -66,6 +67,29 @@ impl Change {
             next_version: (base.version < OWN_VERSIONS).then_some(stored + 1),
             dirty: false,
         })
+    }
+
+    /// Begins a change of temporary objects, which waits for no other transaction.
+    pub(crate) fn begin_temporary(txn: &Txn, base: &CatalogSnapshot) -> Self {
+        Self {
+            txn: txn.clone(),
+            snapshot: base.clone(),
+            next_version: (base.version < OWN_VERSIONS).then(|| base.version + 1),
+            dirty: false,
+        }
+    }
+
+    /// The row of a table or sequence of this schema, which is about to be written.
+    fn row(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
+        if schema != TEMPORARY {
+            self.touch()?;
+            return Ok(self.key(kind, oid));
+        }
+        let version = OWN_VERSION.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        self.txn
+            .put(temporary::version_key(), version.to_vec().into())?;
+        temporary::add_schema(&mut self.snapshot);
+        Ok(temporary::key(kind, oid))
     }
 
     fn key(&self, kind: RowKind, oid: Oid) -> Key {
@@ -128,7 +152,7 @@ impl Change {
         Ok(())
     }
 
-    /// The catalog as changed, `None` if nothing was.
+    /// The catalog as changed, `None` if nothing but temporary objects was.
     pub(crate) fn finish(mut self) -> Option<Arc<CatalogSnapshot>> {
         self.txn.validate_reads(false);
         self.dirty.then(|| self.published())
@@ -147,15 +171,14 @@ impl Change {
 
     /// Writes a table or view, new or changed; raises its version.
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
-        self.touch()?;
+        let row = self.row(RowKind::Table, table.schema, table.oid)?;
         table.version += 1;
         table.children = self.children_of(&table);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
         table
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
-        self.txn
-            .put(self.key(RowKind::Table, table.oid), rows::encode(&table)?)?;
+        self.txn.put(row, rows::encode(&table)?)?;
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.put_rule(old.as_deref(), Some(&table))?;
         if let Some(old) = &old {
@@ -210,6 +233,12 @@ impl Change {
         if old == new {
             return Ok(());
         }
+        if new
+            .as_ref()
+            .is_some_and(|(storage, _)| *storage >= PRIVATE_TABLES)
+        {
+            return Err(SqlError::unsupported("placement of a temporary table"));
+        }
         if let Some((storage, _)) = old {
             self.txn.delete(keys::placement_rule_key(storage).into())?;
         }
@@ -235,7 +264,7 @@ impl Change {
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.erase_table(table)?;
         self.update_parents(table)?;
-        if table.view.is_none() {
+        if table.view.is_none() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
             let gone = Gone {
                 database: Some(database),
@@ -250,8 +279,8 @@ impl Change {
 
     /// Removes the descriptor of a table or view; its storage goes after the commit.
     fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn.delete(self.key(RowKind::Table, table.oid))?;
+        let row = self.row(RowKind::Table, table.schema, table.oid)?;
+        self.txn.delete(row)?;
         self.put_rule(Some(table), None)?;
         self.remove_names(table);
         self.snapshot.tables.remove(&table.oid);
@@ -263,6 +292,10 @@ impl Change {
 
     /// Marks the storage of a table for removal after the commit.
     pub(crate) fn drop_storage(&mut self, storage: u32) -> Result<(), SqlError> {
+        if storage >= PRIVATE_TABLES {
+            self.txn.drop_private(storage, None);
+            return Ok(());
+        }
         Ok(self
             .txn
             .put(rows::dropped_key(storage), vec![rows::DROPPED_TABLE].into())?)
@@ -270,11 +303,19 @@ impl Change {
 
     /// Marks the keys of an index for removal after the commit.
     pub(crate) fn drop_index_storage(&mut self, storage: u32, index: u32) -> Result<(), SqlError> {
+        if storage >= PRIVATE_TABLES {
+            self.txn.drop_private(storage, Some(index));
+            return Ok(());
+        }
         let key = rows::dropped_index_key(storage, index);
         Ok(self.txn.put(key, vec![rows::DROPPED_INDEX].into())?)
     }
 
     fn drop_sequence_storage(&mut self, storage: u32) -> Result<(), SqlError> {
+        if storage >= PRIVATE_TABLES {
+            // The session forgets its position.
+            return Ok(());
+        }
         Ok(self.txn.put(
             rows::dropped_key(storage),
             vec![rows::DROPPED_SEQUENCE].into(),
@@ -283,11 +324,8 @@ impl Change {
 
     /// Writes a sequence, new or changed.
     pub(crate) fn put_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn.put(
-            self.key(RowKind::Sequence, sequence.oid),
-            rows::encode(&sequence)?,
-        )?;
+        let row = self.row(RowKind::Sequence, sequence.schema, sequence.oid)?;
+        self.txn.put(row, rows::encode(&sequence)?)?;
         if let Some(old) = self.snapshot.sequences.get(&sequence.oid).map(Arc::clone) {
             if old.storage != sequence.storage {
                 self.drop_sequence_storage(old.storage)?;
@@ -305,8 +343,8 @@ impl Change {
 
     /// Removes a sequence; its position goes after the commit.
     pub(crate) fn remove_sequence(&mut self, sequence: &SequenceDesc) -> Result<(), SqlError> {
-        self.touch()?;
-        self.txn.delete(self.key(RowKind::Sequence, sequence.oid))?;
+        let row = self.row(RowKind::Sequence, sequence.schema, sequence.oid)?;
+        self.txn.delete(row)?;
         self.snapshot
             .names
             .remove(&(sequence.schema, sequence.name.clone()));
@@ -316,10 +354,10 @@ impl Change {
 
     /// Writes a schema, new or changed.
     pub(crate) fn put_schema(&mut self, schema: SchemaDesc) -> Result<(), SqlError> {
-        if schema.oid == PONTOON_INTERNAL {
+        if matches!(schema.oid, PONTOON_INTERNAL | TEMPORARY) {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
-                "permission denied for schema pontoon_internal",
+                format!("permission denied for schema {}", schema.name),
             )
             .with_detail("The schema is computed, not stored."));
         }

@@ -7,9 +7,11 @@ use sqlparser::ast::Query;
 use super::create_table::{query_columns, row_id_column};
 use super::execute::Ddl;
 use super::expression::relations_named;
+use super::temporary::on_commit_in;
 use super::{names, options};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
+use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
@@ -56,7 +58,8 @@ impl Ddl {
             schema_name,
             storage_key: vec![columns.len() - 1],
             columns,
-            storage: oid.0,
+            storage: storage_in(schema, oid),
+            on_commit: on_commit_in(schema, create.on_commit)?,
             next_index: 2,
             owner: POSTGRES_ROLE,
             options: options::of_new_table(&create.options)?,
@@ -70,6 +73,7 @@ impl Ddl {
             }
             table.view = Some(reader.view_text(before, text)?);
             table.depends = relations_named(text, before, self.search_path())?;
+            self.check_permanent(&table)?;
             table.is_unpopulated = !create.with_data;
         }
         let table = self.change.put_table(table)?;

@@ -4,12 +4,14 @@ use sqlparser::ast;
 
 use super::execute::Ddl;
 use super::expression::nextval;
+use super::temporary::on_commit_in;
 use super::{names, options};
 use crate::bind::resolve_type;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Identity, RelationKind, TableDesc};
 use crate::catalog::foreign_key::Deferral;
+use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
     ColumnDef, Constraint, ConstraintKind, CreateTable, IdentityDef, LikeClause, SequenceOptions,
@@ -166,7 +168,8 @@ impl Ddl {
             schema,
             schema_name,
             kind: RelationKind::Table,
-            storage: oid.0,
+            storage: storage_in(schema, oid),
+            on_commit: on_commit_in(schema, create.on_commit)?,
             next_index: 2,
             owner: POSTGRES_ROLE,
             comment: None,

@@ -7,6 +7,7 @@ use super::execute::Ddl;
 use super::names;
 use crate::catalog::desc::{INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
 use crate::types::Oid;
@@ -162,7 +163,11 @@ impl Ddl {
         (lines, views)
     }
 
-    fn drop_relations(&mut self, roots: &[Relation], cascade: bool) -> Result<(), SqlError> {
+    pub(crate) fn drop_relations(
+        &mut self,
+        roots: &[Relation],
+        cascade: bool,
+    ) -> Result<(), SqlError> {
         for root in roots {
             if let Relation::Sequence(sequence) = root
                 && let Some((table, position)) = sequence.owned_by
@@ -367,7 +372,10 @@ impl Ddl {
             }
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
         };
-        if matches!(schema, PG_CATALOG | INFORMATION_SCHEMA | PONTOON_INTERNAL) {
+        if matches!(
+            schema,
+            PG_CATALOG | INFORMATION_SCHEMA | PONTOON_INTERNAL | TEMPORARY
+        ) {
             return Err(SqlError::new(
                 SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
                 format!("cannot drop schema {shown} because it is required by the database system"),

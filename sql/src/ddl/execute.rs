@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::change::Change;
 use super::names;
+use super::temporary::is_about_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::Statement;
@@ -33,7 +34,10 @@ pub(crate) async fn execute(
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
 ) -> Result<Done, SqlError> {
-    let change = Change::begin(&runner.txn, &catalog, runner.lock_wait()).await?;
+    let change = match is_about_temporary(statement, &catalog, &runner.values.search_path) {
+        true => Change::begin_temporary(&runner.txn, &catalog),
+        false => Change::begin(&runner.txn, &catalog, runner.lock_wait()).await?,
+    };
     let mut ddl = Ddl {
         runner,
         change,

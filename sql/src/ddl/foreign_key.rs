@@ -7,6 +7,7 @@ use sqlparser::ast::Ident;
 use super::constraint::{no_constraint, taken};
 use super::execute::Ddl;
 use super::names;
+use super::temporary::check_same_lifetime;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
 use crate::error::{SqlError, SqlState};
@@ -167,6 +168,7 @@ impl Ddl {
             }
             None => return Err(self.missing("relation", &def.parent)),
         };
+        check_same_lifetime(&table, &parent)?;
         let columns = positions(&table, &def.columns)?;
         let delete_sets = delete_sets(&table, def, &columns)?;
         let (parent_columns, parent_index) = referenced_key(&parent, &def.parent_columns)?;

@@ -4,6 +4,7 @@
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME, is_temporary};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
 use crate::types::Oid;
@@ -66,8 +67,21 @@ pub(crate) fn split(
     }
 }
 
-/// The schemas that exist of a search path.
+/// The schemas in which a name is looked for.
 pub(crate) fn path_schemas<'a>(
+    catalog: &'a CatalogSnapshot,
+    search_path: &'a [String],
+) -> impl Iterator<Item = Oid> + 'a {
+    let first = catalog
+        .searches_temporary_first(search_path)
+        .then_some(TEMPORARY);
+    first
+        .into_iter()
+        .chain(listed_schemas(catalog, search_path))
+}
+
+/// The schemas that exist of a search path.
+fn listed_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
 ) -> impl Iterator<Item = Oid> + 'a {
@@ -137,6 +151,13 @@ pub(crate) fn creation(
     name: &Name,
 ) -> Result<(Oid, String, String), SqlError> {
     let (schema, relation) = split(catalog, name)?;
+    if schema
+        .as_ref()
+        .or(search_path.first())
+        .is_some_and(|name| is_temporary(name))
+    {
+        return Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), relation));
+    }
     let oid = match &schema {
         Some(schema) => catalog.schema_named(schema).ok_or_else(|| {
             SqlError::new(
@@ -145,7 +166,7 @@ pub(crate) fn creation(
             )
             .at(position(name))
         })?,
-        None => path_schemas(catalog, search_path).next().ok_or_else(|| {
+        None => listed_schemas(catalog, search_path).next().ok_or_else(|| {
             SqlError::new(
                 SqlState::INVALID_SCHEMA_NAME,
                 "no schema has been selected to create in",

@@ -11,6 +11,7 @@ use super::execute::Ddl;
 use super::expression::{nextval, rename_in_text};
 use super::names;
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 
 impl Ddl {
@@ -186,6 +187,10 @@ impl Ddl {
                 format!("schema \"{}\" does not exist", to.value),
             )
         })?;
+        if schema == TEMPORARY || relation.schema() == TEMPORARY {
+            let message = "cannot move objects into or out of temporary schemas";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         check_user_schema(schema, &to.value, relation.name())?;
         if schema == relation.schema() {
             return Ok(());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::execute::Ddl;
 use super::names;
 use crate::catalog::desc::TableDesc;
+use crate::catalog::temporary::storage_in;
 use crate::error::SqlError;
 use crate::exec;
 use crate::session::run::rows_of;
@@ -30,7 +31,7 @@ impl Ddl {
                 },
             )
             .collect();
-        new.storage = self.new_oid().await?.0;
+        new.storage = storage_in(new.schema, self.new_oid().await?);
         for column in &mut new.columns {
             column.missing = None;
         }

@@ -5,9 +5,10 @@ use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{Relation, SequenceDesc};
+use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
-use crate::session::sequences::{Position, Sequences};
+use crate::session::sequences::Position;
 use crate::types::Oid;
 
 fn invalid(message: String) -> SqlError {
@@ -139,7 +140,7 @@ impl Ddl {
             cycle: false,
             owned_by: None,
             owner: POSTGRES_ROLE,
-            storage: oid.0,
+            storage: storage_in(schema, oid),
             comment: None,
         };
         apply(&mut sequence, options, true)?;
@@ -247,8 +248,8 @@ impl Ddl {
                 called: false,
             },
             None => {
-                let engine = self.engine();
-                let now = engine.sequences.position(&engine.db, &old).await?;
+                let sequences = self.runner.shared.sequences_of(&old);
+                let now = sequences.position(&self.engine().db, &old).await?;
                 let moved = options.start.is_some() && !now.called;
                 Position {
                     last: if moved { new.start } else { now.last },
@@ -276,8 +277,11 @@ impl Ddl {
         mut sequence: SequenceDesc,
         position: Position,
     ) -> Result<(), SqlError> {
-        sequence.storage = self.new_oid().await?.0;
-        Sequences::place(&self.engine().db, &sequence, position).await?;
+        sequence.storage = storage_in(sequence.schema, self.new_oid().await?);
+        let sequences = self.runner.shared.sequences_of(&sequence);
+        sequences
+            .place(&self.engine().db, &sequence, position)
+            .await?;
         self.change.put_sequence(sequence)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::alter::not_a_table;
 use super::execute::Ddl;
 use crate::catalog::desc::{Relation, SequenceDesc, TableDesc};
+use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Truncate;
 use crate::session::sequences::Position;
@@ -27,7 +28,7 @@ impl Ddl {
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
-            new.storage = self.new_oid().await?.0;
+            new.storage = storage_in(new.schema, self.new_oid().await?);
             // There are no rows any more that lack a column.
             for column in &mut new.columns {
                 column.missing = None;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::create_table::query_columns;
 use super::execute::Ddl;
 use super::expression::relations_named;
-use super::names;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
@@ -21,8 +20,8 @@ impl Ddl {
         create: &CreateView,
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE VIEW";
-        let (schema, schema_name, name) =
-            names::creation(self.catalog(), self.search_path(), &create.name)?;
+        let depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
+        let (schema, schema_name, name) = self.place_of_view(&create.name, &depends)?;
         let existing = self.change.relation_in(schema, &name);
         let replaced = match existing {
             None => None,
@@ -52,7 +51,6 @@ impl Ddl {
         if let Some(old) = &replaced {
             check_replacement(old, &columns)?;
         }
-        let depends = relations_named(&create.query_text, &catalog, self.search_path())?;
         let oid = match &replaced {
             Some(view) => view.oid,
             None => self.new_oid().await?,

@@ -42,13 +42,7 @@ use crate::error::SqlError;
 /// An error for which [`is_rerun`] holds asks the caller to run the whole statement again: its
 /// transaction has moved to a newer snapshot. Nothing was written then.
 pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Outcome, SqlError> {
-    let written = match &executable.statement {
-        BoundStatement::Query(_) => None,
-        BoundStatement::Insert(insert) => Some(&insert.table),
-        BoundStatement::Update(update) => Some(&update.table),
-        BoundStatement::Delete(delete) => Some(&delete.table),
-    };
-    if let Some(table) = written {
+    if let Some(table) = executable.written() {
         cx.collect_events(table);
     }
     if cx.fast_path

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
+use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
 use crate::plan::build;
 use crate::plan::node::Plan;
@@ -40,6 +41,16 @@ impl From<BoundStatement> for Executable {
 }
 
 impl Executable {
+    /// The table that it writes; `None` for a query.
+    pub fn written(&self) -> Option<&TableDesc> {
+        match &self.statement {
+            BoundStatement::Query(_) => None,
+            BoundStatement::Insert(insert) => Some(&insert.table),
+            BoundStatement::Update(update) => Some(&update.table),
+            BoundStatement::Delete(delete) => Some(&delete.table),
+        }
+    }
+
     /// Compiled key access.
     pub fn point(&self) -> Option<&PointPlan> {
         let compiled = || crate::point::compile(&self.statement);

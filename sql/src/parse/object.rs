@@ -191,6 +191,7 @@ pub(crate) fn create_materialized(
         view_text: Some(text(start, p.index())),
         with_data: with_data(p),
         select_into: false,
+        on_commit: None,
         options,
     })))
 }

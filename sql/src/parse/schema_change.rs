@@ -4,6 +4,7 @@ use sqlparser::ast::{DataType, Expr, Ident, Query};
 
 use super::statement::{Name, SetValue};
 use crate::catalog::foreign_key::{Deferral, ReferentialAction};
+use crate::catalog::temporary::OnCommit;
 
 /// CREATE TABLE.
 #[derive(Debug, Clone)]
@@ -14,6 +15,8 @@ pub struct CreateTable {
     pub if_not_exists: bool,
     /// Columns, constraints and LIKE clauses in the order written.
     pub elements: Vec<TableElement>,
+    /// ON COMMIT.
+    pub on_commit: Option<OnCommit>,
     /// WITH (fillfactor = ...) and so on.
     pub options: Vec<StorageOption>,
 }
@@ -181,6 +184,8 @@ pub struct CreateTableAs {
     pub with_data: bool,
     /// Came as SELECT INTO (other command tag).
     pub select_into: bool,
+    /// ON COMMIT.
+    pub on_commit: Option<OnCommit>,
     /// The text of the query, for CREATE MATERIALIZED VIEW.
     pub view_text: Option<String>,
     /// WITH (...).

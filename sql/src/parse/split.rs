@@ -12,7 +12,7 @@ use super::cursor::{Cursor, Parse, raised};
 use super::depth::{self, with_stack};
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::{ObjectKind, Parsed, Prepare, Statement};
-use super::{database, dml, object, past, table, utility};
+use super::{database, dml, object, past, storage, table, utility};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::room;
 
@@ -419,15 +419,15 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         return object::create_materialized(p, text);
     }
     let replace = p.eat(&["or", "replace"]);
-    let temporary = (p.eat(&["global"]) || p.eat(&["local"])) & true
-        | (p.eat(&["temporary"]) || p.eat(&["temp"]));
+    let is_scoped = p.eat(&["global"]) || p.eat(&["local"]);
+    let temporary = p.eat(&["temporary"]) || p.eat(&["temp"]);
+    if is_scoped && !temporary {
+        return p.unexpected();
+    }
     let unlogged = !temporary && p.eat(&["unlogged"]);
     let unique = p.eat(&["unique"]);
     let word = p.word().unwrap_or("").to_owned();
     let unsupported = match word.as_str() {
-        "table" if temporary => Some("CREATE TEMPORARY TABLE"),
-        "view" if temporary => Some("CREATE TEMPORARY VIEW"),
-        "sequence" if temporary => Some("CREATE TEMPORARY SEQUENCE"),
         "recursive" => Some("CREATE RECURSIVE VIEW"),
         "function" => Some("CREATE FUNCTION"),
         "procedure" => Some("CREATE PROCEDURE"),
@@ -460,7 +460,7 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         return Ok(rest(p, what));
     }
     p.advance_token();
-    match word.as_str() {
+    let statement = match word.as_str() {
         "index" if !temporary && !unlogged => table::create_index(p, unique),
         _ if unique => {
             p.prev_token();
@@ -474,6 +474,11 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
             p.prev_token();
             p.unexpected()
         }
+    }?;
+    if temporary {
+        storage::as_temporary(statement)
+    } else {
+        Ok(statement)
     }
 }
 

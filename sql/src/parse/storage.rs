@@ -1,14 +1,16 @@
 //! Storage parameters, and what else is said of how a table is stored.
 
+use sqlparser::ast::ObjectNamePart;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 use super::cursor::{Cursor, Parse, raise};
-use super::statement::StorageOption;
+use super::statement::{Statement, StorageOption};
 use super::table::refuse;
+use crate::catalog::temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary};
 use crate::error::{SqlError, SqlState};
 
-/// `WITH (...)`, `WITHOUT OIDS`, `ON COMMIT`, `TABLESPACE`, `USING`.
+/// `WITH (...)`, `WITHOUT OIDS`, `TABLESPACE`, `USING`.
 pub(super) fn storage_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
     let mut out = Vec::new();
     loop {
@@ -28,12 +30,49 @@ pub(super) fn storage_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
             }
         } else if p.at(&["tablespace"]) {
             return refuse(p, "TABLESPACE");
-        } else if p.at(&["on", "commit"]) {
-            return refuse(p, "ON COMMIT");
         } else {
             return Ok(out);
         }
     }
+}
+
+/// ON COMMIT, if it comes.
+pub(super) fn on_commit(p: &mut Parser<'_>) -> Parse<Option<OnCommit>> {
+    Ok(if !p.eat(&["on", "commit"]) {
+        None
+    } else if p.eat(&["drop"]) {
+        Some(OnCommit::Drop)
+    } else if p.eat(&["delete", "rows"]) {
+        Some(OnCommit::DeleteRows)
+    } else {
+        p.need(&["preserve", "rows"])?;
+        Some(OnCommit::PreserveRows)
+    })
+}
+
+/// TEMPORARY: what the statement creates goes into the temporary schema.
+pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
+    let name = match &mut statement {
+        Statement::CreateTable(create) => &mut create.name,
+        Statement::CreateTableAs(create) => &mut create.name,
+        Statement::CreateView(create) => &mut create.name,
+        Statement::CreateSequence(create) => &mut create.name,
+        _ => return Ok(statement),
+    };
+    match name.0.iter().nth_back(1).and_then(ObjectNamePart::as_ident) {
+        None => name
+            .0
+            .insert(0, ObjectNamePart::Identifier(TEMPORARY_ALIAS.into())),
+        Some(schema) if is_temporary(&schema.value) => {}
+        Some(_) => {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(raise(&SqlError::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                message,
+            )));
+        }
+    }
+    Ok(statement)
 }
 
 /// Options of an index, or of the one behind a constraint.

@@ -15,7 +15,7 @@ use super::statement::{
     IndexElement, LikeClause, ObjectKind, SequenceOptions, SplitAt, SplitPoints, Statement,
     TableElement,
 };
-use super::storage::{index_options, parenthesized, storage_options};
+use super::storage::{as_temporary, index_options, on_commit, parenthesized, storage_options};
 use super::type_name::type_name;
 use crate::error::{SqlError, SqlState};
 
@@ -37,13 +37,13 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
     let names_only = matches!(p.peek_token_ref().token, Token::LParen)
         && matches!(p.ahead(2), Token::Comma | Token::RParen)
         && matches!(p.ahead(1), Token::Word(_));
-    if names_only || p.at(&["as"]) || p.at(&["with"]) || p.at(&["using"]) {
+    if names_only || matches!(p.word(), Some("as" | "with" | "using" | "on")) {
         let columns = if names_only {
             p.column_list()?
         } else {
             Vec::new()
         };
-        let options = storage_options(p)?;
+        let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
         p.need(&["as"])?;
         if p.at(&["execute"]) {
             return refuse(p, "CREATE TABLE AS EXECUTE");
@@ -57,6 +57,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
             query,
             with_data,
             select_into: false,
+            on_commit,
             view_text: None,
             options,
         })));
@@ -73,11 +74,12 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.at(&["partition", "by"]) {
         return refuse(p, "PARTITION BY");
     }
-    let options = storage_options(p)?;
+    let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
     Ok(Statement::CreateTable(Box::new(CreateTable {
         name,
         if_not_exists,
         elements,
+        on_commit,
         options,
     })))
 }
@@ -599,19 +601,24 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
             _ => None,
         }
     }
-    match leftmost(&mut q.body) {
-        None => Ok(Statement::Query(q)),
-        Some(into) if into.temporary => Err(raise(&SqlError::unsupported("a temporary table"))),
-        Some(into) => Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
-            name: into.name,
-            if_not_exists: false,
-            columns: Vec::new(),
-            query: q,
-            with_data: true,
-            select_into: true,
-            view_text: None,
-            options: Vec::new(),
-        }))),
+    let Some(into) = leftmost(&mut q.body) else {
+        return Ok(Statement::Query(q));
+    };
+    let create = Statement::CreateTableAs(Box::new(CreateTableAs {
+        name: into.name,
+        if_not_exists: false,
+        columns: Vec::new(),
+        query: q,
+        with_data: true,
+        select_into: true,
+        on_commit: None,
+        view_text: None,
+        options: Vec::new(),
+    }));
+    if into.temporary {
+        as_temporary(create)
+    } else {
+        Ok(create)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::catalog::foreign_key::Deferral;
+use crate::catalog::temporary::is_temporary;
 use crate::catalog::virtual_tables::OfCatalog;
 use crate::ddl::named_relations::to_show;
 use crate::error::SqlError;
@@ -74,7 +75,11 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
         catalog(s),
         t(schema),
         t(name),
-        t(if view { "VIEW" } else { "BASE TABLE" }),
+        t(match view {
+            true => "VIEW",
+            false if is_temporary(schema) => "LOCAL TEMPORARY",
+            false => "BASE TABLE",
+        }),
         NULL,
         NULL,
         NULL,

@@ -9,6 +9,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, FIRST_USER_OID, Identity, IndexDesc, IndexKind, RelationKind,
     SequenceDesc, TableDesc,
 };
+use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
@@ -78,7 +79,7 @@ fn class_row(c: &Class<'_>) -> Row {
         NONE,
         b(c.has_index),
         b(false),
-        t("p"),
+        t(if c.schema == TEMPORARY { "t" } else { "p" }),
         t(c.kind),
         count2(c.columns),
         count2(c.checks),

@@ -16,10 +16,12 @@ use super::api::SideMessage;
 use super::cancel::{Bounds, CancelHandle, wait};
 use super::engine::Engine;
 use super::past;
-use super::sequences::Position;
+use super::sequences::{Position, Sequences};
 use super::settings::{SavedSettings, Settings, Values, isolation_name};
+use super::temporary::TemporaryObjects;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
+use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME};
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
 use crate::types::advisory::AdvisoryCall;
@@ -43,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) cancel: CancelHandle,
     pub(crate) advisory: AdvisoryLocks,
     pub(crate) deferred: Arc<Deferred>,
+    pub(super) temporary: TemporaryObjects,
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<TakenValues>,
     random: Mutex<SmallRng>,
@@ -95,9 +98,18 @@ impl Shared {
             cancel: CancelHandle::default(),
             advisory: AdvisoryLocks::default(),
             deferred: Arc::default(),
+            temporary: TemporaryObjects::default(),
             messages: Mutex::default(),
             sequences: Mutex::default(),
             random: Mutex::new(SmallRng::from_os_rng()),
+        }
+    }
+
+    /// Where the position of a sequence is kept.
+    pub(crate) fn sequences_of(&self, sequence: &SequenceDesc) -> &Sequences {
+        match sequence.schema {
+            TEMPORARY => &self.temporary.sequences,
+            _ => &self.engine.sequences,
         }
     }
 
@@ -290,7 +302,7 @@ impl EvalContext for StatementContext {
         let before = self.shared.sequences.lock().taken_before(sequence);
         let value = match before {
             Some(value) => value,
-            None => engine.sequences.next(&engine.db, &desc)?,
+            None => self.shared.sequences_of(&desc).next(&engine.db, &desc)?,
         };
         self.shared.sequences.lock().note(sequence, value);
         Ok(value)
@@ -325,7 +337,7 @@ impl EvalContext for StatementContext {
         self.check_writable("setval")?;
         let desc = self.sequence(sequence)?;
         let engine = &self.shared.engine;
-        engine.sequences.set(
+        self.shared.sequences_of(&desc).set(
             &engine.db,
             &desc,
             Position {
@@ -347,7 +359,7 @@ impl EvalContext for StatementContext {
         let (engine, desc) = (&self.shared.engine, self.sequence(sequence)?);
         let position = wait(
             self.bounds
-                .run(engine.sequences.position(&engine.db, &desc)),
+                .run(self.shared.sequences_of(&desc).position(&engine.db, &desc)),
         )?;
         Ok((position.last, position.called))
     }
@@ -453,6 +465,13 @@ impl CatalogLookup for StatementContext {
             .collect();
         if implicit && !path.iter().any(|n| n == "pg_catalog") {
             path.insert(0, "pg_catalog".to_owned());
+        }
+        if implicit
+            && self
+                .catalog
+                .searches_temporary_first(&self.values.search_path)
+        {
+            path.insert(0, TEMPORARY_NAME.to_owned());
         }
         path
     }

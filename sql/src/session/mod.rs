@@ -24,6 +24,7 @@ pub(crate) mod sequences;
 mod session;
 pub(crate) mod settings;
 mod statement;
+mod temporary;
 mod transaction;
 pub mod variables;
 pub(crate) mod zone;

@@ -13,7 +13,7 @@ use crate::types::Oid;
 
 /// The result of binding.
 struct Cached {
-    version: u64,
+    versions: (u64, u64),
     search_path: Arc<[String]>,
     bound: Bound,
 }
@@ -59,7 +59,7 @@ impl Prepared {
         let output = output_of(&bound.statement);
         let params = bound.params.clone();
         let cached = Cached {
-            version: catalog.version,
+            versions: catalog.versions(),
             search_path: Arc::clone(&runner.values.search_path),
             bound,
         };
@@ -85,7 +85,7 @@ impl Prepared {
     ) -> Result<Bound, SqlError> {
         let mut cache = self.cache.lock();
         if let Some(cached) = cache.as_ref()
-            && cached.version == catalog.version
+            && cached.versions == catalog.versions()
             && (Arc::ptr_eq(&cached.search_path, &runner.values.search_path)
                 || cached.search_path == runner.values.search_path)
         {
@@ -107,7 +107,7 @@ impl Prepared {
             ));
         }
         *cache = Some(Cached {
-            version: catalog.version,
+            versions: catalog.versions(),
             search_path: Arc::clone(&runner.values.search_path),
             bound: bound.clone(),
         });

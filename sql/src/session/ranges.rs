@@ -14,6 +14,7 @@ use super::statement::done;
 use crate::bind::tree::BoundStatement;
 use crate::bind::{BindContext, Binder, KeyColumn};
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
+use crate::catalog::temporary::TEMPORARY;
 use crate::ddl::names;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec;
@@ -122,6 +123,9 @@ impl Target {
         let found = names::find(catalog, &runner.values.search_path, schema, &name);
         let wrong = |message| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         match (found, split.kind) {
+            (Some(found), _) if found.schema() == TEMPORARY => {
+                wrong(format!("\"{name}\" is temporary and lies in no range"))
+            }
             (None, _) if split.if_exists => Ok(None),
             (None, _) => {
                 Err(names::missing(catalog, "relation", schema, &name)

@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pontoon_kv::{Db, TxnOptions};
+use pontoon_kv::{Db, Txn, TxnOptions};
 
 use super::cancel::wait;
 use crate::catalog::desc::SequenceDesc;
 use crate::catalog::rows;
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 
 /// Values in a block at rest.
@@ -115,6 +116,8 @@ struct Block {
     ready: Mutex<Ready>,
     /// Held while the store is asked.
     refill: tokio::sync::Mutex<()>,
+    /// The position of a temporary sequence, which the store does not have.
+    temporary: Mutex<Option<Position>>,
 }
 
 /// The blocks of this node.
@@ -163,7 +166,7 @@ impl Sequences {
                 size,
                 ..Ready::default()
             };
-            alter(db, sequence, |_| Ok((position, ()))).await
+            alter(db, &block, sequence, |_| Ok((position, ()))).await
         })
     }
 
@@ -176,19 +179,14 @@ impl Sequences {
     ) -> Result<Position, SqlError> {
         let block = self.block(sequence.storage);
         let _refill = block.refill.lock().await;
-        let txn = db
-            .begin(TxnOptions {
-                read_only: true,
-                ..TxnOptions::default()
-            })
-            .await?;
-        let stored = match txn.get(&rows::sequence_key(sequence.storage)).await? {
-            Some(bytes) => Position::decode(&bytes)?,
-            None => Position {
-                last: sequence.start,
-                called: false,
-            },
+        let stored = match sequence.schema {
+            TEMPORARY => *block.temporary.lock(),
+            _ => stored(&db.begin(TxnOptions::default()).await?, sequence).await?,
         };
+        let stored = stored.unwrap_or(Position {
+            last: sequence.start,
+            called: false,
+        });
         let ready = block.ready.lock();
         Ok(match ready.end == Some(stored) && ready.left > 0 {
             true => Position {
@@ -202,11 +200,18 @@ impl Sequences {
     /// Writes the first position of a new storage. Like every position it is written outside of the
     /// user's transaction, whose `nextval` would otherwise neither see it nor let it commit.
     pub(crate) async fn place(
+        &self,
         db: &Db,
         sequence: &SequenceDesc,
         position: Position,
     ) -> Result<(), SqlError> {
-        alter(db, sequence, |_| Ok((position, ()))).await
+        let block = self.block(sequence.storage);
+        alter(db, &block, sequence, |_| Ok((position, ()))).await
+    }
+
+    /// Forgets the sequences whose storage is not in use.
+    pub(crate) fn retain(&self, is_used: impl Fn(u32) -> bool) {
+        self.blocks.lock().retain(|storage, _| is_used(*storage));
     }
 
     /// Forgets what is known of a sequence whose descriptor changed.
@@ -240,7 +245,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         };
         size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
     };
-    let (first, count, end) = alter(db, sequence, |position| {
+    let (first, count, end) = alter(db, block, sequence, |position| {
         let (first, count, after) = Position::take(position, sequence, wanted)?;
         Ok((after, (first, count, after)))
     })
@@ -256,21 +261,29 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
     give(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
 }
 
+async fn stored(txn: &Txn, sequence: &SequenceDesc) -> Result<Option<Position>, SqlError> {
+    let bytes = txn.get(&rows::sequence_key(sequence.storage)).await?;
+    bytes.map(|bytes| Position::decode(&bytes)).transpose()
+}
+
 /// Changes the stored position in a transaction of its own.
 async fn alter<T>(
     db: &Db,
+    block: &Block,
     sequence: &SequenceDesc,
     change: impl Fn(Option<Position>) -> Result<(Position, T), SqlError>,
 ) -> Result<T, SqlError> {
+    if sequence.schema == TEMPORARY {
+        let mut position = block.temporary.lock();
+        let (after, result) = change(*position)?;
+        *position = Some(after);
+        return Ok(result);
+    }
     let key = rows::sequence_key(sequence.storage);
     let mut attempt = 0;
     loop {
         let txn = db.begin(TxnOptions::default()).await?;
-        let before = match txn.get(&key).await? {
-            Some(bytes) => Some(Position::decode(&bytes)?),
-            None => None,
-        };
-        let (after, result) = change(before)?;
+        let (after, result) = change(stored(&txn, sequence).await?)?;
         txn.put(key.clone(), after.encode())?;
         match txn.commit().await {
             Ok(_) => return Ok(result),

@@ -28,6 +28,7 @@ use super::settings::Values;
 use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -405,8 +406,8 @@ impl Session {
             rests_on,
             ..
         } = bound;
-        let writes = !matches!(bound.statement, BoundStatement::Query(_));
-        if runner.read_only && writes {
+        let writes = bound.written().is_some();
+        if runner.read_only && bound.written().is_some_and(|t| t.schema != TEMPORARY) {
             return Err(read_only(match bound.statement {
                 BoundStatement::Insert(_) => "INSERT",
                 BoundStatement::Update(_) => "UPDATE",
@@ -512,7 +513,9 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let begun = async {
             let txn = shared.engine.begin_reading().await?;
+            shared.temporary.lend(&txn);
             let catalog = shared.load_catalog(&txn).await?;
+            let catalog = shared.temporary.merge(catalog, &txn).await?;
             Ok((txn, catalog))
         };
         let (txn, catalog) = self.bounds().run(begun).await?;

@@ -469,6 +469,7 @@ impl Session {
             DiscardWhat::All => {
                 self.outside_block("DISCARD ALL")?;
                 self.rollback_work().await;
+                self.shared.temporary.discard();
                 self.portals.clear();
                 self.cursors.clear();
                 self.statements.clear();
@@ -482,7 +483,10 @@ impl Session {
                 self.shared.forget_sequences();
                 done("DISCARD SEQUENCES")
             }
-            DiscardWhat::Temp => done("DISCARD TEMP"),
+            DiscardWhat::Temp => {
+                self.discard_temporary().boxed().await?;
+                done("DISCARD TEMP")
+            }
         }
     }
 

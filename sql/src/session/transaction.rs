@@ -180,6 +180,7 @@ impl Session {
                     Some(before) => before.begin_again().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
+                shared.temporary.lend(&txn);
                 tx.txn = Some(txn.clone());
                 txn
             }
@@ -195,12 +196,10 @@ impl Session {
         let moves = tx.isolation != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
             Some(catalog) if !fresh && (tx.own_catalog || !moves) => Arc::clone(catalog),
-            _ => {
-                let catalog = shared.load_catalog(&txn).await?;
-                tx.catalog = Some(Arc::clone(&catalog));
-                catalog
-            }
+            _ => shared.load_catalog(&txn).await?,
         };
+        let catalog = shared.temporary.merge(catalog, &txn).await?;
+        tx.catalog = Some(Arc::clone(&catalog));
         Ok((txn, catalog))
     }
 
@@ -231,10 +230,7 @@ impl Session {
         loop {
             let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
             let committed = match &txn {
-                Some(txn) => match self.check_deferred(true).await {
-                    Ok(()) => self.bounds().see_through(txn).await,
-                    violated => violated,
-                },
+                Some(txn) => self.commit_once(txn).await,
                 None => Ok(()),
             };
             let Err(error) = committed else {
@@ -247,6 +243,9 @@ impl Session {
             attempt += 1;
         }
         if let Some(tx) = self.transaction.take() {
+            if let Some(txn) = &tx.txn {
+                self.shared.temporary.keep(txn, tx.catalog.as_deref());
+            }
             self.shared.end_transaction();
             if tx.own_catalog {
                 self.shared.engine.wake_removal();
@@ -254,6 +253,14 @@ impl Session {
         }
         self.release_advisory().await;
         Ok(())
+    }
+
+    async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
+        self.check_deferred(true).await?;
+        if txn.has_private_rows() {
+            self.apply_on_commit().boxed().await?;
+        }
+        self.bounds().see_through(txn).await
     }
 
     /// Rolls the open transaction back and closes it.

@@ -23,6 +23,10 @@ fn version(_: &dyn EvalContext, _: &[Datum]) -> Value {
 fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::text(cx.current_user()))
 }
+fn temporary_schema(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+    let schema = cx.catalog().schema_oid("pg_temp");
+    Ok(Datum::Oid(schema.unwrap_or_default()))
+}
 fn current_database(cx: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::text(cx.current_database()))
 }
@@ -259,9 +263,6 @@ fn yes(_: &dyn EvalContext, _: &[Datum]) -> Value {
 fn null(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Null)
 }
-fn zero_oid(_: &dyn EvalContext, _: &[Datum]) -> Value {
-    Ok(Datum::Oid(Oid::INVALID))
-}
 fn zero4(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Int4(0))
 }
@@ -317,7 +318,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("row_security_active_name", no),
     ("inet_server_port", null),
     ("inet_client_port", null),
-    ("pg_my_temp_schema", zero_oid),
+    ("pg_my_temp_schema", temporary_schema),
     ("pg_trigger_depth", zero4),
     ("timeofday", timeofday),
     ("pg_column_size", column_size),

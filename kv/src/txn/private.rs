@@ -1,0 +1,166 @@
+//! Private keys: rows that one caller keeps from transaction to transaction, and no range ever holds.
+//!
+//! The tables from [`PRIVATE_TABLES`] on are private. A transaction reads and writes them as any other,
+//! savepoints included, but in write buffers of their own that never commit: the caller takes these out
+//! afterwards and gives them to its next transaction. Large ones move to files of this node.
+//!
+//! Invariant: no private key is proposed, validated, or asked of a range.
+
+use std::collections::BTreeMap;
+
+use crate::error::Error;
+use crate::keys::decode_table_prefix;
+use crate::range::WriteEntry;
+use crate::timestamp::Timestamp;
+use crate::txn::api::{Key, Value};
+use crate::txn::buffer::{WriteBuffer, WriteView};
+use crate::txn::transaction::Txn;
+
+/// The first id of a private table.
+pub const PRIVATE_TABLES: u32 = 1 << 31;
+/// Bytes of one caller's private rows in memory before the largest index moves to a file.
+const MEMORY_BYTES_MAX: usize = if cfg!(test) { 4_096 } else { 32 << 20 };
+
+/// The ids of a table and of one of its indexes.
+pub(super) type PrivateIndex = (u32, u32);
+
+/// The index of a private key; `None` for any other key.
+pub(super) fn private_index(mut key: &[u8]) -> Option<PrivateIndex> {
+    let index = decode_table_prefix(&mut key).ok();
+    index.filter(|(table, _)| *table >= PRIVATE_TABLES)
+}
+
+/// A write of a private key, which conflicts with nothing.
+pub(super) fn private_write(value: Option<Value>) -> WriteEntry {
+    WriteEntry {
+        value,
+        base: Timestamp::ZERO,
+        unwritten: false,
+    }
+}
+
+/// Private rows as of one moment. A clone shares them.
+#[derive(Clone, Debug, Default)]
+pub struct PrivateRows(pub(super) BTreeMap<PrivateIndex, WriteView>);
+
+impl PrivateRows {
+    /// Whether there is no private table.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// The private rows of a transaction.
+#[derive(Default)]
+pub(super) struct PrivateBuffers(pub(super) BTreeMap<PrivateIndex, WriteBuffer>);
+
+impl PrivateBuffers {
+    pub(super) fn put(
+        &mut self,
+        index: PrivateIndex,
+        key: Key,
+        value: Option<Value>,
+    ) -> Result<(), Error> {
+        self.0
+            .entry(index)
+            .or_default()
+            .put(key, private_write(value))
+    }
+
+    pub(super) fn view(&mut self) -> PrivateRows {
+        PrivateRows(
+            self.0
+                .iter_mut()
+                .map(|(index, rows)| (*index, rows.view()))
+                .collect(),
+        )
+    }
+
+    pub(super) fn restore(&mut self, rows: &PrivateRows) {
+        self.0.clear();
+        for (index, view) in &rows.0 {
+            self.0.entry(*index).or_default().restore(view);
+        }
+    }
+
+    /// The index that is to move to a file, if they take too much memory.
+    pub(super) fn surplus(&mut self) -> Option<(PrivateIndex, WriteView)> {
+        if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX {
+            return None;
+        }
+        let (index, rows) = self.0.iter_mut().max_by_key(|(_, rows)| rows.bytes())?;
+        Some((*index, rows.view()))
+    }
+}
+
+impl Txn {
+    /// Replaces all private rows.
+    pub fn set_private_rows(&self, rows: &PrivateRows) {
+        self.inner.state.lock().private.restore(rows);
+    }
+
+    /// The private rows as they are now, also after the commit.
+    pub fn private_rows(&self) -> PrivateRows {
+        self.inner.state.lock().private.view()
+    }
+
+    /// Whether there is a private table.
+    pub fn has_private_rows(&self) -> bool {
+        !self.inner.state.lock().private.0.is_empty()
+    }
+
+    /// Removes all keys of a private table, or of one of its indexes.
+    pub fn drop_private(&self, table: u32, index: Option<u32>) {
+        let private = &mut self.inner.state.lock().private.0;
+        private.retain(|(t, i), _| *t != table || index.is_some_and(|index| index != *i));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::{index_span, table_prefix};
+    use crate::txn::tests::begin;
+    use crate::txn::{Db, ScanOptions};
+
+    fn key(n: u8) -> Key {
+        [table_prefix(PRIVATE_TABLES, 1), vec![n]].concat().into()
+    }
+
+    async fn values(txn: &Txn) -> Vec<u8> {
+        let options = ScanOptions {
+            reverse: true,
+            limit: None,
+            batch_rows: 7,
+        };
+        let (mut scan, mut values) = (txn.scan(index_span(PRIVATE_TABLES, 1), options), Vec::new());
+        while let Some(batch) = scan.next_batch().await.unwrap() {
+            values.extend(batch.iter().map(|(_, value)| value[0]));
+        }
+        values
+    }
+
+    #[tokio::test]
+    async fn private_rows_outlast_their_transaction_in_files_and_reach_no_range() {
+        let db = Db::in_memory();
+        let first = begin(&db).await;
+        for n in 0..200 {
+            first.put(key(n), vec![n].into()).unwrap();
+            first.make_room().await.unwrap();
+        }
+        first.delete(key(0)).unwrap();
+        let (savepoint, before) = (first.savepoint(), first.as_written());
+        first.drop_private(PRIVATE_TABLES, None);
+        assert_eq!(
+            (values(&first).await.len(), values(&before).await.len()),
+            (0, 199)
+        );
+        first.rollback_to(savepoint).unwrap();
+        first.commit().await.unwrap();
+        assert!(first.inner.state.lock().private.0[&(PRIVATE_TABLES, 1)].is_spilled());
+        let next = begin(&db).await;
+        assert_eq!(next.written_at(&key(1)).await.unwrap(), None);
+        next.set_private_rows(&first.private_rows());
+        assert_eq!(values(&next).await, (1..200).rev().collect::<Vec<_>>());
+    }
+}

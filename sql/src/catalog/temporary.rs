@@ -1,0 +1,92 @@
+//! The catalog of a session's temporary objects.
+//!
+//! Their descriptors and rows are private keys of the store ([`pontoon_kv::PrivateRows`]). So they follow
+//! transactions and savepoints, no other session sees them, and they end with the session. A statement
+//! sees them merged into the snapshot of its database.
+
+use std::sync::Arc;
+
+use pontoon_kv::{Key, PRIVATE_TABLES, Span, Txn, keys};
+use serde::{Deserialize, Serialize};
+
+use super::cache::{POSTGRES_ROLE, scan_into};
+use super::desc::{CatalogSnapshot, SchemaDesc};
+use super::rows::{self, RowKind};
+use crate::error::SqlError;
+use crate::types::Oid;
+
+/// Number of the schema of temporary objects, in every session.
+pub const TEMPORARY: Oid = Oid(15_998);
+/// Its name.
+pub const TEMPORARY_NAME: &str = "pg_temp_1";
+/// The name by which statements mean it.
+pub const TEMPORARY_ALIAS: &str = "pg_temp";
+
+/// What becomes of a temporary table at each commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnCommit {
+    /// Nothing.
+    PreserveRows,
+    /// It is emptied.
+    DeleteRows,
+    /// It is dropped.
+    Drop,
+}
+
+/// Whether a schema's name is that of the temporary one.
+pub fn is_temporary(schema: &str) -> bool {
+    matches!(schema, TEMPORARY_ALIAS | TEMPORARY_NAME)
+}
+
+/// The id in keys of a new storage of an object in this schema.
+pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
+    match schema {
+        TEMPORARY => PRIVATE_TABLES | number.0,
+        _ => number.0,
+    }
+}
+
+/// The row that each change gives a new value.
+pub(crate) fn version_key() -> Key {
+    keys::table_prefix(PRIVATE_TABLES, 0).into()
+}
+
+fn prefix(kind: RowKind) -> Vec<u8> {
+    keys::table_prefix(PRIVATE_TABLES, kind.byte().into())
+}
+
+/// The row of one object.
+pub(crate) fn key(kind: RowKind, oid: Oid) -> Key {
+    [&prefix(kind)[..], &oid.0.to_be_bytes()].concat().into()
+}
+
+/// Enters the schema, which exists from its first object on.
+pub(crate) fn add_schema(snapshot: &mut CatalogSnapshot) {
+    let schema = SchemaDesc {
+        oid: TEMPORARY,
+        name: TEMPORARY_NAME.to_owned(),
+        owner: POSTGRES_ROLE,
+        comment: None,
+    };
+    snapshot.schemas.insert(TEMPORARY, Arc::new(schema));
+}
+
+/// The version of the temporary objects that a transaction sees; 0 before the first.
+pub(crate) async fn version(txn: &Txn) -> Result<u64, SqlError> {
+    let stored = txn.get(&version_key()).await?;
+    stored.map_or(Ok(0), |bytes| rows::decode_u64(&bytes))
+}
+
+/// A snapshot with the transaction's temporary objects in the place of those that it had.
+pub(crate) async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
+    let mut snapshot = base.clone();
+    snapshot.temporary_version = version(txn).await?;
+    snapshot.tables.retain(|_, old| old.schema != TEMPORARY);
+    snapshot.sequences.retain(|_, old| old.schema != TEMPORARY);
+    let span = |kind| Span::prefix(&prefix(kind));
+    scan_into(&mut snapshot.tables, txn, span(RowKind::Table)).await?;
+    scan_into(&mut snapshot.sequences, txn, span(RowKind::Sequence)).await?;
+    add_schema(&mut snapshot);
+    snapshot.index_names();
+    Ok(snapshot)
+}

@@ -1,0 +1,135 @@
+//! What schema changes have to know of temporary objects. No permanent table or view depends on one.
+
+use std::sync::Arc;
+
+use super::change::Change;
+use super::execute::Ddl;
+use super::names;
+use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::temporary::{OnCommit, TEMPORARY, TEMPORARY_NAME};
+use crate::error::{SqlError, SqlState};
+use crate::parse::Statement;
+use crate::parse::statement::{Name, ObjectKind};
+use crate::session::run::Runner;
+use crate::types::Oid;
+
+fn invalid(message: &'static str) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+/// Whether a statement names only temporary objects as those that it changes.
+pub(super) fn is_about_temporary(
+    statement: &Statement,
+    catalog: &CatalogSnapshot,
+    path: &[String],
+) -> bool {
+    let new =
+        |name| names::creation(catalog, path, name).is_ok_and(|(schema, ..)| schema == TEMPORARY);
+    let old = |name: &Name| {
+        let parts = names::split(catalog, name).ok();
+        let found =
+            parts.and_then(|(schema, name)| names::find(catalog, path, schema.as_deref(), &name));
+        found.is_some_and(|relation| relation.schema() == TEMPORARY)
+    };
+    match statement {
+        Statement::CreateTable(s) => new(&s.name),
+        Statement::CreateTableAs(s) => new(&s.name),
+        Statement::CreateView(s) => new(&s.name),
+        Statement::CreateSequence(s) => new(&s.name),
+        Statement::CreateIndex(s) => old(&s.table),
+        Statement::AlterTable(s) => old(&s.name),
+        Statement::AlterSequence(s) => old(&s.name),
+        Statement::Truncate(s) => s.tables.iter().all(old),
+        Statement::Drop(s) => s.kind != ObjectKind::Schema && s.names.iter().all(old),
+        _ => false,
+    }
+}
+
+/// The ON COMMIT clause of a new table, unless it is the default.
+pub(super) fn on_commit_in(
+    schema: Oid,
+    clause: Option<OnCommit>,
+) -> Result<Option<OnCommit>, SqlError> {
+    if clause.is_some() && schema != TEMPORARY {
+        return Err(invalid("ON COMMIT can only be used on temporary tables"));
+    }
+    Ok(clause.filter(|clause| *clause != OnCommit::PreserveRows))
+}
+
+/// Refuses a foreign key whose parents would end before its children, or be removed by other sessions.
+pub(super) fn check_same_lifetime(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
+    match (child.schema == TEMPORARY, parent.schema == TEMPORARY) {
+        (false, true) => Err(invalid(
+            "constraints on permanent tables may reference only permanent tables",
+        )),
+        (true, false) => Err(invalid(
+            "constraints on temporary tables may reference only temporary tables",
+        )),
+        _ if parent.on_commit == Some(OnCommit::DeleteRows) && child.on_commit.is_none() => {
+            let message = "unsupported ON COMMIT and foreign key combination";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Empties and drops the tables whose ON COMMIT says so.
+pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+    let mut dropped = Vec::new();
+    for table in catalog.tables.values() {
+        match table.on_commit {
+            Some(OnCommit::DeleteRows) => runner.txn.drop_private(table.storage, None),
+            Some(OnCommit::Drop) => dropped.push(Relation::Table(Arc::clone(table))),
+            Some(OnCommit::PreserveRows) | None => {}
+        }
+    }
+    if dropped.is_empty() {
+        return Ok(());
+    }
+    let change = Change::begin_temporary(&runner.txn, catalog);
+    let mut ddl = Ddl {
+        runner,
+        change,
+        notices: Vec::new(),
+    };
+    ddl.drop_relations(&dropped, true)
+}
+
+impl Ddl {
+    fn any_is_temporary(&self, relations: &[Oid]) -> bool {
+        let mut relations = relations
+            .iter()
+            .filter_map(|oid| self.catalog().relation(*oid));
+        relations.any(|relation| relation.schema() == TEMPORARY)
+    }
+
+    /// [`names::creation`] for a view, which is temporary if it reads something temporary.
+    pub(crate) fn place_of_view(
+        &mut self,
+        written: &Name,
+        reads: &[Oid],
+    ) -> Result<(Oid, String, String), SqlError> {
+        let (schema, schema_name, name) =
+            names::creation(self.catalog(), self.search_path(), written)?;
+        if schema == TEMPORARY || !self.any_is_temporary(reads) {
+            return Ok((schema, schema_name, name));
+        }
+        if written.0.len() > 1 {
+            return Err(invalid(
+                "cannot create temporary relation in non-temporary schema",
+            ));
+        }
+        let message = format!("view \"{name}\" will be a temporary view");
+        self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), name))
+    }
+
+    /// Refuses a materialized view that is temporary, or reads something that is.
+    pub(crate) fn check_permanent(&self, view: &TableDesc) -> Result<(), SqlError> {
+        if view.schema == TEMPORARY || self.any_is_temporary(&view.depends) {
+            let message = "materialized views must not use temporary tables or views";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
+    }
+}
