@@ -78,6 +78,7 @@ impl Binder<'_> {
 
     /// Fails for types without an order.
     pub(crate) fn must_order(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
+        crate::types::search::check_ordered(ty.oid)?;
         if matches!(ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,

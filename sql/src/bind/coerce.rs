@@ -451,6 +451,7 @@ fn same_form(a: Oid, b: Oid) -> bool {
         | Oid::REGTYPE
         | Oid::REGPROC
         | Oid::REGNAMESPACE
+        | Oid::REGCONFIG
         | Oid::REGROLE
         | Oid::REGPROCEDURE
         | Oid::REGOPER

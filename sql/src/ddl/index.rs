@@ -24,6 +24,7 @@ pub(crate) struct NewIndex {
 
 /// Refuses columns of types without an order.
 pub(crate) fn check_indexable(column: &ColumnDesc) -> Result<(), SqlError> {
+    crate::types::search::check_ordered(column.ty.oid)?;
     if matches!(column.ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
         return Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,

@@ -38,6 +38,7 @@ pub fn arrow_type(ty: Oid) -> DataType {
         | Oid::REGOPER
         | Oid::REGOPERATOR
         | Oid::REGNAMESPACE
+        | Oid::REGCONFIG
         | Oid::REGROLE => DataType::UInt32,
         Oid::FLOAT4 => DataType::Float32,
         Oid::FLOAT8 => DataType::Float64,

@@ -88,6 +88,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         | Oid::REGPROC
         | Oid::REGPROCEDURE
         | Oid::REGNAMESPACE
+        | Oid::REGCONFIG
         | Oid::REGROLE
         | Oid::REGOPER
         | Oid::REGOPERATOR => Datum::Oid(Oid(u32::from_be_bytes(fixed(bytes)?))),
@@ -245,6 +246,9 @@ pub fn send(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
         Datum::Numeric(v) => v.send(out),
         // a "char" is one byte, also the empty one
         Datum::Text(v) if ty == Oid::CHAR && v.is_empty() => out.push(0),
+        Datum::Text(v) if matches!(ty, Oid::TSVECTOR | Oid::TSQUERY) => {
+            super::search::send(v, ty, out)
+        }
         Datum::Text(v) => out.extend_from_slice(v.as_bytes()),
         Datum::Json(v) => {
             if ty == Oid::JSONB {

@@ -33,6 +33,7 @@ pub mod oid;
 pub mod record;
 mod regclass;
 pub mod registry;
+pub(crate) mod search;
 pub mod sort_key;
 #[cfg(test)]
 pub(crate) mod testing;

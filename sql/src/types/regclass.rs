@@ -6,6 +6,7 @@ use super::datum::Datum;
 use super::io::quote_identifier;
 use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, registry};
+use super::search::Configuration;
 use crate::error::{SqlError, SqlState};
 
 /// Functions that catalog rows name and nothing calls: input and output of types and the like.
@@ -147,6 +148,7 @@ pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option
     };
     Ok(match ty {
         Oid::REGCLASS => relation(text, cx)?,
+        Oid::REGCONFIG => Some(Configuration::named(&last(text)?)?.oid),
         Oid::REGTYPE => type_oid(text),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
         Oid::REGPROC => {
@@ -218,6 +220,11 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         Oid::REGTYPE => {
             if registry().type_info(oid).is_some() {
                 return out.push_str(&super::format_type::bare(oid));
+            }
+        }
+        Oid::REGCONFIG => {
+            if let Ok(configuration) = Configuration::numbered(oid) {
+                return out.push_str(configuration.name);
             }
         }
         Oid::REGNAMESPACE => {

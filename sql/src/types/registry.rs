@@ -280,6 +280,7 @@ impl Function {
             | Oid::REGOPER
             | Oid::REGOPERATOR
             | Oid::REGNAMESPACE
+            | Oid::REGCONFIG
             | Oid::REGROLE
             | Oid::INT2VECTOR
             | Oid::OIDVECTOR => true,

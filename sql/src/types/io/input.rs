@@ -6,7 +6,7 @@ use crate::types::datum::Datum;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{OWN_BLANKS, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{array_io, datetime, json, regclass};
+use crate::types::{array_io, datetime, json, regclass, search};
 
 /// The value of a text; `22P02`, `22007`, `22003` ... with PostgreSQL's wording.
 pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
@@ -60,10 +60,13 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::REGPROC
         | Oid::REGPROCEDURE
         | Oid::REGNAMESPACE
+        | Oid::REGCONFIG
         | Oid::REGROLE
         | Oid::REGOPER
         | Oid::REGOPERATOR => regclass::input(text, ty.oid, cx)?,
         Oid::INT2VECTOR | Oid::OIDVECTOR => array_io::parse_vector(text, ty.oid, cx)?,
+        Oid::TSVECTOR => search::Vector::parse(text)?.value(),
+        Oid::TSQUERY => search::parse_query(text, None)?,
         Oid::VOID => Datum::Null,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array_io::parse(text, info, ty.typmod, cx)?,

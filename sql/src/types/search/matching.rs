@@ -1,0 +1,70 @@
+//! `@@`: whether a document satisfies a query.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::query::{Connective, QueryTree, Term};
+use super::vector::Vector;
+use crate::error::SqlError;
+use crate::interrupt;
+
+impl Term {
+    fn accepts(&self, weight: u8) -> bool {
+        self.weights == 0 || self.weights >> weight & 1 == 1
+    }
+}
+
+impl Vector {
+    /// The positions and weights of each lexeme that a term names.
+    fn found<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = &'a BTreeMap<u16, u8>> {
+        let fits = |lexeme: &str| {
+            lexeme == term.lexeme || (term.is_prefix && lexeme.starts_with(&term.lexeme))
+        };
+        let from = self.lexemes.range::<String, _>(&term.lexeme..);
+        from.map_while(move |(lexeme, places)| fits(lexeme).then_some(places))
+    }
+
+    pub(super) fn satisfies(&self, query: &QueryTree) -> Result<bool, SqlError> {
+        interrupt::check()?;
+        Ok(match query {
+            QueryTree::Term(term) => self
+                .found(term)
+                .any(|places| places.is_empty() || places.values().any(|w| term.accepts(*w))),
+            QueryTree::Not(operand) => !self.satisfies(operand)?,
+            QueryTree::Pair(Connective::And, a, b) => self.satisfies(a)? && self.satisfies(b)?,
+            QueryTree::Pair(Connective::Or, a, b) => self.satisfies(a)? || self.satisfies(b)?,
+            QueryTree::Pair(Connective::Phrase(_), ..) => !self.starts(query)?.0.is_empty(),
+        })
+    }
+
+    /// Where a part of a phrase begins in the document, and how far it reaches from there.
+    fn starts(&self, part: &QueryTree) -> Result<(BTreeSet<usize>, usize), SqlError> {
+        interrupt::check()?;
+        let (connective, left, right) = match part {
+            QueryTree::Term(term) => {
+                let places = self
+                    .found(term)
+                    .flatten()
+                    .filter(|(_, w)| term.accepts(**w));
+                return Ok((places.map(|(at, _)| usize::from(*at)).collect(), 0));
+            }
+            QueryTree::Not(_) => return Err(SqlError::unsupported("! within a phrase")),
+            QueryTree::Pair(connective, left, right) => (connective, left, right),
+        };
+        let ((mut left, left_width), (right, right_width)) =
+            (self.starts(left)?, self.starts(right)?);
+        Ok(match connective {
+            Connective::Phrase(distance) => {
+                let offset = left_width + usize::from(*distance);
+                left.retain(|start| right.contains(&(start + offset)));
+                let width = if left.is_empty() {
+                    0
+                } else {
+                    offset + right_width
+                };
+                (left, width)
+            }
+            Connective::And => (&left & &right, left_width.max(right_width)),
+            Connective::Or => (&left | &right, left_width.max(right_width)),
+        })
+    }
+}

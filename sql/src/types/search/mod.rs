@@ -1,0 +1,17 @@
+//! Text search: `tsvector`, `tsquery`, and the configurations `simple` and `english`.
+//!
+//! Values of both types are held as their canonical text, so equal ones have equal bytes. They have no
+//! order, and no index serves `@@`.
+
+mod configuration;
+mod functions;
+mod matching;
+mod query;
+mod syntax;
+mod tokens;
+mod vector;
+
+pub(super) use configuration::Configuration;
+pub(crate) use functions::check_ordered;
+pub(super) use functions::{SCALARS, parse_query, send};
+pub(super) use vector::Vector;

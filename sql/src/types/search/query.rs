@@ -1,0 +1,298 @@
+//! `tsquery`: its tree, its text, and how stop words fall out of it.
+
+use super::configuration::Configuration;
+use super::syntax::{ValueText, WEIGHTS, quoted};
+use crate::error::{SqlError, SqlState};
+use crate::types::datum::Datum;
+
+/// Operators of one query. Its tree is walked recursively.
+const NODES_MAX: usize = 1_000;
+/// Nested parentheses and negations.
+const DEPTH_MAX: usize = 100;
+/// The largest distance of a phrase, as in PostgreSQL.
+const DISTANCE_MAX: u16 = 16_384;
+
+/// An operator with two operands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Connective {
+    Or,
+    And,
+    /// The right operand follows at this distance.
+    Phrase(u16),
+}
+
+impl Connective {
+    fn precedence(self) -> u8 {
+        match self {
+            Self::Or => 1,
+            Self::And => 2,
+            Self::Phrase(_) => 3,
+        }
+    }
+}
+
+/// A lexeme that is searched for.
+#[derive(Clone, Default)]
+pub(super) struct Term {
+    pub(super) lexeme: String,
+    /// A bit for each weight that counts; 0 for all.
+    pub(super) weights: u8,
+    pub(super) is_prefix: bool,
+}
+
+/// A query that is not empty.
+pub(super) enum QueryTree {
+    Term(Term),
+    Not(Box<Self>),
+    Pair(Connective, Box<Self>, Box<Self>),
+}
+
+/// A `tsquery`, or a part of one.
+#[derive(Default)]
+pub(super) struct TextQuery {
+    /// `None` where there are only stop words.
+    pub(super) tree: Option<QueryTree>,
+    /// The distances of phrases that fell out with stop words, before and behind it. Without a tree both
+    /// are its whole width.
+    gaps: (u16, u16),
+    nodes: usize,
+}
+
+fn too_large() -> SqlError {
+    let detail = format!("A query has at most {NODES_MAX} operators and {DEPTH_MAX} levels.");
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "tsquery is too large").with_detail(detail)
+}
+
+impl TextQuery {
+    /// Reads its text. With a configuration, operands are documents.
+    pub(super) fn parse(
+        text: &str,
+        configuration: Option<&Configuration>,
+    ) -> Result<Self, SqlError> {
+        let mut text = ValueText::new("tsquery", text);
+        if !text.has_more() {
+            return Ok(Self::default());
+        }
+        let mut parser = QueryParser {
+            text,
+            configuration,
+        };
+        let query = parser.operands(1, 0)?;
+        match parser.text.has_more() {
+            true => Err(parser.text.error()),
+            false => Ok(query),
+        }
+    }
+
+    /// The lexemes of a document, each like `model`, as a phrase or joined by AND.
+    pub(super) fn of(
+        document: &str,
+        configuration: &Configuration,
+        model: &Term,
+        is_phrase: bool,
+    ) -> Result<Self, SqlError> {
+        let (mut query, mut last) = (Self::default(), None);
+        configuration.lexemes(document, |lexeme, position| {
+            let connective = match last.replace(position) {
+                Some(last) if is_phrase => Connective::Phrase(position - last),
+                _ => Connective::And,
+            };
+            let term = Self::term(Term { lexeme, ..*model });
+            query = std::mem::take(&mut query).join(connective, term)?;
+            Ok(())
+        })?;
+        Ok(query)
+    }
+
+    fn term(term: Term) -> Self {
+        Self {
+            tree: Some(QueryTree::Term(term)),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn negated(self) -> Self {
+        Self {
+            tree: self.tree.map(|tree| QueryTree::Not(Box::new(tree))),
+            gaps: self.gaps,
+            nodes: self.nodes + 1,
+        }
+    }
+
+    pub(super) fn join(self, connective: Connective, right: Self) -> Result<Self, SqlError> {
+        let nodes = self.nodes + right.nodes + 1;
+        if nodes > NODES_MAX {
+            return Err(too_large());
+        }
+        let (before, behind) = (self.gaps, right.gaps);
+        let distance = match connective {
+            Connective::Phrase(own) => Some((before.1 + own + behind.0).min(DISTANCE_MAX)),
+            _ => None,
+        };
+        let (tree, gaps) = match (self.tree, right.tree) {
+            (None, None) => {
+                let width = distance.unwrap_or(if before == behind { before.0 } else { 0 });
+                (None, (width, width))
+            }
+            (None, right) => (right, (distance.unwrap_or(behind.0), behind.1)),
+            (left, None) => (left, (before.0, distance.unwrap_or(before.1))),
+            (Some(left), Some(right)) => {
+                let connective = distance.map_or(connective, Connective::Phrase);
+                let pair = QueryTree::Pair(connective, Box::new(left), Box::new(right));
+                (
+                    Some(pair),
+                    distance.map_or((0, 0), |_| (before.0, behind.1)),
+                )
+            }
+        };
+        Ok(Self { tree, gaps, nodes })
+    }
+
+    /// Its canonical text.
+    pub(super) fn value(&self) -> Datum {
+        let mut text = String::new();
+        self.tree.iter().for_each(|tree| tree.write(0, &mut text));
+        Datum::text(text)
+    }
+
+    /// Its binary form: the nodes in prefix order, right operands first.
+    pub(super) fn send(&self, out: &mut Vec<u8>) {
+        let (mut left, mut nodes, mut count) = (Vec::from_iter(&self.tree), Vec::new(), 0_u32);
+        while let Some(tree) = left.pop() {
+            count += 1;
+            match tree {
+                QueryTree::Term(term) => {
+                    nodes.extend([1, term.weights, u8::from(term.is_prefix)]);
+                    nodes.extend(term.lexeme.bytes().chain([0]));
+                }
+                QueryTree::Not(operand) => {
+                    nodes.extend([2, 1]);
+                    left.push(operand);
+                }
+                QueryTree::Pair(connective, first, second) => {
+                    match connective {
+                        Connective::And => nodes.extend([2, 2]),
+                        Connective::Or => nodes.extend([2, 3]),
+                        Connective::Phrase(by) => nodes.extend([[2, 4], by.to_be_bytes()].concat()),
+                    }
+                    left.extend([&**first, &**second]);
+                }
+            }
+        }
+        out.extend(count.to_be_bytes().into_iter().chain(nodes));
+    }
+}
+
+impl QueryTree {
+    /// Operators of a lower precedence than `least` stand in parentheses.
+    fn write(&self, least: u8, out: &mut String) {
+        match self {
+            Self::Term(term) => {
+                out.push_str(&quoted(&term.lexeme));
+                out.extend((term.is_prefix || term.weights != 0).then_some(':'));
+                out.extend(term.is_prefix.then_some('*'));
+                let weights = WEIGHTS.iter().enumerate().rev();
+                out.extend(weights.filter_map(|(n, c)| (term.weights >> n & 1 == 1).then_some(c)));
+            }
+            Self::Not(operand) => {
+                out.push('!');
+                operand.write(u8::MAX, out);
+            }
+            Self::Pair(connective, left, right) => {
+                let own = connective.precedence();
+                out.extend((own < least).then_some("( "));
+                left.write(own, out);
+                match connective {
+                    Connective::Or => out.push_str(" | "),
+                    Connective::And => out.push_str(" & "),
+                    Connective::Phrase(1) => out.push_str(" <-> "),
+                    Connective::Phrase(distance) => out.push_str(&format!(" <{distance}> ")),
+                }
+                right.write(
+                    own + u8::from(matches!(connective, Connective::Phrase(_))),
+                    out,
+                );
+                out.extend((own < least).then_some(" )"));
+            }
+        }
+    }
+}
+
+struct QueryParser<'a> {
+    text: ValueText<'a>,
+    configuration: Option<&'a Configuration>,
+}
+
+impl QueryParser<'_> {
+    /// Operands with operators of at least this precedence between them.
+    fn operands(&mut self, least: u8, depth: usize) -> Result<TextQuery, SqlError> {
+        let mut query = self.operand(depth)?;
+        while self.text.has_more() {
+            let connective = match least {
+                ..=1 if self.text.eat('|') => Connective::Or,
+                ..=2 if self.text.eat('&') => Connective::And,
+                ..=3 if self.text.eat('<') => Connective::Phrase(self.distance()?),
+                _ => break,
+            };
+            query = query.join(
+                connective,
+                self.operands(connective.precedence() + 1, depth)?,
+            )?;
+        }
+        Ok(query)
+    }
+
+    /// What follows `<`.
+    fn distance(&mut self) -> Result<u16, SqlError> {
+        let distance = if self.text.eat('-') {
+            1
+        } else {
+            self.text.number()?
+        };
+        if distance > DISTANCE_MAX {
+            let message = format!(
+                "distance in phrase operator must be an integer value between zero and \
+                 {DISTANCE_MAX} inclusive"
+            );
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        self.text
+            .eat('>')
+            .then_some(distance)
+            .ok_or_else(|| self.text.error())
+    }
+
+    fn operand(&mut self, depth: usize) -> Result<TextQuery, SqlError> {
+        if depth > DEPTH_MAX {
+            return Err(too_large());
+        }
+        if self.text.has_more() && self.text.eat('!') {
+            return self.operand(depth + 1).map(TextQuery::negated);
+        }
+        if self.text.eat('(') {
+            let inner = self.operands(1, depth + 1)?;
+            return self
+                .text
+                .eat(')')
+                .then_some(inner)
+                .ok_or_else(|| self.text.error());
+        }
+        let mut term = Term {
+            lexeme: self.text.lexeme(":!&|()<")?,
+            ..Term::default()
+        };
+        if self.text.eat(':') {
+            loop {
+                match self.text.weight() {
+                    Some(weight) => term.weights |= 1 << weight,
+                    None if self.text.eat('*') => term.is_prefix = true,
+                    None => break,
+                }
+            }
+        }
+        match self.configuration {
+            Some(configuration) => TextQuery::of(&term.lexeme, configuration, &term, true),
+            None => Ok(TextQuery::term(term)),
+        }
+    }
+}

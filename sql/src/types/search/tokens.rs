@@ -1,0 +1,148 @@
+//! Cuts a document into the tokens that PostgreSQL's default parser indexes.
+//!
+//! Beside words and numbers it knows hosts, URLs, e-mail addresses, paths and versions. A compound (a
+//! hyphenated word, a URL) is followed by its parts. Tags, entities and protocols are no tokens.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::error::SqlError;
+use crate::interrupt;
+
+/// What a pattern finds.
+#[derive(Clone, Copy)]
+enum Shape {
+    Ignored,
+    /// It is indexed as it is, in lower case.
+    Literal,
+    /// The same, and its second and third group follow it.
+    Url,
+    /// One word, or several with hyphens.
+    Words,
+}
+
+/// The patterns in the order in which they are tried. The first group is the token.
+static PATTERNS: LazyLock<Vec<(Regex, Shape)>> = LazyLock::new(|| {
+    let labels = "[[:alnum:]]+(?:[-_.][[:alnum:]]+)*";
+    let host = format!(r"{labels}\.[[:alpha:]]{{2,}}");
+    let exponent = "[eE][+-]?[0-9]+";
+    let word = r"[0-9]*\p{Alphabetic}[\p{Alphabetic}\p{Mn}0-9]*";
+    let name = "[[:word:]][[:word:]-]*";
+    let step = format!(r"/(?:\.{{1,2}}/|~/)*[.~]?{name}");
+    let more = format!(r"(?:\.{name}|{step})");
+    let tag = r#"</?[[:alpha:]_:][\w:.-]*(?:/|\s(?:[[:alnum:]\s=#/:.&?%~_-]|"[^"]*"|'[^']*')*)?>"#;
+    let patterns = [
+        (
+            r"(?is)(<script\b.*?</script>|<style\b.*?</style>)".into(),
+            Shape::Ignored,
+        ),
+        (
+            format!(r"(?s)({tag}|<!--.*?-->|<(?:![dD]|\?x)[^<>]*>)"),
+            Shape::Ignored,
+        ),
+        (
+            r"(&(?:[[:alpha:]_:][\w:.-]*|#[0-9]+|#[xX][[:xdigit:]]+);)".into(),
+            Shape::Ignored,
+        ),
+        ("([[:alpha:]]+://)".into(), Shape::Ignored),
+        (r"([+-])[0-9]+\.[0-9]+\.[0-9]".into(), Shape::Ignored),
+        (format!("([+-]?[0-9]+{exponent})"), Shape::Literal),
+        (
+            format!(r"({labels}@{host})(?:[^[:alnum:]]|$)"),
+            Shape::Literal,
+        ),
+        (
+            format!(r#"(({host}(?::[0-9]+)?)(/[!-~&&[^"<>\\^`{{|}}]]+))"#),
+            Shape::Url,
+        ),
+        (format!("({host}:[0-9]+)"), Shape::Literal),
+        (format!("({host})(?:[^[:alnum:]]|$)"), Shape::Literal),
+        (r"([0-9]+(?:\.[0-9]+){2,})".into(), Shape::Literal),
+        (
+            format!(r"([+-]?[0-9]+\.[0-9]+(?:{exponent})?|[+-][0-9]+)"),
+            Shape::Literal,
+        ),
+        (
+            format!("([0-9]*[[:alpha:]][[:alnum:]]*{more}+)"),
+            Shape::Literal,
+        ),
+        (
+            format!(r"((?:(?:[0-9]*|\.\.?|~){step}|~{name}){more}*)"),
+            Shape::Literal,
+        ),
+        (r"(\.\.)(?:[\s/]|$)".into(), Shape::Literal),
+        (format!("({word}(?:-{word})*)"), Shape::Words),
+        ("([0-9]+)".into(), Shape::Literal),
+    ];
+    let compiled = |(pattern, shape): &(String, Shape)| {
+        let regex = Regex::new(&format!("^{pattern}"));
+        debug_assert!(regex.is_ok(), "{regex:?}");
+        Some((regex.ok()?, *shape))
+    };
+    patterns.iter().filter_map(compiled).collect()
+});
+
+fn is_alphanumeric(c: char) -> bool {
+    c.is_alphabetic() || c.is_ascii_digit()
+}
+
+/// Calls `take` with each token, and with whether it is a word that dictionaries know.
+pub(super) fn for_each(
+    mut text: &str,
+    mut take: impl FnMut(&str, bool) -> Result<(), SqlError>,
+) -> Result<(), SqlError> {
+    while !text.is_empty() {
+        interrupt::check()?;
+        let length = first(text, &mut take)?;
+        text = text.get(length..).unwrap_or_default();
+    }
+    Ok(())
+}
+
+/// Bytes of the separator with which a text begins: its first character, and what starts no token.
+fn separator(text: &str) -> usize {
+    let starts = |(_, c): &(usize, char)| is_alphanumeric(*c) || "<-+&/".contains(*c);
+    text.char_indices()
+        .skip(1)
+        .find(starts)
+        .map_or(text.len(), |(at, _)| at)
+}
+
+/// Takes what a text begins with; returns its bytes.
+fn first(
+    text: &str,
+    take: &mut impl FnMut(&str, bool) -> Result<(), SqlError>,
+) -> Result<usize, SqlError> {
+    // Most of a document is plain words and blanks.
+    let (plain, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count());
+    if rest.is_empty() || rest.starts_with([' ', ',', '\n']) {
+        if !plain.is_empty() {
+            take(plain, true)?;
+        }
+        return Ok(plain.len() + separator(rest));
+    }
+    let found = PATTERNS.iter().find(|(regex, _)| regex.is_match(text));
+    let Some((groups, shape)) =
+        found.and_then(|(regex, shape)| Some((regex.captures(text)?, shape)))
+    else {
+        return Ok(separator(text));
+    };
+    let group = |n| groups.get(n).map_or("", |group| group.as_str());
+    let token = group(1);
+    match shape {
+        Shape::Ignored => {}
+        Shape::Literal => take(token, false)?,
+        Shape::Url => (1..=3).try_for_each(|n| take(group(n), false))?,
+        Shape::Words => {
+            let is_compound = token.contains('-');
+            for word in std::iter::once(token).chain(token.split('-').filter(|_| is_compound)) {
+                take(word, !word.contains(|c: char| c.is_ascii_digit()))?;
+            }
+            // A hyphen behind a compound is no sign.
+            let has_hyphen = is_compound && text.as_bytes().get(token.len()) == Some(&b'-');
+            return Ok(token.len() + usize::from(has_hyphen));
+        }
+    }
+    Ok(token.len())
+}

@@ -1,0 +1,120 @@
+//! `tsvector`: lexemes with their positions and weights.
+
+use std::collections::BTreeMap;
+
+use super::configuration::Configuration;
+use super::syntax::{ValueText, WEIGHTS, quoted};
+use crate::error::{SqlError, SqlState};
+use crate::interrupt;
+use crate::types::datum::Datum;
+
+/// Later words have this position too. These limits are PostgreSQL's.
+pub(super) const POSITION_MAX: u16 = 16_383;
+/// Positions of one lexeme; later ones are left out.
+const POSITIONS_MAX: usize = 255;
+/// Bytes of all lexemes and positions.
+const BYTES_MAX: usize = (1 << 20) - 1;
+
+/// A `tsvector`.
+#[derive(Default)]
+pub(crate) struct Vector {
+    /// For each lexeme, the weight at each position.
+    pub(super) lexemes: BTreeMap<String, BTreeMap<u16, u8>>,
+    bytes: usize,
+}
+
+impl Vector {
+    /// Reads its text.
+    pub(crate) fn parse(text: &str) -> Result<Self, SqlError> {
+        let (mut vector, mut text) = (Self::default(), ValueText::new("tsvector", text));
+        while text.has_more() {
+            let (lexeme, mut places) = (text.lexeme(":")?, BTreeMap::new());
+            while text.eat(if places.is_empty() { ':' } else { ',' }) {
+                let (position, weight) = (text.number()?, text.weight().unwrap_or(0));
+                if position == 0 || text.peek().is_some_and(|c| c != ',' && !c.is_whitespace()) {
+                    return Err(text.error());
+                }
+                let known = places.entry(position).or_default();
+                *known = weight.max(*known);
+            }
+            vector.add(lexeme, places)?;
+        }
+        Ok(vector)
+    }
+
+    /// That of a document.
+    pub(super) fn of(document: &str, configuration: &Configuration) -> Result<Self, SqlError> {
+        let mut vector = Self::default();
+        configuration.lexemes(document, |lexeme, position| {
+            vector.add(lexeme, [(position, 0)])
+        })?;
+        Ok(vector)
+    }
+
+    fn add(
+        &mut self,
+        lexeme: String,
+        places: impl IntoIterator<Item = (u16, u8)>,
+    ) -> Result<(), SqlError> {
+        interrupt::check()?;
+        if !self.lexemes.contains_key(&lexeme) {
+            self.bytes += lexeme.len();
+        }
+        let known = self.lexemes.entry(lexeme).or_default();
+        let before = known.len();
+        for (position, weight) in places.into_iter().take(POSITIONS_MAX - before) {
+            let known = known.entry(position.min(POSITION_MAX)).or_default();
+            *known = weight.max(*known);
+        }
+        self.bytes += 2 * (known.len() - before);
+        if self.bytes > BYTES_MAX {
+            let message = format!("string is too long for tsvector (max {BYTES_MAX} bytes)");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(())
+    }
+
+    /// Adds another, whose positions follow those of this one.
+    pub(super) fn append(&mut self, other: Self) -> Result<(), SqlError> {
+        let last = self
+            .lexemes
+            .values()
+            .flat_map(BTreeMap::keys)
+            .max()
+            .copied()
+            .unwrap_or(0);
+        for (lexeme, places) in other.lexemes {
+            self.add(
+                lexeme,
+                places.into_iter().map(|(at, weight)| (at + last, weight)),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Its canonical text.
+    pub(crate) fn value(&self) -> Datum {
+        let entries = self.lexemes.iter().map(|(lexeme, places)| {
+            let mut text = quoted(lexeme);
+            for (n, (position, weight)) in places.iter().enumerate() {
+                text.push(if n == 0 { ':' } else { ',' });
+                text.push_str(itoa::Buffer::new().format(*position));
+                text.extend(WEIGHTS.get(usize::from(*weight)).filter(|_| *weight > 0));
+            }
+            text
+        });
+        Datum::text(entries.collect::<Vec<_>>().join(" "))
+    }
+
+    /// Its binary form.
+    pub(super) fn send(&self, out: &mut Vec<u8>) {
+        out.extend(u32::try_from(self.lexemes.len()).unwrap_or(0).to_be_bytes());
+        for (lexeme, places) in &self.lexemes {
+            out.extend(lexeme.bytes().chain([0]));
+            out.extend(u16::try_from(places.len()).unwrap_or(0).to_be_bytes());
+            for (position, weight) in places {
+                out.extend((u16::from(*weight) << 14 | position).to_be_bytes());
+            }
+        }
+    }
+}
