@@ -19,6 +19,17 @@ use crate::room;
 /// Statements of one query string, at most.
 const STATEMENTS_MAX: usize = 1_000_000;
 
+/// What the role `postgres` has. pg_dumpall restates it; there is no other form of ALTER ROLE.
+const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
+    "superuser",
+    "inherit",
+    "createrole",
+    "createdb",
+    "login",
+    "replication",
+    "bypassrls",
+];
+
 /// Parses a query string. Empty statements are dropped; of an empty string nothing is left.
 pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     if sql.contains('\0') {
@@ -415,6 +426,10 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
     if p.eat(&["database"]) {
         return database::create(p);
     }
+    if p.at(&["role", "postgres"]) {
+        rest(p, "CREATE ROLE");
+        return Ok(Statement::CreateFirstRole);
+    }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p, text);
     }
@@ -523,6 +538,15 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["alter"])?;
     if p.eat(&["database"]) {
         return database::alter(p);
+    }
+    if p.eat(&["role", "postgres"]) {
+        p.eat(&["with"]);
+        while FIRST_ROLE_ATTRIBUTES.iter().any(|word| p.eat(&[word])) {}
+        return Ok(if p.finished() {
+            Statement::KeepFirstRole
+        } else {
+            rest(p, "ALTER ROLE")
+        });
     }
     let what = match p.word().unwrap_or("") {
         "table" => {

@@ -116,6 +116,10 @@ pub enum Statement {
     SetSnapshot(String),
     /// CREATE, ALTER or DROP DATABASE, with its name.
     Database(String, DatabaseCommand),
+    /// CREATE ROLE postgres.
+    CreateFirstRole,
+    /// ALTER ROLE postgres, with attributes that it has.
+    KeepFirstRole,
     /// ALTER SCHEMA name OWNER TO role.
     SchemaOwner(Ident, String),
     /// REFRESH MATERIALIZED VIEW.

@@ -179,6 +179,11 @@ impl Session {
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Unlisten(_) => done("UNLISTEN"),
+            Statement::CreateFirstRole => Err(SqlError::new(
+                SqlState::DUPLICATE_OBJECT,
+                "role \"postgres\" already exists",
+            )),
+            Statement::KeepFirstRole => done("ALTER ROLE"),
             Statement::Checkpoint => done("CHECKPOINT"),
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
             Statement::Notify(..) => Err(SqlError::unsupported("NOTIFY")),
