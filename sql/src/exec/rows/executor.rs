@@ -70,7 +70,7 @@ impl Executor {
         })
     }
 
-    /// Counts rows that are held; fails when the statement holds too much.
+    /// Counts rows that are held until the running operator ends; fails when the statement holds too much.
     pub fn hold(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let held = self.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -83,15 +83,6 @@ impl Executor {
             );
         }
         room::counted(held - bytes, held)
-    }
-
-    fn let_go(&self, rows: usize, width: usize) {
-        let bytes = rows.saturating_mul(24 + width * 24);
-        let _ = self
-            .held
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |h| {
-                Some(h.saturating_sub(bytes))
-            });
     }
 
     /// Evaluates an expression whose subqueries have been run.
@@ -118,10 +109,12 @@ impl Executor {
     ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
         Deep::new(async move {
             self.pause().await?;
+            let before = self.held.load(Ordering::Relaxed);
             let rows = self.run_op(plan, outer, wanted).await?;
+            // What the operator held is gone. Its result must fit, and the caller counts it if it keeps it.
+            self.held.fetch_min(before, Ordering::Relaxed);
             self.hold(rows.len(), plan.columns.len())?;
-            // What the operator's inputs held is gone by now; count only results that are alive.
-            self.let_go(rows.len(), plan.columns.len());
+            self.held.fetch_min(before, Ordering::Relaxed);
             Ok(rows)
         })
     }
@@ -447,7 +440,6 @@ impl Executor {
         if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !exact) {
             self.cx.runtime.set_rows_of(scan.table.storage, read);
         }
-        self.let_go(out.len(), plan.columns.len());
         Ok(out)
     }
 }

@@ -169,3 +169,19 @@ async fn errors_keep_their_sqlstate_through_joins() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_that_run_for_each_row_give_their_memory_back() {
+    let mut client = connect(&with_memory(&Db::in_memory(), MIB).await);
+    for inner in [
+        "SELECT a FROM generate_series(1, n) a JOIN generate_series(1, n) b ON a = b",
+        "SELECT a FROM generate_series(1, n) a GROUP BY a",
+        "SELECT rank() OVER (ORDER BY a) FROM generate_series(1, n) a",
+        "SELECT generate_series(1, n) UNION SELECT 1",
+    ] {
+        let sql = format!(
+            "SELECT sum((SELECT max(a) FROM ({inner}) q (a))) FROM generate_series(1, 300) n"
+        );
+        client.check(&sql, "45150\nSELECT 1").await;
+    }
+}
