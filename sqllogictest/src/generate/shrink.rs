@@ -1,5 +1,7 @@
 //! Makes a differing case smaller while the difference stays.
 
+use std::time::{Duration, Instant};
+
 use super::difference::{Kind, Verdict};
 use super::pair::{Pair, Stopped};
 use super::statement::Statement;
@@ -8,6 +10,8 @@ use super::tree::{Part, Role, Tree};
 
 /// Statements that one case may take.
 const TRIALS_MAX: usize = 1_500;
+/// Time that one case may take: each of its statements can run for seconds.
+const TIME_MAX: Duration = Duration::from_secs(60);
 /// Expressions or queries within a node that are tried in its place.
 const INNER_MAX: usize = 10;
 
@@ -31,6 +35,7 @@ pub(super) struct Shrinker<'a> {
     pub(super) pair: &'a mut Pair,
     pub(super) kind: Kind,
     trials: usize,
+    began: Instant,
     /// Each trial needs new tables: the statement changes them, the server is lost with them, or only
     /// the first read of a table differs.
     needs_new_tables: bool,
@@ -42,6 +47,7 @@ impl<'a> Shrinker<'a> {
             pair,
             kind,
             trials: 0,
+            began: Instant::now(),
             needs_new_tables: false,
         }
     }
@@ -56,11 +62,15 @@ impl<'a> Shrinker<'a> {
             let before = case.script().len();
             self.statement(&mut case)?;
             self.tables(&mut case)?;
-            if case.script().len() >= before || self.trials >= TRIALS_MAX {
+            if case.script().len() >= before || self.is_exhausted() {
                 self.pair.build(&case.tables)?.ok();
                 return Ok(case);
             }
         }
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.trials >= TRIALS_MAX || self.began.elapsed() >= TIME_MAX
     }
 
     fn differs(&mut self, tables: &[Table], statement: &Statement) -> Result<bool, Stopped> {
@@ -83,7 +93,7 @@ impl<'a> Shrinker<'a> {
             break;
         }
         let mut index = 0;
-        'nodes: while index < case.statement.tree.size() && self.trials < TRIALS_MAX {
+        'nodes: while index < case.statement.tree.size() && !self.is_exhausted() {
             let node = case.statement.tree.at_mut(index).cloned();
             for smaller in node.iter().flat_map(smaller) {
                 let mut candidate = case.statement.clone();
@@ -115,7 +125,7 @@ impl<'a> Shrinker<'a> {
 
     /// Takes the tables into the case if the difference stays with them.
     fn keeps(&mut self, case: &mut Case, tables: Vec<Table>) -> Result<bool, Stopped> {
-        if self.trials >= TRIALS_MAX || self.pair.build(&tables)?.is_err() {
+        if self.is_exhausted() || self.pair.build(&tables)?.is_err() {
             return Ok(false);
         }
         let is_kept = self.differs(&tables, &case.statement)?;
