@@ -188,6 +188,14 @@ def copy_goes_both_ways(connection):
         assert sorted(copy.rows()) == sorted(rows, key=lambda row: row[0])
 
 
+@check
+def a_named_cursor_is_described_and_fetched(connection: psycopg.Connection) -> None:
+    with connection.transaction(), connection.cursor("py_cursor") as cursor:
+        cursor.execute("SELECT g FROM generate_series(1, %s::int) g", [250])
+        assert [column.name for column in cursor.description] == ["g"]
+        assert list(cursor) == [(g,) for g in range(1, 251)]
+
+
 def clean(connection):
     for letter in "bmptrec":
         connection.execute(f"DROP TABLE IF EXISTS py_{letter}")

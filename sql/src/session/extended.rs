@@ -221,6 +221,10 @@ impl Session {
         name: &str,
     ) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
+            if let Some(cursor) = self.cursors.get(name) {
+                let formats = vec![Format::Text; cursor.columns.len()];
+                return Ok(Some((Arc::clone(&cursor.columns), formats)));
+            }
             self.abort();
             return Err(no_portal(name));
         };
