@@ -72,6 +72,8 @@ pub struct Binder<'a> {
     pub(crate) presences: Presences,
     /// Tables and views that were named, by whatever path; `None` when one of them shows the catalog.
     pub(crate) named: RefCell<Option<BTreeSet<Oid>>>,
+    /// The indexes of the primary keys that let a column stay out of GROUP BY.
+    pub(crate) grouped_keys: BTreeSet<Oid>,
 }
 
 impl<'a> Binder<'a> {
@@ -83,6 +85,7 @@ impl<'a> Binder<'a> {
             next_column: 0,
             next_subquery: 0,
             next_cte: 0,
+            grouped_keys: BTreeSet::new(),
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
             fold: true,

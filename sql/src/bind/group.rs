@@ -13,6 +13,7 @@ use super::select::Item;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::{children_mut, every_expr_mut, window_mut};
 use crate::error::{SqlError, SqlState};
+use crate::types::Oid;
 
 /// Grouping sets, at most.
 const SETS_MAX: usize = 4_096;
@@ -317,7 +318,12 @@ impl Binder<'_> {
             if !level.owns(*id) {
                 return Ok(());
             }
-            if grouping.sets.is_none() && self.depends_on_key(*id, level, grouping) {
+            if grouping.sets.is_none()
+                && let Some(index) = Self::grouped_key(*id, level, grouping)
+            {
+                if self.views == 0 {
+                    self.grouped_keys.insert(index);
+                }
                 let column = self.new_column("dependent", *ty);
                 let key = Expr::Column(*id, *ty);
                 *e = Expr::Column(column.id, column.ty);
@@ -348,29 +354,27 @@ impl Binder<'_> {
         error.map_or(Ok(()), Err)
     }
 
-    /// Whether the primary key of the column's table is among the keys.
-    fn depends_on_key(&self, id: ColId, level: &Level<'_>, grouping: &Grouping) -> bool {
-        level.ns.tables.iter().any(|t| {
-            let Some(table) = &t.table else { return false };
+    /// The index of the primary key of the column's table, if that key is among the keys.
+    fn grouped_key(id: ColId, level: &Level<'_>, grouping: &Grouping) -> Option<Oid> {
+        level.ns.tables.iter().find_map(|t| {
+            let table = t.table.as_ref()?;
             let has = t
                 .columns
                 .iter()
                 .any(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
                 || t.presence.as_ref().is_some_and(|p| p.id() == id);
-            let Some(primary) = table
+            let primary = table
                 .primary_key()
-                .filter(|key| has && key.is_always_unique())
-            else {
-                return false;
-            };
-            primary.columns.iter().all(|k| {
+                .filter(|key| has && key.is_always_unique())?;
+            let is_grouped = primary.columns.iter().all(|k| {
                 let attnum = table.columns.get(k.column).map(|c| c.attnum);
                 t.columns.iter().any(|c| {
                     c.origin.map(|(_, n)| n) == attnum
                         && c.origin.map(|(o, _)| o) == Some(table.oid)
                         && grouping.keys.iter().any(|(e, _)| same(e, &c.expr))
                 })
-            })
+            });
+            is_grouped.then_some(primary.oid)
         })
     }
 

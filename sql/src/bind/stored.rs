@@ -148,16 +148,14 @@ pub fn storable(ty: PgType) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Checks the query of a view and gives it bound and as text that means the same on every search
-/// path and after columns were added: tables with their schemas, stars spelled out.
-pub fn view_text(
-    cx: &BindContext<'_>,
-    sql: &str,
-) -> Result<(super::tree::BoundQuery, String), SqlError> {
+/// Checks the query of a view. Returns the indexes of the primary keys that its GROUP BY needs, and text
+/// that means the same on every search path and after columns were added: tables with their schemas,
+/// stars spelled out.
+pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
     let query = crate::parse::query_text(sql)?;
     let mut binder = Binder::new(cx);
     binder.notes = Some(Vec::new());
-    let bound = binder.query(&query)?;
+    binder.query(&query)?;
     let mut notes = binder.notes.take().unwrap_or_default();
     notes.sort_by_key(|n| std::cmp::Reverse(n.0));
     notes.dedup();
@@ -168,5 +166,6 @@ pub fn view_text(
         }
         chars.splice(start - 1..end - 1, text.chars());
     }
-    Ok((bound, chars.into_iter().collect()))
+    let keys = binder.grouped_keys.into_iter().collect();
+    Ok((keys, chars.into_iter().collect()))
 }

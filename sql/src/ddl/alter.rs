@@ -11,7 +11,7 @@ use crate::catalog::desc::{Relation, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::interp;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
-use crate::types::{Datum, Oid, io};
+use crate::types::{Datum, io};
 
 /// Position of a live column, `42703` if there is none.
 pub(crate) fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
@@ -422,31 +422,8 @@ impl Ddl {
                 using.push(view);
             }
         }
-        if using.is_empty() {
-            return Ok(());
-        }
-        if !cascade {
-            let details: Vec<String> = using
-                .iter()
-                .map(|v| {
-                    format!(
-                        "view {} depends on column {} of table {}",
-                        v.name, name.value, table.name
-                    )
-                })
-                .collect();
-            return Err(SqlError::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!(
-                    "cannot drop column {} of table {} because other objects depend on it",
-                    name.value, table.name
-                ),
-            )
-            .with_detail(details.join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
-        let oids: Vec<Oid> = using.iter().map(|v| v.oid).collect();
-        self.drop_cascaded(&oids)
+        let column = format!("column {} of table {}", name.value, table.name);
+        self.drop_views_of(&column, &using, cascade)
     }
 }
 

@@ -549,6 +549,7 @@ impl Ddl {
             Some(_) => self.constraint_text(table, &index.name),
             None => on.clone(),
         };
+        self.drop_views_of(&dropped, &self.dependent_views(index.oid), cascade)?;
         self.drop_references(table, (&dropped, &on), cascade, |key| {
             key.parent_index == index.oid
         })?;

@@ -71,8 +71,8 @@ impl Ddl {
                     "a materialized view AS OF SYSTEM TIME",
                 ));
             }
-            table.view = Some(reader.view_text(before, text)?);
             table.depends = relations_named(text, before, self.search_path())?;
+            table.view = Some(reader.view_text(before, text, &mut table.depends)?);
             self.check_permanent(&table)?;
             table.is_unpopulated = !create.with_data;
         }

@@ -227,6 +227,31 @@ impl Ddl {
         format!("constraint {name} on table {table}")
     }
 
+    /// Drops the views that need `part` of a table, or fails without `cascade`.
+    pub(crate) fn drop_views_of(
+        &mut self,
+        part: &str,
+        views: &[Arc<TableDesc>],
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        if views.is_empty() {
+            return Ok(());
+        }
+        if !cascade {
+            let details: Vec<_> = views
+                .iter()
+                .map(|view| format!("view {} depends on {part}", view.name))
+                .collect();
+            let message = format!("cannot drop {part} because other objects depend on it");
+            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
+            return Err(error
+                .with_detail(details.join("\n"))
+                .with_hint(CASCADE_HINT));
+        }
+        let oids: Vec<Oid> = views.iter().map(|view| view.oid).collect();
+        self.drop_cascaded(&oids)
+    }
+
     /// Drops the foreign keys that need a part of `parent`, or fails without `cascade`. `dropped` is what
     /// the statement drops, `on` what they depend on.
     pub(crate) fn drop_references(

@@ -20,7 +20,7 @@ impl Ddl {
         create: &CreateView,
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE VIEW";
-        let depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
+        let mut depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
         let (schema, schema_name, name) = self.place_of_view(&create.name, &depends)?;
         let existing = self.change.relation_in(schema, &name);
         let replaced = match existing {
@@ -61,7 +61,9 @@ impl Ddl {
                 format!("infinite recursion detected in rules for relation \"{name}\""),
             ));
         }
-        let text = self.runner.view_text(&catalog, &create.query_text)?;
+        let text = self
+            .runner
+            .view_text(&catalog, &create.query_text, &mut depends)?;
         self.change.put_table(TableDesc {
             oid,
             name,

@@ -244,7 +244,14 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
         let rule = derived_oid(table.oid, 0);
         edges.push((PG_REWRITE, rule, 0, PG_CLASS, table.oid, 0, "i"));
         for read in &table.depends {
-            edges.push((PG_REWRITE, rule, 0, PG_CLASS, *read, 0, "n"));
+            let tables = table.depends.iter().filter_map(|oid| s.tables.get(oid));
+            let key = tables
+                .filter_map(|t| t.primary_key())
+                .find(|key| key.oid == *read);
+            edges.push(match key.and_then(|key| key.constraint) {
+                Some(key) => (PG_REWRITE, rule, 0, PG_CONSTRAINT, key, 0, "n"),
+                None => (PG_REWRITE, rule, 0, PG_CLASS, *read, 0, "n"),
+            });
         }
     }
     for (_, column) in table.live_columns() {

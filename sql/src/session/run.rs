@@ -121,11 +121,12 @@ impl Runner {
         })
     }
 
-    /// The query of a view as it is to be stored.
+    /// The query of a view as it is to be stored. The keys that it needs are added to `depends`.
     pub(crate) fn view_text(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
+        depends: &mut Vec<Oid>,
     ) -> Result<String, SqlError> {
         let eval = self.eval(catalog);
         let cx = BindContext {
@@ -135,7 +136,9 @@ impl Runner {
             eval: eval.as_ref(),
             virtual_table,
         };
-        crate::bind::view_text(&cx, sql).map(|(_, text)| text)
+        let (keys, text) = crate::bind::view_text(&cx, sql)?;
+        depends.extend(keys);
+        Ok(text)
     }
 
     /// Runs an internal statement and gives all of its rows.
