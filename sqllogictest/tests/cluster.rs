@@ -6,6 +6,8 @@ mod advisory;
 mod batches;
 #[path = "cluster/clock.rs"]
 mod clock;
+#[path = "cluster/databases.rs"]
+mod databases;
 #[path = "cluster/faults.rs"]
 mod faults;
 #[path = "cluster/growth.rs"]

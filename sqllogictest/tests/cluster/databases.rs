@@ -1,0 +1,102 @@
+//! Databases, temporary tables and foreign keys with sessions on different nodes.
+
+use std::thread;
+
+use pontoon_sqllogictest::wire::{Address, Client, WireError};
+
+use super::Cluster;
+
+fn connect(cluster: &Cluster, node: usize, database: &str) -> Result<Client, WireError> {
+    Client::connect(&Address {
+        database: database.to_owned(),
+        ..cluster.nodes[node].address()
+    })
+}
+
+/// The SQLSTATE, or the last value.
+fn answer(client: &mut Client, sql: &str) -> String {
+    match client.scalar(sql) {
+        Ok(value) => value.unwrap_or_default(),
+        Err(error) => error.code().unwrap_or("closed").to_owned(),
+    }
+}
+
+#[test]
+fn a_database_is_used_copied_and_dropped_from_any_node() {
+    let cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    let mut admin = cluster.client(0);
+    admin.simple("CREATE DATABASE a").unwrap();
+    let [mut one, mut two] = [1, 2].map(|node| connect(&cluster, node, "a").unwrap());
+    one.simple("CREATE TABLE t (id serial PRIMARY KEY)")
+        .unwrap();
+    for client in [&mut one, &mut two] {
+        client.simple("INSERT INTO t DEFAULT VALUES").unwrap();
+    }
+    let covers = "SELECT last_value >= (SELECT max(id) FROM t) FROM t_id_seq";
+    assert_eq!(answer(&mut one, covers), "t");
+    assert_eq!(answer(&mut admin, "SELECT * FROM t"), "42P01");
+    let lock = "SELECT pg_try_advisory_lock(1)";
+    assert_eq!(
+        [&mut admin, &mut one, &mut two].map(|c| answer(c, lock)),
+        ["t", "t", "f"]
+    );
+    for (client, rows) in [(&mut one, 50_000), (&mut two, 3)] {
+        let fill = format!("CREATE TEMP TABLE mine AS SELECT generate_series(1, {rows}) AS n");
+        client.simple(&fill).unwrap();
+        let count = "SELECT count(*) FROM mine a JOIN mine b USING (n)";
+        assert_eq!(answer(client, count), rows.to_string());
+    }
+    assert_eq!(answer(&mut admin, "DROP DATABASE a"), "55006");
+    drop((one, two));
+    admin.simple("CREATE DATABASE b TEMPLATE a").unwrap();
+    let [mut old, mut copy] = ["a", "b"].map(|name| connect(&cluster, 2, name).unwrap());
+    copy.simple("INSERT INTO t DEFAULT VALUES").unwrap();
+    assert_eq!(answer(&mut old, "SELECT count(*) FROM t"), "2");
+    assert_eq!(answer(&mut old, "SELECT * FROM mine"), "42P01");
+    old.simple("BEGIN; CREATE TABLE late ()").unwrap();
+    admin.simple("DROP DATABASE a WITH (FORCE)").unwrap();
+    assert!(old.simple("COMMIT").is_err());
+    let refused = connect(&cluster, 1, "a").err().unwrap();
+    assert_eq!(refused.code(), Some("3D000"));
+    assert_eq!(answer(&mut copy, "SELECT count(*) FROM t"), "3");
+}
+
+#[test]
+fn parents_and_children_written_from_all_nodes_leave_no_orphan() {
+    const PARENTS: usize = 60;
+    let cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    let mut admin = cluster.client(0);
+    let tables = format!(
+        "CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (p int REFERENCES p ON DELETE CASCADE);
+         INSERT INTO p SELECT generate_series(1, {PARENTS})"
+    );
+    admin.simple(&tables).unwrap();
+    admin
+        .simple("ALTER TABLE p SPLIT AT VALUES (0), (1000)")
+        .unwrap();
+    let insert = "INSERT INTO c SELECT min(id) FROM p";
+    let delete = "DELETE FROM p WHERE id = (SELECT min(id) FROM p)";
+    let work = [
+        (insert, "repeatable read"),
+        (insert, "read committed"),
+        (delete, "read committed"),
+    ];
+    thread::scope(|scope| {
+        for (node, (sql, level)) in work.into_iter().enumerate() {
+            let mut client = cluster.client(node);
+            scope.spawn(move || {
+                client
+                    .simple(&format!("SET default_transaction_isolation = '{level}'"))
+                    .unwrap();
+                while answer(&mut client, "SELECT count(*) FROM p") != "0" {
+                    if let Err(error) = client.simple(sql) {
+                        assert_eq!((sql, error.code()), (insert, Some("23503")));
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(answer(&mut admin, "SELECT count(p) FROM c"), "0");
+}

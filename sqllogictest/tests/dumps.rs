@@ -1,0 +1,114 @@
+//! PostgreSQL's own pg_dump, pg_dumpall and pg_restore move a database between Pontoon and PostgreSQL.
+//!
+//! PostgreSQL judges: what comes back to it must dump as the original does.
+
+use std::process::Command;
+
+use pontoon_sqllogictest::server::{Engine, Server, postgres_program};
+
+const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/dumps/shop.sql");
+/// Pontoon keeps the text of a view and PostgreSQL its tree, so views are compared by their rows.
+const VIEWS: &str = "SELECT * FROM a_summary FULL JOIN names ON name = buyer ORDER BY name";
+
+/// Runs one of PostgreSQL's programs; returns its output and its messages.
+fn try_program(name: &str, server: &Server, database: &str, args: &[&str]) -> (String, String) {
+    let output = Command::new(postgres_program(name))
+        .args(["-h", "127.0.0.1", "-U", "postgres", "-p"])
+        .arg(server.address().port.to_string())
+        .args(args)
+        .envs([
+            ("PGDATABASE", database),
+            ("PGCLIENTENCODING", "UTF8"),
+            ("PSQLRC", "/dev/null"),
+            ("LC_ALL", "C"),
+        ])
+        .output()
+        .unwrap();
+    let [out, messages] = [output.stdout, output.stderr].map(|b| String::from_utf8(b).unwrap());
+    assert!(output.status.success(), "{name} {args:?}: {messages}");
+    (out, messages)
+}
+
+/// The same for a program that must have nothing to complain of.
+fn program(name: &str, server: &Server, database: &str, args: &[&str]) -> String {
+    let (out, messages) = try_program(name, server, database, args);
+    assert_eq!(messages, "", "{name} {args:?}");
+    out
+}
+
+fn with_shop(engine: Engine) -> Server {
+    let server = Server::start(engine).unwrap();
+    program("createdb", &server, "postgres", &["shop"]);
+    program("psql", &server, "shop", &["-f", SHOP]);
+    server
+}
+
+/// Definitions, rows and positions of sequences as sorted lines, and the rows of the views.
+fn contents(server: &Server, database: &str) -> Vec<String> {
+    let text = program("pg_dump", server, database, &["-T", "spending"])
+        + &program("psql", server, database, &["-c", VIEWS]);
+    // These two lines hold a random key.
+    let lines = text.lines().filter(|line| !line.contains("restrict "));
+    let mut lines: Vec<String> = lines.map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+fn transfer(format: &str, (source, from): (&Server, &str), (target, to): (&Server, &str)) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("dump");
+    let path = path.to_str().unwrap();
+    let jobs = if format == "directory" { "-j2" } else { "-j1" };
+    program("pg_dump", source, from, &["-F", format, jobs, "-f", path]);
+    program("createdb", target, "postgres", &[to]);
+    match format {
+        "plain" => program("psql", target, to, &["-f", path]),
+        "custom" => program(
+            "pg_restore",
+            target,
+            to,
+            &["--single-transaction", "-d", to, path],
+        ),
+        _ => program("pg_restore", target, to, &[jobs, "-d", to, path]),
+    };
+}
+
+#[test]
+fn a_database_goes_both_ways_in_every_format() {
+    let (postgres, pontoon) = (with_shop(Engine::Postgres), with_shop(Engine::Pontoon));
+    let original = contents(&postgres, "shop");
+    for format in ["plain", "custom", "directory"] {
+        let [out, first, second, back] =
+            ["out", "first", "second", "back"].map(|step| format!("{format}_{step}"));
+        transfer(format, (&pontoon, "shop"), (&postgres, &out));
+        assert_eq!(contents(&postgres, &out), original, "{out}");
+        transfer(format, (&postgres, "shop"), (&pontoon, &first));
+        transfer(format, (&pontoon, &first), (&pontoon, &second));
+        transfer(format, (&pontoon, &second), (&postgres, &back));
+        assert_eq!(contents(&postgres, &back), original, "{back}");
+    }
+}
+
+#[test]
+fn all_databases_go_both_ways() {
+    let mut source = with_shop(Engine::Postgres);
+    let setting = "ALTER DATABASE shop SET lock_timeout = '7s'";
+    program("psql", &source, "postgres", &["-c", setting]);
+    let original = contents(&source, "shop");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    for engine in [Engine::Pontoon, Engine::Pontoon, Engine::Postgres] {
+        program("pg_dumpall", &source, "postgres", &["-f", path]);
+        source = Server::start(engine).unwrap();
+        let (_, messages) = try_program("psql", &source, "postgres", &["-f", path]);
+        // Every restore of pg_dumpall reports that one.
+        let expected = "role \"postgres\" already exists";
+        assert!(
+            messages.lines().all(|line| line.ends_with(expected)),
+            "{messages}"
+        );
+        let shown = program("psql", &source, "shop", &["-Atc", "SHOW lock_timeout"]);
+        assert_eq!(shown, "7s\n");
+    }
+    assert_eq!(contents(&source, "shop"), original);
+}

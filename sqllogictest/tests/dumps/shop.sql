@@ -1,0 +1,40 @@
+-- One of each kind of object that a dump of Pontoon holds.
+CREATE SCHEMA "Back Office";
+COMMENT ON SCHEMA "Back Office" IS 'it''s internal';
+CREATE SEQUENCE "Back Office".ticket START 100 INCREMENT 5;
+CREATE SEQUENCE unused AS smallint CYCLE;
+CREATE TABLE customer (
+    id serial PRIMARY KEY,
+    gone int,
+    name varchar(40) NOT NULL UNIQUE CHECK (name <> ''),
+    sponsor int REFERENCES customer ON DELETE SET NULL,
+    tags text[] DEFAULT '{}',
+    profile jsonb,
+    since timestamptz DEFAULT now()
+) WITH (fillfactor = 70);
+ALTER TABLE customer DROP gone;
+CREATE TABLE "Back Office"."order" (
+    id bigint GENERATED ALWAYS AS IDENTITY (START 10) PRIMARY KEY,
+    customer int NOT NULL,
+    ticket int DEFAULT nextval('"Back Office".ticket') UNIQUE DEFERRABLE,
+    net numeric(8, 2),
+    gross numeric GENERATED ALWAYS AS (net * 1.19) STORED,
+    CONSTRAINT buyer FOREIGN KEY (customer) REFERENCES customer ON UPDATE CASCADE INITIALLY DEFERRED
+);
+CREATE TABLE log (customer int, code char(4), data bytea, took interval, ratio float8, tag uuid, day date);
+CREATE INDEX newest ON log (day DESC, code) INCLUDE (ratio);
+INSERT INTO customer (name, sponsor, tags, profile, since) VALUES
+    ('Zoë', 2, '{a,"b c",NULL}', '{"k": [1, 2.50]}', '2020-02-29 12:00:00.5+01'),
+    (E'tab\t\\.\nline', NULL, DEFAULT, NULL, 'infinity');
+INSERT INTO "Back Office"."order" (customer, net) VALUES (1, 10), (2, 0.05), (1, NULL);
+INSERT INTO log VALUES (9, 'a', '\x00ff', '1 mon -2 days 3 s', 0.1, md5('')::uuid, '0044-03-15 BC');
+ALTER TABLE log ADD FOREIGN KEY (customer) REFERENCES customer NOT VALID, ADD CHECK (ratio > 1) NOT VALID;
+CREATE VIEW spending (buyer, total) AS
+    SELECT c.name, sum(net) FROM customer c JOIN "Back Office"."order" o ON o.customer = c.id GROUP BY c.id;
+CREATE VIEW a_summary AS SELECT * FROM spending WHERE total > 1;
+CREATE MATERIALIZED VIEW names AS SELECT name FROM customer;
+CREATE UNIQUE INDEX ON names (name);
+COMMENT ON TABLE customer IS 'buyers';
+COMMENT ON COLUMN customer.name IS 'as on invoices';
+COMMENT ON INDEX newest IS 'for reports';
+COMMENT ON CONSTRAINT buyer ON "Back Office"."order" IS 'checked late';
