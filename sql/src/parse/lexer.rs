@@ -173,7 +173,14 @@ impl Lexer<'_> {
             }
             'n' | 'N' if next == Some('\'') => {
                 self.at += 1;
-                self.quoted(start, false)?
+                // Its type is `character`, which changes a value only if that ends in blanks. Any other
+                // stays a literal without a type, which a column of any type accepts.
+                match self.quoted(start, false)? {
+                    Token::SingleQuotedString(s) if s.ends_with(' ') => {
+                        Token::NationalStringLiteral(s)
+                    }
+                    other => other,
+                }
             }
             'b' | 'B' if next == Some('\'') => {
                 self.at += 1;

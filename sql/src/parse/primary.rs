@@ -111,6 +111,18 @@ pub(super) fn primary(p: &mut Parser<'_>) -> Parse<Expr> {
             p.advance_token();
             Ok(value(Value::SingleQuotedByteStringLiteral(s.clone())))
         }
+        Token::NationalStringLiteral(s) => {
+            p.advance_token();
+            Ok(Expr::TypedString(TypedString {
+                data_type: super::type_name::named(
+                    "bpchar",
+                    &Ident::with_span(token.span, "n"),
+                    Vec::new(),
+                ),
+                value: Value::SingleQuotedString(s.clone()).with_span(token.span),
+                uses_odbc_syntax: false,
+            }))
+        }
         Token::HexStringLiteral(s) => {
             p.advance_token();
             Ok(value(Value::HexStringLiteral(s.clone())))
@@ -176,7 +188,14 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
         return Ok(None);
     }
     let parsed = p.maybe_parse(|p| {
-        let ty = super::type_name::simple_type(p)?;
+        let mut ty = super::type_name::simple_type(p)?;
+        // `char` without a length is `char(1)` everywhere but here.
+        if matches!(word, "character" | "char" | "nchar" | "national")
+            && p.get_current_token().token != Token::RParen
+            && let DataType::Custom(_, length) = &mut ty
+        {
+            length.clear();
+        }
         let token = p.peek_token_ref().clone();
         match token.token {
             Token::SingleQuotedString(s) => {

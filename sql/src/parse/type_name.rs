@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Cursor, Parse};
 use super::keywords;
 
-fn named(name: &str, like: &Ident, modifiers: Vec<String>) -> DataType {
+pub(super) fn named(name: &str, like: &Ident, modifiers: Vec<String>) -> DataType {
     let ident = Ident {
         value: name.to_owned(),
         quote_style: None,
