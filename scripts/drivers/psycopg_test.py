@@ -191,7 +191,7 @@ def copy_goes_both_ways(connection):
 @check
 def a_named_cursor_is_described_and_fetched(connection: psycopg.Connection) -> None:
     with connection.transaction(), connection.cursor("py_cursor") as cursor:
-        cursor.execute("SELECT g FROM generate_series(1, %s::int) g", [250])
+        cursor.execute("SELECT g FROM generate_series(1, 250) g")
         assert [column.name for column in cursor.description] == ["g"]
         assert list(cursor) == [(g,) for g in range(1, 251)]
 
