@@ -23,9 +23,9 @@ use crate::txn::{
 
 const PARENT_TABLE: u32 = 2;
 const CHILD_TABLE: u32 = 6;
-const PARENTS: u8 = 2;
+const PARENTS: u8 = 4;
 const CLIENTS: u64 = 6;
-const WORK: Duration = Duration::from_secs(4);
+const WORK: Duration = Duration::from_secs(6);
 /// A client gives up on an operation after so long.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How often the healed cluster is asked for its rows.
@@ -118,7 +118,7 @@ impl Referrer {
         let txn = self.begin().await?;
         let parent = self.rng.random_range(0..PARENTS);
         let exists = self.audit(&txn, parent).await?;
-        if exists && self.rng.random_bool(0.3) {
+        if exists && self.rng.random_bool(0.5) {
             return self.remove_parent(&txn, parent).await;
         }
         let row = key(PARENT_TABLE, &[parent]);
