@@ -248,7 +248,8 @@ async fn grouped(
             args.push(VectorExpr::new(Arc::clone(&evaluator), next()?, form));
         }
         if args.is_empty() {
-            args.push(lit(1_i64));
+            // DataFusion repeats the argument of count(*) for each row; a boolean takes one bit.
+            args.push(lit(true));
         }
         filters.push(match &call.filter {
             Some(_) => Some(VectorExpr::new(Arc::clone(&evaluator), next()?, Form::Mask)),

@@ -153,6 +153,24 @@ fn numeric(bytes: &[u8]) -> Result<Numeric> {
     Numeric::from_bytes(bytes).ok_or_else(|| into_datafusion(damaged()))
 }
 
+/// The exact sum. The upper and lower halves of the numbers are added apart, without a sign or a carry,
+/// so that the loop is vectorized.
+fn total_of(integers: &[i64]) -> i128 {
+    const BIAS: u64 = 1 << 63;
+    /// So many halves cannot leave 64 bits.
+    const HALVES_MAX: usize = u32::MAX as usize;
+    let part_total = |part: &[i64]| {
+        let (mut upper, mut lower) = (0_u64, 0_u64);
+        for integer in part {
+            let biased = integer.cast_unsigned() ^ BIAS;
+            upper += biased >> 32;
+            lower += biased & u64::from(u32::MAX);
+        }
+        (i128::from(upper) << 32) + i128::from(lower) - i128::from(BIAS) * part.len() as i128
+    };
+    integers.chunks(HALVES_MAX).map(part_total).sum()
+}
+
 /// Without groups.
 #[derive(Debug)]
 struct One {
@@ -169,10 +187,9 @@ impl Accumulator for One {
         if let Some(integers) = array.as_primitive_opt::<Int64Type>()
             && integers.null_count() == 0
         {
-            let total: i128 = integers.values().iter().map(|v| i128::from(*v)).sum();
             if !integers.is_empty() {
                 let total = Numeric::Small {
-                    unscaled: total,
+                    unscaled: total_of(integers.values()),
                     scale: 0,
                 };
                 self.sum.merge(&total, integers.len() as u64);
@@ -298,5 +315,22 @@ impl GroupsAccumulator for Many {
 
     fn size(&self) -> usize {
         self.sums.capacity() * size_of::<NumericSum>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::total_of;
+
+    #[test]
+    fn sums_of_halves_are_exact() {
+        let edges = [i64::MIN, -(1 << 32), -1, 0, 1, (1 << 32) - 1, i64::MAX];
+        for (a, b) in edges.iter().flat_map(|a| edges.map(|b| (*a, b))) {
+            for times in [0, 1, 1_001] {
+                let integers = [a, a, b].repeat(times);
+                let exact: i128 = integers.iter().copied().map(i128::from).sum();
+                assert_eq!(total_of(&integers), exact, "{a}, {b}, {times} times");
+            }
+        }
     }
 }
