@@ -191,9 +191,16 @@ def copy_goes_both_ways(connection):
 @check
 def a_named_cursor_is_described_and_fetched(connection: psycopg.Connection) -> None:
     with connection.transaction(), connection.cursor("py_cursor") as cursor:
-        cursor.execute("SELECT g FROM generate_series(1, 250) g")
+        cursor.execute("SELECT g FROM generate_series(1, %s::int) g", [250])
         assert [column.name for column in cursor.description] == ["g"]
         assert list(cursor) == [(g,) for g in range(1, 251)]
+
+
+@check
+def explain_takes_parameters(connection: psycopg.Connection) -> None:
+    query = "EXPLAIN ANALYZE SELECT g FROM generate_series(1, %s::int) g"
+    plan = connection.execute(query, [137]).fetchall()
+    assert any("137" in line for (line,) in plan), plan
 
 
 def clean(connection):

@@ -131,7 +131,12 @@ impl Cursor {
 
 impl Session {
     /// DECLARE CURSOR.
-    pub(crate) async fn declare(&mut self, declare: &DeclareCursor) -> Result<Outcome, SqlError> {
+    pub(crate) async fn declare(
+        &mut self,
+        declare: &DeclareCursor,
+        work: &Work<'_>,
+        params: Arc<[Datum]>,
+    ) -> Result<Outcome, SqlError> {
         if !declare.hold {
             self.inside_block("DECLARE CURSOR")?;
         }
@@ -147,7 +152,7 @@ impl Session {
         let statement = Statement::Query(declare.query.clone());
         self.without_deadline();
         let outcome = self
-            .run_bound(&Work::Fresh(&statement), Arc::from([]), false)
+            .run_bound(&work.inner(&statement), params, false)
             .await?;
         let Outcome::Rows {
             columns, source, ..

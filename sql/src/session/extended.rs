@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::ahead::Next;
 use super::api::{Format, Outcome, StatementDescription, WireValue};
-use super::prepared::{Prepared, is_bindable};
+use super::prepared::{Prepared, inner_with_parameters, is_bindable};
 use super::session::{Session, Work};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
@@ -93,10 +93,22 @@ impl Session {
         parsed: Arc<Parsed>,
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
-        if !is_bindable(&parsed.statement) {
-            let output = self.utility_columns(&parsed.statement);
-            return Ok(Prepared::utility(parsed, output));
+        if is_bindable(&parsed.statement) {
+            return self.bind_first(parsed, types).await;
         }
+        let inner = match inner_with_parameters(&parsed).map(Arc::new) {
+            Some(inner) => Some(self.bind_first(inner, types).await?),
+            None => None,
+        };
+        let output = self.utility_columns(&parsed.statement);
+        Ok(Prepared::utility(parsed, output, inner))
+    }
+
+    async fn bind_first(
+        &mut self,
+        parsed: Arc<Parsed>,
+        types: &[Oid],
+    ) -> Result<Prepared, SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
         let types = Self::declared(types);
         let prepared = Prepared::bindable(Arc::clone(&parsed), &types, &runner, &catalog)?;

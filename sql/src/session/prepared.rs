@@ -25,6 +25,8 @@ pub(crate) struct Prepared {
     pub(crate) params: Vec<Oid>,
     /// Columns of the result.
     pub(crate) output: Option<Arc<[OutputColumn]>>,
+    /// The statement inside DECLARE or EXPLAIN, which takes the parameters.
+    pub(crate) inner: Option<Arc<Prepared>>,
     cache: Mutex<Option<Cached>>,
 }
 
@@ -36,13 +38,39 @@ pub(crate) fn is_bindable(statement: &Statement) -> bool {
     )
 }
 
+/// The statement inside DECLARE or EXPLAIN, if it may have parameters.
+pub(crate) fn inner_with_parameters(parsed: &Parsed) -> Option<Parsed> {
+    if !parsed.text.contains('$') {
+        return None;
+    }
+    let statement = match &parsed.statement {
+        Statement::Declare(declare) => Statement::Query(declare.query.clone()),
+        Statement::Explain(explain) if is_bindable(&explain.statement) => explain.statement.clone(),
+        _ => return None,
+    };
+    Some(Parsed {
+        text: Arc::clone(&parsed.text),
+        statement,
+        as_of: parsed.as_of.clone(),
+        offset: parsed.offset,
+        notices: Vec::new(),
+    })
+}
+
 impl Prepared {
     /// A statement that is not the binder's; `output` is what it shows.
-    pub(crate) fn utility(parsed: Arc<Parsed>, output: Option<Arc<[OutputColumn]>>) -> Self {
+    pub(crate) fn utility(
+        parsed: Arc<Parsed>,
+        output: Option<Arc<[OutputColumn]>>,
+        inner: Option<Self>,
+    ) -> Self {
         Self {
             parsed,
-            params: Vec::new(),
+            params: inner
+                .as_ref()
+                .map_or_else(Vec::new, |inner| inner.params.clone()),
             output,
+            inner: inner.map(Arc::new),
             cache: Mutex::new(None),
         }
     }
@@ -67,6 +95,7 @@ impl Prepared {
             parsed,
             params,
             output,
+            inner: None,
             cache: Mutex::new(Some(cached)),
         })
     }

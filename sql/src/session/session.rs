@@ -52,6 +52,15 @@ pub(crate) enum Work<'a> {
 }
 
 impl Work<'_> {
+    /// The work for `statement`, which stands inside this DECLARE or EXPLAIN.
+    pub(super) fn inner<'s>(&self, statement: &'s Statement) -> Work<'s> {
+        let prepared = match self {
+            Self::Fresh(_) => None,
+            Self::Prepared(prepared) => prepared.inner.clone(),
+        };
+        prepared.map_or(Work::Fresh(statement), Work::Prepared)
+    }
+
     pub(super) fn bound(
         &self,
         runner: &Runner,

@@ -161,11 +161,11 @@ impl Session {
             Statement::Prepare(prepare) => self.prepare_sql(prepare).await,
             Statement::Execute(execute) => self.execute_sql(execute, alone).await,
             Statement::Deallocate(name) => self.deallocate(name.as_deref()),
-            Statement::Declare(declare) => self.declare(declare).await,
+            Statement::Declare(declare) => self.declare(declare, &work, params).await,
             Statement::Fetch(fetch) => self.fetch(fetch).await,
             Statement::Close(name) => self.close_cursor(name.as_deref()),
             Statement::Copy(copy) => self.copy(copy, alone).await,
-            Statement::Explain(explain) => self.explain(explain).await,
+            Statement::Explain(explain) => self.explain(explain, &work, params).await,
             Statement::Vacuum(tables) => {
                 self.outside_block("VACUUM")?;
                 self.check_tables(tables).await?;
@@ -378,7 +378,12 @@ impl Session {
         }
     }
 
-    async fn explain(&mut self, explain: &Explain) -> Result<Outcome, SqlError> {
+    async fn explain(
+        &mut self,
+        explain: &Explain,
+        work: &Work<'_>,
+        mut params: Arc<[Datum]>,
+    ) -> Result<Outcome, SqlError> {
         let mut options = ExplainOptions::default();
         for (name, value) in &explain.options {
             let on = match value.as_deref() {
@@ -403,7 +408,7 @@ impl Session {
                 }
             }
         }
-        let (inner, params, prepared);
+        let (inner, prepared);
         match &explain.statement {
             Statement::Execute(execute) => {
                 prepared = self.statement_named(&execute.name)?;
@@ -413,10 +418,7 @@ impl Session {
                     return Err(SqlError::unsupported("EXPLAIN of this statement"));
                 }
             }
-            statement if is_bindable(statement) => {
-                params = Arc::from([]);
-                inner = Work::Fresh(statement);
-            }
+            statement if is_bindable(statement) => inner = work.inner(statement),
             _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
         }
         let (txn, catalog) = self.begin_work().await?;
