@@ -25,6 +25,11 @@
 //! messages are late and lost all the time. The seeds are dealt out to a few test cases, so that a runner
 //! of tests uses every core.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the simulator drives tokio's paused clock"
+)]
+
 mod check;
 mod clients;
 mod cluster;
@@ -102,7 +107,11 @@ const ONE_SPLIT: Shape = Shape {
 };
 
 fn run_shard(shard: u64) {
-    let shape = if shard % 2 == 0 { THREE } else { THREE_SPLIT };
+    let shape = if shard.is_multiple_of(2) {
+        THREE
+    } else {
+        THREE_SPLIT
+    };
     run_seeds(shape, seeds(shard));
 }
 
