@@ -32,6 +32,8 @@ pub(crate) enum Fault {
     IgnoresRemovals,
     /// The commit that removes a parent does not validate that it has no new children.
     IgnoresChildren,
+    /// A change of the bounds does not wait for another one.
+    OverlapsSplits,
 }
 
 /// The fault that something has, if any.

@@ -33,6 +33,9 @@ use crate::timestamp::Timestamp;
 /// How often to look whether new bounds are applied.
 const APPLY_WAIT: Duration = Duration::from_millis(1);
 
+/// The key that every change of the bounds latches for writing. No row has it.
+const BOUNDS_LATCH: Bytes = Bytes::new();
+
 /// A range that is frozen, as its leader describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Absorbable {
@@ -225,6 +228,9 @@ impl Replica {
     }
 
     /// Waits until nothing is under way in the range, and keeps it so.
+    ///
+    /// Invariant: at most one change of the bounds is between evaluation and apply. The read latch on
+    /// the span excludes writers only; [`BOUNDS_LATCH`] excludes other changes.
     async fn alone(&self) -> Result<(LatchGuard, Leadership), Refusal> {
         if self.leadership().is_none() {
             self.lead().await?;
@@ -237,8 +243,15 @@ impl Replica {
             .load(std::sync::atomic::Ordering::Relaxed);
         #[cfg(not(test))]
         let waits = true;
+        #[cfg(test)]
+        let takes_turns = !self
+            .state()
+            .planted
+            .has(super::planted::Fault::OverlapsSplits);
+        #[cfg(not(test))]
+        let takes_turns = true;
         let latches = LatchRequest {
-            writes: Arc::from([]),
+            writes: Arc::from_iter(takes_turns.then_some(BOUNDS_LATCH)),
             reads: Vec::from_iter(waits.then(|| ReadSpan::Range(span.clone()))),
         };
         let guard = self.latched(latches).await;

@@ -30,6 +30,7 @@
     reason = "the simulator drives tokio's paused clock"
 )]
 
+mod bounds;
 mod check;
 mod clients;
 mod cluster;
