@@ -85,7 +85,8 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
 /// A LIMIT up to this many rows over a plain scan is run by the row engine.
 const SMALL_LIMIT: i64 = 1_000;
 
-fn is_scan(plan: &Plan) -> bool {
+/// Whether a plan only scans, so that the row engine stops when it has enough rows.
+pub fn is_scan(plan: &Plan) -> bool {
     match &plan.op {
         // Of a part it is counted how much is read.
         Op::Scan(scan) => !matches!(scan.access, Access::Part(_)),
@@ -166,10 +167,22 @@ pub async fn collect(
     if !is_large(&plan, &cx.runtime) {
         return collect_by_rows(&plan, wanted, cx).await;
     }
-    let executor = Executor::new(cx.clone());
-    let mut source = vector::stream(&executor, &plan, wanted).await?;
+    collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await
+}
+
+/// The same by DataFusion. It stops after the batch that brings `enough` rows.
+pub async fn collect_by_batches(
+    executor: &Arc<Executor>,
+    plan: &Arc<Plan>,
+    wanted: &[Column],
+    enough: Option<u64>,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let cx = &executor.cx;
+    let mut source = vector::stream(executor, plan, wanted).await?;
     let mut out = Vec::new();
-    while let Some(batch) = source.next().await? {
+    while enough.is_none_or(|enough| (out.len() as u64) < enough)
+        && let Some(batch) = source.next().await?
+    {
         match batch {
             RowBatch::Rows(rows) => out.extend(rows),
             RowBatch::Columns { columns, rows } => {

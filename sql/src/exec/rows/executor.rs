@@ -49,6 +49,8 @@ pub struct Executor {
     generations: AtomicU64,
     held: AtomicUsize,
     pub(super) cluster: Cluster,
+    /// Within how many vectorized subqueries it runs.
+    pub(super) depth: usize,
 }
 
 impl Executor {
@@ -59,6 +61,15 @@ impl Executor {
 
     /// An executor for a part that is given something.
     pub fn for_part(cx: ExecContext, inlets: Vec<Inlet>) -> Arc<Self> {
+        Self::at_depth(cx, inlets, 0)
+    }
+
+    /// An executor for a vectorized subquery of this one's plan.
+    pub(super) fn nested(&self) -> Arc<Self> {
+        Self::at_depth(self.cx.clone(), Vec::new(), self.depth + 1)
+    }
+
+    fn at_depth(cx: ExecContext, inlets: Vec<Inlet>, depth: usize) -> Arc<Self> {
         Arc::new(Self {
             cx,
             inlets,
@@ -67,6 +78,7 @@ impl Executor {
             generations: AtomicU64::new(0),
             held: AtomicUsize::new(0),
             cluster: Cluster::default(),
+            depth,
         })
     }
 

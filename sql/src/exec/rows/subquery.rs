@@ -7,6 +7,8 @@
 //! A result depends on the enclosing columns that the subquery names and on the CTEs that it reads, and
 //! is remembered by them. One with volatile functions is computed for each row, or once for the statement
 //! where it names no enclosing column.
+//!
+//! A large subquery that depends on nothing outside of it is run by DataFusion, as a statement would be.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use crate::bind::walk;
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::interp::{Row, SubqueryRows};
+use crate::exec::query::{collect_by_batches, is_large, is_scan};
 use crate::plan::node::Plan;
 use crate::plan::{build, free};
 use crate::room;
@@ -32,12 +35,16 @@ use super::executor::Executor;
 /// Results remembered for one subquery before they are forgotten.
 const REMEMBERED_MAX: usize = 10_000;
 
+/// Levels of subqueries that DataFusion runs. One that fails is run again by the row engine, so the work
+/// may double at each level.
+const VECTORIZED_DEPTH_MAX: usize = 3;
+
 /// Results of subqueries for one row, by their numbers.
 pub(super) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
 /// A subquery made ready to run.
 pub(super) struct SubPlan {
-    plan: Plan,
+    plan: Arc<Plan>,
     /// Where the columns that count lie in the plan's rows.
     order: Vec<usize>,
     /// Columns of enclosing rows that it uses.
@@ -69,7 +76,7 @@ impl SubPlan {
             .ok_or_else(|| SqlError::internal("a subquery lacks a column"))?;
         let free: Vec<ColId> = free::of_subquery(query).into_iter().collect();
         Ok(Self {
-            plan,
+            plan: Arc::new(plan),
             order,
             remembers: !walk::is_volatile_rel(&query.rel)
                 || (free.is_empty() && !matches!(query.kind, SubqueryKind::Operand)),
@@ -131,12 +138,7 @@ impl Executor {
                 return Ok(Arc::clone(found));
             }
         }
-        let wanted = match query.kind {
-            SubqueryKind::Exists => Some(1),
-            SubqueryKind::Scalar => Some(2),
-            _ => None,
-        };
-        let rows = self.run(&subplan.plan, Some(env), wanted).await?;
+        let rows = self.run_subplan(query, &subplan, env).await?;
         let rows: Vec<Values> = rows
             .into_iter()
             .map(|row| {
@@ -157,6 +159,33 @@ impl Executor {
             results.rows.insert(key, Arc::clone(&found));
         }
         Ok(found)
+    }
+
+    /// The rows of a subquery's plan, or enough of them for its value.
+    fn run_subplan<'a>(
+        &'a self,
+        query: &Subquery,
+        subplan: &'a SubPlan,
+        env: &'a Env<'a>,
+    ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
+        let plan = &subplan.plan;
+        let wanted = match query.kind {
+            SubqueryKind::Exists => Some(1),
+            SubqueryKind::Scalar => Some(2),
+            _ => None,
+        };
+        let is_vectorized = subplan.free.is_empty()
+            && subplan.ctes.is_empty()
+            && self.depth < VECTORIZED_DEPTH_MAX
+            && is_large(plan, &self.cx.runtime)
+            && !(wanted.is_some() && is_scan(plan))
+            && !walk::is_volatile_rel(&query.rel);
+        if !is_vectorized {
+            return self.run(plan, Some(env), wanted);
+        }
+        Deep::new(
+            async move { collect_by_batches(&self.nested(), plan, &plan.columns, wanted).await },
+        )
     }
 
     /// Runs the subqueries that the value of `expr` depends on for this row, in the order of evaluation.

@@ -185,3 +185,24 @@ async fn operators_that_run_for_each_row_give_their_memory_back() {
         client.check(&sql, "45150\nSELECT 1").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uncorrelated_subqueries_stream_their_input() {
+    let db = Db::in_memory();
+    three_tables(&db).await;
+    let mut client = connect(&with_memory(&db, 4 * MIB).await);
+    for (expression, value) in [
+        ("(SELECT count(*) FROM l, s)", "360000"),
+        ("(SELECT v - k FROM l, s ORDER BY 1 DESC LIMIT 1)", "1199"),
+        ("EXISTS (SELECT FROM l, s)", "t"),
+        ("-600 IN (SELECT min(v + k) FROM l, s GROUP BY v)", "t"),
+        ("cardinality(ARRAY(SELECT DISTINCT v FROM l, s))", "600"),
+        (
+            "(SELECT count(*) FROM l WHERE v > (SELECT avg(v) FROM l, s))",
+            "300",
+        ),
+    ] {
+        let sql = format!("SELECT {expression}");
+        client.check(&sql, &format!("{value}\nSELECT 1")).await;
+    }
+}
