@@ -75,14 +75,9 @@ fn scalar_text(value: &Datum, zone: Zone) -> String {
             datetime::write_timestamptz(*v, zone, &mut out);
             let mut out = iso(out);
             // JSON shows the minutes of the offset always
-            if out
-                .as_bytes()
-                .iter()
-                .rev()
-                .nth(2)
-                .is_some_and(|b| matches!(b, b'+' | b'-'))
-            {
-                out.push_str(":00");
+            let without_era = out.trim_end_matches(" BC");
+            if matches!(without_era.as_bytes(), [.., b'+' | b'-', _, _]) {
+                out.insert_str(without_era.len(), ":00");
             }
             return out;
         }
