@@ -291,8 +291,12 @@ mod tests {
         };
         // File systems in memory have no other place, and some kernels do not tell.
         if in_memory().is_ok() && rustix::fs::fstatfs(&journal).unwrap().f_type != TMPFS {
-            forget_cached_journals(directory.path()).unwrap();
-            assert_eq!(in_memory(), Err(rustix::io::Errno::AGAIN));
+            // The probe starts a readahead, which may finish before the probe does.
+            let is_forgotten = (0..100).any(|_| {
+                forget_cached_journals(directory.path()).unwrap();
+                in_memory() == Err(rustix::io::Errno::AGAIN)
+            });
+            assert!(is_forgotten);
         }
     }
 }

@@ -225,12 +225,11 @@ mod tests {
         if !told || is_cached(&path) != Some(true) {
             return;
         }
-        let file = disk.open("a").unwrap().unwrap();
-        assert_eq!(
-            is_cached(&path),
-            Some(false),
-            "what a failed sync has left would be read"
-        );
+        // The probe starts a readahead, which may finish before the probe does.
+        let file = (0..100)
+            .map(|_| disk.open("a").unwrap().unwrap())
+            .find(|_| is_cached(&path) == Some(false))
+            .expect("what a failed sync has left would be read");
         let mut read = [0; 2];
         file.read_at(0, &mut read).unwrap();
         assert_eq!(read, [0, 7]);
