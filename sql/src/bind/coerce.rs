@@ -109,7 +109,7 @@ fn trimming(kind: CastKind) -> CastKind {
 }
 
 fn known(oid: Oid) -> bool {
-    oid == Oid::RECORD || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
+    matches!(oid, Oid::RECORD | Oid::VOID) || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
 }
 
 impl Binder<'_> {

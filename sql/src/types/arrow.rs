@@ -48,7 +48,6 @@ pub fn arrow_type(ty: Oid) -> DataType {
         Oid::TIMESTAMP | Oid::TIMESTAMPTZ => DataType::Timestamp(TimeUnit::Microsecond, None),
         Oid::TIMETZ => DataType::FixedSizeBinary(12),
         Oid::INTERVAL | Oid::UUID => DataType::FixedSizeBinary(16),
-        Oid::VOID => DataType::Null,
         Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY => DataType::Binary,
         _ => match registry().type_info(ty) {
             Some(info) if info.category == 'A' => DataType::Binary,

@@ -145,7 +145,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             })
         }
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
-        Oid::VOID => Datum::Null,
+        Oid::VOID => Datum::void(),
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array(bytes, info.element, cx)?,
             _ => {

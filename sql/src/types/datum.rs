@@ -19,7 +19,7 @@
 //! | uuid | FixedSizeBinary(16) | |
 //! | arrays | Binary | [`super::array`]'s form |
 //! | record | Binary | [`super::array`]'s form |
-//! | void | Null | |
+//! | void | Utf8 | the empty text |
 //!
 //! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric with equal value and
 //! other scale, interval, arrays, jsonb) are compared, grouped, joined and sorted through their
@@ -132,6 +132,11 @@ impl Datum {
     /// A text value.
     pub fn text(s: impl Into<Arc<str>>) -> Self {
         Self::Text(s.into())
+    }
+
+    /// The one value of the type `void`. It is not NULL, and is shown as an empty text.
+    pub fn void() -> Self {
+        Self::text("")
     }
 
     /// A row whose columns have no names.

@@ -39,7 +39,7 @@ fn take(
         waits,
     })?;
     Ok(if waits {
-        Datum::Null
+        Datum::void()
     } else {
         Datum::Bool(taken)
     })
@@ -78,7 +78,7 @@ fn give_back_shared(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn give_back_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
     cx.advisory(AdvisoryCall::GiveBackAll)?;
-    Ok(Datum::Null)
+    Ok(Datum::void())
 }
 
 pub(super) const SCALARS: &[Scalar] = &[

@@ -118,7 +118,7 @@ fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         _ => (a.float(0)?.max(0.0) * 1_000_000.0) as i64,
     };
     cx.sleep(micros)?;
-    Ok(Datum::Null)
+    Ok(Datum::void())
 }
 
 fn export_snapshot(cx: &dyn EvalContext, _: &[Datum]) -> Value {

@@ -67,7 +67,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::INT2VECTOR | Oid::OIDVECTOR => array_io::parse_vector(text, ty.oid, cx)?,
         Oid::TSVECTOR => search::Vector::parse(text)?.value(),
         Oid::TSQUERY => search::parse_query(text, None)?,
-        Oid::VOID => Datum::Null,
+        Oid::VOID => Datum::void(),
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array_io::parse(text, info, ty.typmod, cx)?,
             Some(info) if info.kind == 'p' => {
