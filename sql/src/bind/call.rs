@@ -32,12 +32,20 @@ pub(crate) struct Parts<'q> {
     pub(crate) over: Option<&'q sqlparser::ast::WindowType>,
 }
 
+/// Whether PostgreSQL has a collation of that name where the locale is installed: `de_DE`, `de-x-icu`.
+fn is_locale(name: &str) -> bool {
+    let is_posix = |(language, region): (&str, &str)| {
+        language.len() <= 3 && region.starts_with(|c: char| c.is_ascii_uppercase())
+    };
+    name.ends_with("-x-icu") || name.split_once('_').is_some_and(is_posix)
+}
+
 /// Only byte order and the default, which is byte order here.
 pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
     let last = name.0.last().and_then(|p| p.as_ident());
     match last.map(|i| i.value.as_str()) {
         Some("C" | "POSIX" | "default" | "ucs_basic" | "C.UTF-8" | "C.utf8") => Ok(()),
-        Some(other) if other.ends_with("-x-icu") || other.starts_with("en_") => {
+        Some(other) if is_locale(other) => {
             Err(SqlError::unsupported(format!("collation \"{other}\""))
                 .at(last.map_or(0, |i| i.span.start.line as usize)))
         }

@@ -33,6 +33,7 @@ pub(crate) mod walk;
 mod window;
 mod write;
 
+pub(crate) use call::check_collation;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub use key_values::KeyColumn;

@@ -7,6 +7,7 @@ use sqlparser::ast::Ident;
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use super::names;
+use crate::bind::check_collation;
 use crate::catalog::desc::{Relation, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::interp;
@@ -152,7 +153,13 @@ impl Ddl {
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),
             AlterAction::SetNotNull(name) => self.set_not_null(&table, name).await,
             AlterAction::DropNotNull(name) => self.drop_not_null(&table, name),
-            AlterAction::SetType { name, ty, using } => {
+            AlterAction::SetType {
+                name,
+                ty,
+                collation,
+                using,
+            } => {
+                collation.iter().try_for_each(check_collation)?;
                 self.set_type(&table, name, ty, using.as_ref()).await
             }
             AlterAction::AddIdentity(name, def) => self.add_identity(&table, name, def).await,

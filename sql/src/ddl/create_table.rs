@@ -6,8 +6,8 @@ use super::execute::Ddl;
 use super::expression::nextval;
 use super::temporary::on_commit_in;
 use super::{names, options};
-use crate::bind::resolve_type;
 use crate::bind::tree::OutputColumn;
+use crate::bind::{check_collation, resolve_type};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Identity, RelationKind, TableDesc};
 use crate::catalog::foreign_key::Deferral;
@@ -229,12 +229,7 @@ impl Ddl {
         check_column_name(columns, &def.name)?;
         let ty = resolve_type(&def.ty)?;
         check_column_type(&name, ty)?;
-        if let Some(collation) = &def.collation {
-            let last = names::parts(collation).pop().unwrap_or_default();
-            if !matches!(last.as_str(), "C" | "POSIX" | "default" | "ucs_basic") {
-                return Err(SqlError::unsupported(format!("collation \"{last}\"")));
-            }
-        }
+        def.collation.iter().try_for_each(check_collation)?;
         let is_identity = def.identity.is_some();
         let twice = |a: &str, b: &str| {
             SqlError::new(

@@ -310,6 +310,8 @@ pub enum AlterAction {
         name: Ident,
         /// The new type.
         ty: DataType,
+        /// COLLATE.
+        collation: Option<Name>,
         /// USING.
         using: Option<Expr>,
     },

@@ -524,15 +524,18 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
     }
     if p.eat(&["set", "data", "type"]) || p.eat(&["type"]) {
         let ty = type_name(p)?;
-        if p.eat(&["collate"]) {
-            p.qualified()?;
-        }
+        let collation = p.eat(&["collate"]).then(|| p.qualified()).transpose()?;
         let using = if p.eat(&["using"]) {
             Some(expr(p)?)
         } else {
             None
         };
-        return Ok(AlterAction::SetType { name, ty, using });
+        return Ok(AlterAction::SetType {
+            name,
+            ty,
+            collation,
+            using,
+        });
     }
     if p.eat(&["add", "generated"]) {
         let always = p.eat(&["always"]);
