@@ -5,12 +5,12 @@
 //! 1.00 are equal, and print differently.
 
 use super::tree::{CastKind, Expr, Subquery};
-use crate::types::Datum;
+use crate::types::are_identical;
 
 /// Whether two expressions are the same, column for column.
 pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
-        (Expr::Const(x, t), Expr::Const(y, u)) => t == u && same_datum(x, y),
+        (Expr::Const(x, t), Expr::Const(y, u)) => t == u && are_identical(x, y),
         (Expr::Param(i, t), Expr::Param(j, u)) => i == j && t == u,
         (Expr::Column(i, _), Expr::Column(j, _)) => i == j,
         (Expr::Subquery(x), Expr::Subquery(y)) => same_subquery(x, y),
@@ -142,39 +142,6 @@ fn same_cast(a: &CastKind, b: &CastKind) -> bool {
     }
 }
 
-/// Whether nothing that is printed or computed could tell two values apart.
-fn same_datum(a: &Datum, b: &Datum) -> bool {
-    match (a, b) {
-        (Datum::Null, Datum::Null) => true,
-        (Datum::Bool(x), Datum::Bool(y)) => x == y,
-        (Datum::Int2(x), Datum::Int2(y)) => x == y,
-        (Datum::Int4(x), Datum::Int4(y)) | (Datum::Date(x), Datum::Date(y)) => x == y,
-        (Datum::Int8(x), Datum::Int8(y))
-        | (Datum::Time(x), Datum::Time(y))
-        | (Datum::Timestamp(x), Datum::Timestamp(y))
-        | (Datum::Timestamptz(x), Datum::Timestamptz(y)) => x == y,
-        (Datum::Float4(x), Datum::Float4(y)) => x.to_bits() == y.to_bits(),
-        (Datum::Float8(x), Datum::Float8(y)) => x.to_bits() == y.to_bits(),
-        (Datum::Numeric(x), Datum::Numeric(y)) => x.to_bytes() == y.to_bytes(),
-        (Datum::Text(x), Datum::Text(y)) | (Datum::Json(x), Datum::Json(y)) => x == y,
-        (Datum::Array(x), Datum::Array(y)) => {
-            x.element == y.element
-                && x.dims == y.dims
-                && x.items.len() == y.items.len()
-                && x.items.iter().zip(&y.items).all(|(x, y)| same_datum(x, y))
-        }
-        (Datum::Record(x), Datum::Record(y)) => {
-            let same = |((t, x), (u, y)): (&(_, Datum), &(_, Datum))| t == u && same_datum(x, y);
-            x.len() == y.len() && x.iter().zip(y.iter()).all(same)
-        }
-        // What is left prints all that it is.
-        _ => {
-            std::mem::discriminant(a) == std::mem::discriminant(b)
-                && format!("{a:?}") == format!("{b:?}")
-        }
-    }
-}
-
 /// Whether two subqueries are copies, or were written alike.
 fn same_subquery(a: &Subquery, b: &Subquery) -> bool {
     a.ty == b.ty && (a.id == b.id || renumbered(a) == renumbered(b))
@@ -253,6 +220,7 @@ fn renumbered(query: &Subquery) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Datum;
     use crate::types::{Oid, PgType};
 
     fn constant(value: Datum, oid: Oid) -> Expr {

@@ -230,6 +230,10 @@ pub struct TableDesc {
     /// The tables whose foreign keys refer to this one.
     #[serde(default, with = "super::stored_only")]
     pub children: Vec<Oid>,
+    /// DISABLE TRIGGER ALL: the foreign keys, on either side, and the deferrable keys that writes of this
+    /// table do not check.
+    #[serde(default, with = "super::stored_only")]
+    pub disabled_constraints: Vec<Oid>,
     /// COMMENT ON CONSTRAINT, by the constraint's number.
     #[serde(default, with = "super::stored_only")]
     pub constraint_comments: Vec<(Oid, String)>,
@@ -280,6 +284,11 @@ impl TableDesc {
         !self.foreign_keys.is_empty()
             || !self.children.is_empty()
             || self.indexes.iter().any(|i| i.deferral.is_deferrable())
+    }
+
+    /// Whether writes of this table set off the late check of a constraint.
+    pub fn checks_late(&self, constraint: Oid) -> bool {
+        !self.disabled_constraints.contains(&constraint)
     }
 
     /// The columns at these positions.

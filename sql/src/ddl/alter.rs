@@ -149,6 +149,9 @@ impl Ddl {
             AlterAction::AlterConstraint(name, deferral) => {
                 self.alter_constraint(&table, &name.value, *deferral)
             }
+            AlterAction::EnableTriggers(triggers, enabled) => {
+                self.enable_triggers(&table, triggers, *enabled)
+            }
             AlterAction::SetDefault(name, expr) => self.set_default(&table, name, Some(expr)),
             AlterAction::DropDefault(name) => self.set_default(&table, name, None),
             AlterAction::SetNotNull(name) => self.set_not_null(&table, name).await,

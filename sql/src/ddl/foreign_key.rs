@@ -12,7 +12,7 @@ use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::{compared_types, validate_rows};
-use crate::parse::statement::{Constraint, ForeignKeyDef};
+use crate::parse::statement::{Constraint, ForeignKeyDef, Triggers};
 use crate::types::{Oid, PgType, format_type};
 
 /// Columns of a foreign key, as in PostgreSQL.
@@ -247,6 +247,35 @@ impl Ddl {
         };
         key.deferral = deferral;
         self.change.put_table(new).map(drop)
+    }
+
+    /// ENABLE and DISABLE TRIGGER. The only triggers are the checks and actions of constraints. Rows
+    /// that were written while they were disabled stay unchecked, as in PostgreSQL.
+    pub(crate) fn enable_triggers(
+        &mut self,
+        table: &TableDesc,
+        triggers: &Triggers,
+        enabled: bool,
+    ) -> Result<(), SqlError> {
+        let mut new = table.clone();
+        new.disabled_constraints = match triggers {
+            Triggers::User => return Ok(()),
+            Triggers::Named(Ident { value: name, .. }) => {
+                let table = &table.name;
+                let message = format!("trigger \"{name}\" for table \"{table}\" does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+            Triggers::All if enabled => Vec::new(),
+            Triggers::All => {
+                let referring = self.catalog().references_to(table).map(|(_, key)| key.oid);
+                let own = table.constraints().map(|(oid, ..)| oid);
+                own.chain(referring).collect()
+            }
+        };
+        if new.disabled_constraints != table.disabled_constraints {
+            self.change.put_table(new)?;
+        }
+        Ok(())
     }
 
     /// Checks the foreign keys on either side of a column whose type or values have changed.

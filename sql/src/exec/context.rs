@@ -56,7 +56,8 @@ pub struct ExecContext {
 impl ExecContext {
     /// Prepares for a statement that writes this table and ends with [`super::integrity::finish`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
-        self.events = table.has_late_checks().then(Arc::default);
+        let is_checked = table.has_late_checks() && !self.eval.is_replica();
+        self.events = is_checked.then(Arc::default);
     }
 
     /// What the expressions of descriptors are bound with.

@@ -338,12 +338,25 @@ pub enum AlterAction {
     AlterConstraint(Ident, Deferral),
     /// VALIDATE CONSTRAINT.
     ValidateConstraint(Ident),
+    /// ENABLE TRIGGER (true) and DISABLE TRIGGER.
+    EnableTriggers(Triggers, bool),
     /// SET (parameter = value, ...).
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
     ResetOptions(Vec<StorageOption>),
     /// Something without effect here (statistics target, CLUSTER ...).
     Storage,
+}
+
+/// The triggers of a table that ENABLE and DISABLE TRIGGER name.
+#[derive(Debug, Clone)]
+pub enum Triggers {
+    /// ALL: those of foreign keys and deferrable constraints too.
+    All,
+    /// USER: those of CREATE TRIGGER.
+    User,
+    /// One of these.
+    Named(Ident),
 }
 
 /// CREATE INDEX.

@@ -13,7 +13,7 @@ use super::query::{query, with_clause};
 use super::statement::{
     AlterAction, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs, IdentityDef,
     IndexElement, LikeClause, ObjectKind, SequenceOptions, SplitAt, SplitPoints, Statement,
-    TableElement,
+    TableElement, Triggers,
 };
 use super::storage::{as_temporary, index_options, on_commit, parenthesized, storage_options};
 use super::type_name::type_name;
@@ -494,6 +494,20 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             p.need(&["cluster", "on"])?;
             p.column_id()?;
             Ok(AlterAction::Storage)
+        }
+        Some("enable" | "disable") if matches!(p.ahead(1), Token::Word(w) if w.value == "trigger") =>
+        {
+            let enabled = p.at(&["enable"]);
+            p.advance_token();
+            p.advance_token();
+            let triggers = if p.eat(&["all"]) {
+                Triggers::All
+            } else if p.eat(&["user"]) {
+                Triggers::User
+            } else {
+                Triggers::Named(p.column_id()?)
+            };
+            Ok(AlterAction::EnableTriggers(triggers, enabled))
         }
         Some(
             "attach" | "detach" | "inherit" | "no" | "enable" | "disable" | "replica" | "force"

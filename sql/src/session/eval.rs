@@ -290,6 +290,10 @@ impl EvalContext for StatementContext {
         self.values.lock_timeout_ms
     }
 
+    fn is_replica(&self) -> bool {
+        self.values.is_replica
+    }
+
     fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError> {
         self.shared.assign(name, Some(value), local)?;
         Ok(self.show(name).unwrap_or_default())

@@ -30,6 +30,8 @@ pub(crate) struct Values {
     pub(crate) isolation: IsolationLevel,
     /// `default_transaction_read_only`.
     pub(crate) read_only: bool,
+    /// `session_replication_role` is `replica`.
+    pub(crate) is_replica: bool,
     /// `search_path`, split.
     pub(crate) search_path: Arc<[String]>,
     /// `pontoon.broadcast_max`, in bytes.
@@ -54,6 +56,7 @@ impl Default for Values {
             idle_timeout_ms: 0,
             isolation: IsolationLevel::Serializable,
             read_only: false,
+            is_replica: false,
             search_path: Arc::from([]),
             broadcast_max: 0,
             distribute: true,
@@ -115,6 +118,7 @@ impl Values {
             "idle_in_transaction_session_timeout" => self.idle_timeout_ms = number(),
             "default_transaction_isolation" => self.isolation = isolation(canonical),
             "default_transaction_read_only" => self.read_only = canonical == "on",
+            "session_replication_role" => self.is_replica = canonical == "replica",
             "search_path" => {
                 self.search_path = variables::split_names(canonical).unwrap_or_default().into();
             }

@@ -54,6 +54,44 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
+/// Whether nothing that is printed or computed could tell two values apart.
+pub(crate) fn are_identical(a: &Datum, b: &Datum) -> bool {
+    match (a, b) {
+        (Datum::Null, Datum::Null) => true,
+        (Datum::Bool(x), Datum::Bool(y)) => x == y,
+        (Datum::Int2(x), Datum::Int2(y)) => x == y,
+        (Datum::Int4(x), Datum::Int4(y)) | (Datum::Date(x), Datum::Date(y)) => x == y,
+        (Datum::Int8(x), Datum::Int8(y))
+        | (Datum::Time(x), Datum::Time(y))
+        | (Datum::Timestamp(x), Datum::Timestamp(y))
+        | (Datum::Timestamptz(x), Datum::Timestamptz(y)) => x == y,
+        (Datum::Float4(x), Datum::Float4(y)) => x.to_bits() == y.to_bits(),
+        (Datum::Float8(x), Datum::Float8(y)) => x.to_bits() == y.to_bits(),
+        (Datum::Numeric(x), Datum::Numeric(y)) => x.to_bytes() == y.to_bytes(),
+        (Datum::Text(x), Datum::Text(y)) | (Datum::Json(x), Datum::Json(y)) => x == y,
+        (Datum::Array(x), Datum::Array(y)) => {
+            x.element == y.element
+                && x.dims == y.dims
+                && x.items.len() == y.items.len()
+                && x.items
+                    .iter()
+                    .zip(&y.items)
+                    .all(|(x, y)| are_identical(x, y))
+        }
+        (Datum::Record(x), Datum::Record(y)) => {
+            let same = |((t, x), (u, y)): (&(_, Datum), &(_, Datum))| t == u && are_identical(x, y);
+            x.len() == y.len() && x.iter().zip(y.iter()).all(same)
+        }
+        (Datum::Uuid(x), Datum::Uuid(y)) => x == y,
+        (Datum::Bytea(x), Datum::Bytea(y)) => x == y,
+        // What is left prints all that it is.
+        _ => {
+            std::mem::discriminant(a) == std::mem::discriminant(b)
+                && format!("{a:?}") == format!("{b:?}")
+        }
+    }
+}
+
 /// Elements first, then their number, then the shape.
 fn arrays(a: &ArrayValue, b: &ArrayValue) -> Ordering {
     a.items

@@ -45,6 +45,7 @@ pub mod wire;
 
 pub use array::ArrayValue;
 pub use call::call;
+pub(crate) use compare::are_identical;
 pub use compare::compare;
 pub use datum::{Datum, Interval};
 pub use format_type::format_type;

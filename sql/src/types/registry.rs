@@ -70,6 +70,10 @@ pub trait EvalContext: Send + Sync {
     fn lock_timeout_ms(&self) -> u64 {
         0
     }
+    /// Whether `session_replication_role` is `replica`: foreign keys and deferrable keys are not checked.
+    fn is_replica(&self) -> bool {
+        false
+    }
     /// Sets a session variable (`set_config`).
     fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError>;
     /// The next value of a sequence.

@@ -13,7 +13,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::write::{Change, values_at};
 use crate::room;
 use crate::table::key;
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, are_identical};
 
 /// After so many new children their parents are looked up, and only those without one are kept. A load
 /// of any size then needs no memory for its events.
@@ -84,21 +84,30 @@ fn touching<'a>(
         })
 }
 
+/// Whether an update leaves a parent's key as it is. An equal key is not enough: children that cascade
+/// follow a parent from 1.0 to 1.00.
+fn keeps_key(old: &[Datum], new: &[Datum], positions: &[usize]) -> bool {
+    let mut pairs = positions
+        .iter()
+        .filter_map(|p| old.get(*p).zip(new.get(*p)));
+    pairs.all(|(old, new)| are_identical(old, new))
+}
+
 impl Events {
-    /// Notes changes that were written. `removes_keys` says that a unique key of the table is gone
-    /// from its row.
+    /// Notes changes that were written.
     pub(crate) async fn note(
         &self,
         table: &TableDesc,
         changes: &[Change],
-        removes_keys: bool,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        if removes_keys {
-            self.note_parents(table, changes, cx)?;
-        }
+        self.note_parents(table, changes, cx)?;
         self.note_unique_keys(table, changes)?;
-        for foreign_key in &table.foreign_keys {
+        for foreign_key in table
+            .foreign_keys
+            .iter()
+            .filter(|key| table.checks_late(key.oid))
+        {
             let subject = Subject {
                 cause: Cause::ChildWritten,
                 constraint: foreign_key.oid,
@@ -130,11 +139,13 @@ impl Events {
         changes: &[Change],
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        for (child, foreign_key) in cx.catalog.references_to(table) {
+        let references = cx.catalog.references_to(table);
+        for (child, foreign_key) in references.filter(|(_, key)| table.checks_late(key.oid)) {
             let positions = &foreign_key.parent_columns;
-            for change in touching(table, positions, changes) {
+            for change in changes {
                 let Some(old) = &change.old else { continue };
                 let (cause, new) = match &change.new {
+                    Some(new) if keeps_key(old, new, positions) => continue,
                     Some(new) => (Cause::ParentUpdated, values_at(new, positions)),
                     None => (Cause::ParentDeleted, Vec::new()),
                 };
@@ -164,6 +175,9 @@ impl Events {
                 table: table.oid,
                 written: table.oid,
             };
+            if !table.checks_late(subject.constraint) {
+                continue;
+            }
             let positions = index.positions();
             let rows = touching(table, &positions, changes).filter_map(|c| c.new.as_ref());
             for row in rows.filter(|row| key::must_be_unique(index, row)) {

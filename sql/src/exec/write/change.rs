@@ -204,7 +204,7 @@ pub async fn apply(
         cx.runtime.add_rows_of(table.storage, inserted);
     }
     match &cx.events {
-        Some(events) => events.note(table, changes, removes_keys, cx).await,
+        Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
     }
 }
