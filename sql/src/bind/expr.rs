@@ -14,7 +14,7 @@ use super::type_name::resolve_type;
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
 use crate::types::registry::registry;
-use crate::types::{Datum, Oid, PgType, format_type};
+use crate::types::{Datum, Oid, PgType, check_dimensions, format_type};
 
 /// A constant that has no type of its own yet.
 pub(crate) fn unknown(text: &str) -> Expr {
@@ -460,15 +460,23 @@ impl Binder<'_> {
                 (_, _) => self.expr(i, level)?,
             });
         }
-        let nested = !bound.is_empty() && bound.iter().all(|e| category(e.ty().oid) == 'A');
-        if nested {
-            let types: Vec<Oid> = bound.iter().map(|e| e.ty().oid).collect();
-            let array = self.common_type(&types, "ARRAY", at)?;
+        let types: Vec<Oid> = bound.iter().map(|e| e.ty().oid).collect();
+        if types.iter().any(|ty| category(*ty) == 'A') {
+            types.iter().try_for_each(|ty| refuse_vector(*ty, at))?;
+            let cast =
+                element.and_then(|ty| Some(PgType::with_typmod(array_of(ty.oid)?, ty.typmod)));
+            let (array, context) = match cast {
+                Some(array) => (array, Context::Explicit),
+                None => (
+                    PgType::new(self.common_type(&types, "ARRAY", at)?),
+                    Context::Implicit,
+                ),
+            };
             let mut out = Vec::new();
             for e in bound {
-                out.push(self.coerce(e, PgType::new(array), Context::Implicit, at)?);
+                out.push(self.coerce(e, array, context, at)?);
             }
-            let ty = PgType::made_of(array, out.iter().map(Expr::ty));
+            let ty = PgType::made_of(array.oid, out.iter().map(Expr::ty));
             return Ok(Expr::Array { items: out, ty });
         }
         let (out, element) = match element {
@@ -548,20 +556,7 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let ty = array.ty().oid;
         if ty == Oid::JSONB {
-            let mut value = array;
-            for s in subscripts {
-                let Subscript::Index { index } = s else {
-                    return Err(SqlError::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        "jsonb subscript does not support slices",
-                    )
-                    .at(at));
-                };
-                let key = self.expr(index, level)?;
-                let key = self.settle_unknown(key)?;
-                value = self.apply_operator("->", Some(value), key, [at, at, at])?;
-            }
-            return Ok(value);
+            return self.json_subscripts(array, subscripts, at, level);
         }
         if ty == Oid::NAME
             && let [Subscript::Index { index }] = subscripts
@@ -583,6 +578,7 @@ impl Binder<'_> {
             )
             .at(at));
         };
+        check_dimensions(subscripts.len())?;
         let slice = subscripts
             .iter()
             .any(|s| matches!(s, Subscript::Slice { .. }));
@@ -591,7 +587,9 @@ impl Binder<'_> {
             match s {
                 Subscript::Index { index } => {
                     let i = self.subscript(index, level)?;
-                    bounds.push((None, Some(i)));
+                    // Among slices, [i] means [1:i].
+                    let first = Expr::Const(Datum::Int4(1), PgType::new(Oid::INT4));
+                    bounds.push((slice.then_some(first), Some(i)));
                 }
                 Subscript::Slice {
                     lower_bound,
@@ -618,6 +616,34 @@ impl Binder<'_> {
             slice,
             ty,
         })
+    }
+
+    /// Subscripts of jsonb are a path: each is a key or an index, as the value that it meets needs.
+    fn json_subscripts(
+        &mut self,
+        value: Expr,
+        subscripts: &[&Subscript],
+        at: usize,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let mismatch = |message: String| SqlError::new(SqlState::DATATYPE_MISMATCH, message);
+        let mut items = Vec::with_capacity(subscripts.len());
+        for subscript in subscripts {
+            let Subscript::Index { index } = subscript else {
+                return Err(mismatch("jsonb subscript does not support slices".into()).at(at));
+            };
+            let key = self.expr(index, level)?;
+            let ty = key.ty();
+            let fits = |to| self.can_coerce(ty.oid, to, Context::Implicit);
+            if !fits(Oid::TEXT) && !fits(Oid::INT4) {
+                let message = format!("subscript type {} is not supported", format_type(ty));
+                let hint = "jsonb subscript must be coercible to either integer or text.";
+                return Err(mismatch(message).with_hint(hint).at(position_of(index)));
+            }
+            items.push(self.coerce(key, PgType::new(Oid::TEXT), Context::Explicit, at)?);
+        }
+        let ty = PgType::new(Oid::TEXT_ARRAY);
+        self.apply_operator("#>", Some(value), Expr::Array { items, ty }, [at, at, at])
     }
 
     /// `name[i]`: a name is an array of letters, counted from 0.
@@ -742,6 +768,15 @@ impl Binder<'_> {
         };
         Err(SqlError::new(state, message).at(at))
     }
+}
+
+/// Refuses to collect `int2vector` or `oidvector` in an array: they would count as one of its dimensions.
+pub(super) fn refuse_vector(ty: Oid, at: usize) -> Result<(), SqlError> {
+    if !matches!(ty, Oid::INT2VECTOR | Oid::OIDVECTOR) {
+        return Ok(());
+    }
+    let name = format_type(PgType::new(ty));
+    Err(SqlError::unsupported(format!("an array of {name}")).at(at))
 }
 
 /// The fields of a row constructor.

@@ -4,7 +4,7 @@ use sqlparser::ast::{BinaryOperator, Expr as Ast, Query};
 
 use super::coerce::{Context, array_of, element_of};
 use super::context::Binder;
-use super::expr::{row_items, unequal_rows};
+use super::expr::{refuse_vector, row_items, unequal_rows};
 use super::names::Level;
 use super::position::bare;
 use super::position_of;
@@ -98,6 +98,7 @@ impl Binder<'_> {
                 "subquery must return only one column",
             ));
         };
+        refuse_vector(column.ty.oid, 0)?;
         let array = if super::coerce::category(column.ty.oid) == 'A' {
             Some(column.ty.oid)
         } else {

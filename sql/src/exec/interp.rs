@@ -485,29 +485,9 @@ impl Interpreter<'_> {
         if !nested {
             return Ok(Datum::Array(Arc::new(ArrayValue::vector(element, values))));
         }
-        let mut out = ArrayValue {
-            element,
-            dims: Vec::new(),
-            items: Vec::new(),
-        };
-        let mut inner: Option<Vec<(i32, i32)>> = None;
-        for value in &values {
-            let Datum::Array(part) = value else { continue };
-            if inner.as_ref().is_some_and(|d| *d != part.dims) {
-                return Err(SqlError::new(
-                    SqlState::ARRAY_SUBSCRIPT_ERROR,
-                    "multidimensional arrays must have array expressions with matching dimensions",
-                ));
-            }
-            inner = Some(part.dims.clone());
-            out.items.extend(part.items.iter().cloned());
-        }
-        if let Some(inner) = inner.filter(|d| !d.is_empty()) {
-            let length = i32::try_from(values.len()).unwrap_or(i32::MAX);
-            out.dims.push((length, 1));
-            out.dims.extend(inner);
-        }
-        Ok(Datum::Array(Arc::new(out)))
+        Ok(Datum::Array(Arc::new(ArrayValue::stacked(
+            element, &values,
+        )?)))
     }
 
     fn subscript(
@@ -555,16 +535,13 @@ impl Interpreter<'_> {
                 )),
             },
             SubqueryKind::Array => {
-                let element = registry()
-                    .type_info(query.ty.oid)
-                    .map_or(Oid::INVALID, |t| t.element);
-                check_items(found.rows.iter().filter_map(|row| row.first()))?;
+                let ty = query.columns.first().map_or(Oid::INVALID, |c| c.ty.oid);
                 let items = found
                     .rows
                     .iter()
                     .map(|r| r.first().cloned().unwrap_or_default())
                     .collect();
-                Ok(Datum::Array(Arc::new(ArrayValue::vector(element, items))))
+                Ok(Datum::Array(Arc::new(ArrayValue::collected(ty, items)?)))
             }
             SubqueryKind::Compare {
                 left,

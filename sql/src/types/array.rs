@@ -30,6 +30,18 @@ pub(crate) fn check_items<'a>(items: impl IntoIterator<Item = &'a Datum>) -> Res
     room::made(bytes)
 }
 
+/// Refuses more dimensions than PostgreSQL's arrays have.
+pub(crate) fn check_dimensions(count: usize) -> Result<(), SqlError> {
+    const DIMENSIONS_MAX: usize = 6;
+    if count <= DIMENSIONS_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})"
+    );
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+}
+
 /// An array of any number of dimensions.
 #[derive(Clone, Debug)]
 pub struct ArrayValue {
@@ -66,6 +78,51 @@ impl ArrayValue {
         }
     }
 
+    /// `ARRAY[...]` of arrays: one more dimension. NULL counts as an empty array.
+    pub(crate) fn stacked(element: Oid, parts: &[Datum]) -> Result<Self, SqlError> {
+        let (mut out, inner) = (Self::empty(element), parts.first().map_or(&[][..], dims_of));
+        for part in parts {
+            if dims_of(part) != inner {
+                let message =
+                    "multidimensional arrays must have array expressions with matching dimensions";
+                return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+            }
+            if let Datum::Array(part) = part {
+                out.items.extend(part.items.iter().cloned());
+            }
+        }
+        if !inner.is_empty() {
+            check_dimensions(inner.len() + 1)?;
+            out.dims
+                .push((i32::try_from(parts.len()).unwrap_or(i32::MAX), 1));
+            out.dims.extend(inner);
+        }
+        Ok(out)
+    }
+
+    /// `array_agg` and `ARRAY(SELECT ...)` of values of type `ty`. Arrays get one more dimension.
+    pub(crate) fn collected(ty: Oid, values: Vec<Datum>) -> Result<Self, SqlError> {
+        check_items(&values)?;
+        let is_array = registry().type_info(ty).is_some_and(|t| t.category == 'A');
+        let Some(element) = registry().element_of(ty).filter(|_| is_array) else {
+            return Ok(Self::vector(ty, values));
+        };
+        let first = values.first().map_or(&[][..], dims_of);
+        for value in &values {
+            let (state, what) = match value {
+                Datum::Null => (SqlState::NULL_VALUE_NOT_ALLOWED, "null arrays"),
+                _ if first.is_empty() => (SqlState::ARRAY_SUBSCRIPT_ERROR, "empty arrays"),
+                _ if dims_of(value) == first => continue,
+                _ => (
+                    SqlState::ARRAY_SUBSCRIPT_ERROR,
+                    "arrays of different dimensionality",
+                ),
+            };
+            return Err(SqlError::new(state, format!("cannot accumulate {what}")));
+        }
+        Self::stacked(element, &values)
+    }
+
     /// The type of its elements as a value of type `ty`. A function that makes an array of NULLs
     /// alone cannot know it from them.
     pub(super) fn element_in(&self, ty: Oid) -> Oid {
@@ -82,6 +139,14 @@ impl ArrayValue {
     /// Reads [`Self::to_bytes`].
     pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
         read_array(&mut bytes, 0)
+    }
+}
+
+/// The dimensions of an array; none for NULL.
+fn dims_of(value: &Datum) -> &[(i32, i32)] {
+    match value {
+        Datum::Array(array) => &array.dims,
+        _ => &[],
     }
 }
 

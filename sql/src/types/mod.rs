@@ -44,6 +44,7 @@ mod vector;
 pub mod wire;
 
 pub use array::ArrayValue;
+pub(crate) use array::check_dimensions;
 pub use call::call;
 pub(crate) use compare::are_identical;
 pub use compare::compare;

@@ -6,7 +6,7 @@ use super::State;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::caught;
 use crate::room::{self, Buffer};
-use crate::types::array::{ArrayValue, check_items};
+use crate::types::array::ArrayValue;
 use crate::types::datum::Datum;
 use crate::types::json::{Json, append_datum, datum_to_value, key_text, quote};
 use crate::types::oid::{Oid, PgType};
@@ -106,7 +106,7 @@ impl AggregateState for Collect {
             Into::Array(element) => {
                 let _room = room::take(self.rows.len() * size_of::<Datum>())?;
                 let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
-                array_of(element, items)?
+                Datum::Array(Arc::new(ArrayValue::collected(element, items)?))
             }
             Into::Json => {
                 let mut out = Buffer::default();
@@ -169,49 +169,6 @@ impl AggregateState for Collect {
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.bytes
     }
-}
-
-/// An array of values, or an array of one more dimension of arrays.
-fn array_of(element: Oid, items: Vec<Datum>) -> Result<Datum, SqlError> {
-    check_items(&items)?;
-    let Some(Datum::Array(first)) = items.first() else {
-        return Ok(Datum::Array(Arc::new(ArrayValue::vector(element, items))));
-    };
-    let mut dims = vec![(items.len() as i32, 1)];
-    dims.extend(first.dims.iter().copied());
-    let inner = first.element;
-    let shape = first.dims.clone();
-    let mut all = Vec::new();
-    for item in &items {
-        match item {
-            Datum::Array(a) if a.dims == shape && !shape.is_empty() => {
-                all.extend(a.items.iter().cloned());
-            }
-            Datum::Array(a) if a.dims.is_empty() => {
-                return Err(SqlError::new(
-                    SqlState::ARRAY_SUBSCRIPT_ERROR,
-                    "cannot accumulate empty arrays",
-                ));
-            }
-            Datum::Null => {
-                return Err(SqlError::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "cannot accumulate null arrays",
-                ));
-            }
-            _ => {
-                return Err(SqlError::new(
-                    SqlState::ARRAY_SUBSCRIPT_ERROR,
-                    "cannot accumulate arrays of different dimensionality",
-                ));
-            }
-        }
-    }
-    Ok(Datum::Array(Arc::new(ArrayValue {
-        element: inner,
-        dims,
-        items: all,
-    })))
 }
 
 fn collect(into: Into) -> State {
