@@ -121,18 +121,7 @@ impl Binder<'_> {
             _ => Clause::Aggregate,
         };
         let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
-        // The aggregate belongs to the innermost level whose columns it uses.
-        let mut home = level;
-        if !columns.is_empty() {
-            let mut at = Some(level);
-            while let Some(l) = at {
-                if columns.iter().any(|c| l.owns(*c)) {
-                    home = l;
-                    break;
-                }
-                at = l.parent;
-            }
-        }
+        let home = level.home_of(&columns);
         let clause = home.clause.get();
         let refuse =
             |message: String| Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
@@ -143,13 +132,7 @@ impl Binder<'_> {
                 return refuse(format!("aggregate functions are not allowed in {what}"));
             }
         }
-        let nested = home
-            .collected
-            .borrow()
-            .aggregates
-            .iter()
-            .any(|(_, c)| columns.contains(&c.id));
-        if nested {
+        if home.collected.borrow().aggregates_any(&columns) {
             let at = parts
                 .args
                 .iter()
@@ -193,6 +176,10 @@ impl Binder<'_> {
                 "WITHIN GROUP is required for ordered-set aggregate {}",
                 parts.name
             )));
+        }
+        if !parts.order.is_empty() && !parts.within.is_empty() {
+            let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
         }
         if parts.distinct && !parts.within.is_empty() {
             return Err(SqlError::new(
@@ -330,17 +317,26 @@ impl Binder<'_> {
         parts: &Parts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        if let Clause::Plain(what) = level.clause.get() {
-            return Err(SqlError::new(
-                SqlState::GROUPING_ERROR,
-                format!("grouping operations are not allowed in {what}"),
-            )
-            .at(parts.position));
+        /// The result has a bit for each argument.
+        const ARGUMENTS_MAX: usize = 31;
+        let position = parts.position;
+        if parts.args.len() > ARGUMENTS_MAX {
+            let message = "GROUPING must have fewer than 32 arguments";
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(position));
         }
-        let args = self.bind_all(&parts.args, level)?;
+        let (mut args, mut columns) = (self.bind_all(&parts.args, level)?, Vec::new());
+        args.iter_mut().for_each(|e| used_columns(e, &mut columns));
+        let home = level.home_of(&columns);
+        if let Clause::Plain(what) = home.clause.get() {
+            let message = format!("grouping operations are not allowed in {what}");
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
+        }
         let column = self.new_column("grouping", PgType::new(Oid::INT4));
         let out = Expr::Column(column.id, column.ty);
-        level.collected.borrow_mut().groupings.push((args, column));
+        home.collected
+            .borrow_mut()
+            .groupings
+            .push((args, column, position));
         Ok(out)
     }
 }

@@ -1,7 +1,5 @@
 //! Calls: scalar and set-returning functions, and the forms that look like functions.
 
-use std::sync::Arc;
-
 use sqlparser::ast::{
     Expr as Ast, Function as AstFunction, FunctionArg, FunctionArgExpr, FunctionArgOperator,
     FunctionArgumentClause, FunctionArgumentList, FunctionArguments, ObjectName, OrderByExpr,
@@ -9,6 +7,7 @@ use sqlparser::ast::{
 
 use super::coerce::{Context, is_polymorphic};
 use super::context::Binder;
+use super::from::name_parts;
 use super::names::{Clause, Level};
 use super::position_of;
 use super::resolve::Meaning;
@@ -407,10 +406,8 @@ impl Binder<'_> {
         args.iter()
             .map(|a| match a {
                 Ast::QualifiedWildcard(name, _) => {
-                    let columns = self.star_columns(name, level)?;
-                    let names = columns.iter().map(|c| Arc::clone(&c.name)).collect();
-                    let items = columns.into_iter().map(|c| c.expr).collect();
-                    Ok(Expr::Row(items, Some(names)))
+                    let (schema, table) = name_parts(name)?;
+                    level.star_row(schema, table)
                 }
                 a => self.expr(a, level),
             })

@@ -109,7 +109,8 @@ fn trimming(kind: CastKind) -> CastKind {
 }
 
 fn known(oid: Oid) -> bool {
-    matches!(oid, Oid::RECORD | Oid::VOID) || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
+    matches!(oid, Oid::RECORD | Oid::VOID)
+        || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
 }
 
 impl Binder<'_> {

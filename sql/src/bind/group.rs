@@ -1,5 +1,7 @@
 //! GROUP BY: keys, grouping sets, and the rule that an ungrouped column must not be shown.
 
+use std::collections::BTreeMap;
+
 use sqlparser::ast::Expr as Ast;
 
 use super::coerce::comparable;
@@ -23,6 +25,9 @@ const SETS_MAX: usize = 4_096;
 pub(crate) struct Grouping {
     keys: Vec<(Expr, Column)>,
     sets: Option<Vec<Vec<usize>>>,
+    /// With grouping sets: the key that an output column is, by the position of that column. A set
+    /// without the key shows NULL there, even for a constant or beside an equal column that is in the set.
+    listed: BTreeMap<usize, usize>,
 }
 
 impl Grouping {
@@ -33,6 +38,20 @@ impl Grouping {
 
     fn key(&self, e: &Expr) -> Option<&Column> {
         self.keys.iter().find(|(k, _)| same(k, e)).map(|(_, c)| c)
+    }
+
+    /// Whether every grouping set has that key.
+    fn always_has(&self, e: &Expr) -> bool {
+        let mut keys = self.keys.iter().enumerate();
+        keys.any(|(n, (key, _))| {
+            same(key, e) && self.sets.iter().flatten().all(|set| set.contains(&n))
+        })
+    }
+
+    /// The column of the key that the output column at this position is.
+    fn listed_column(&self, item: usize) -> Option<Expr> {
+        let (_, column) = self.keys.get(*self.listed.get(&item)?)?;
+        Some(Expr::Column(column.id, column.ty))
     }
 }
 
@@ -71,15 +90,13 @@ impl Binder<'_> {
             return Ok(out);
         }
         let mut sets = vec![Vec::new()];
-        let mut several = false;
+        let has_sets = |e: &Ast| matches!(e, Ast::GroupingSets(_) | Ast::Rollup(_) | Ast::Cube(_));
+        out.sets = exprs.iter().any(has_sets).then(Vec::new);
         for e in exprs {
-            several |= matches!(e, Ast::GroupingSets(_) | Ast::Rollup(_) | Ast::Cube(_));
             let own = self.group_item(e, items, level, &mut out)?;
             sets = product(sets, &own)?;
         }
-        if several {
-            out.sets = Some(sets);
-        }
+        out.sets = out.sets.and(Some(sets));
         Ok(out)
     }
 
@@ -182,21 +199,36 @@ impl Binder<'_> {
             return Ok(keys);
         }
         let at = position_of(e);
-        let bound = self.group_expr(e, items, level)?;
+        let (bound, item) = self.group_expr(e, items, level)?;
         let bound = self.settle_listed(bound, items)?;
         self.must_equal(bound.ty(), at)?;
         self.steps.steps(out.keys.len())?;
-        if let Some(i) = out.keys.iter().position(|(k, _)| same(k, &bound)) {
-            return Ok(vec![i]);
+        let item = out
+            .sets
+            .as_ref()
+            .and_then(|_| item.or_else(|| items.iter().position(|item| same(&item.expr, &bound))));
+        let known = match item {
+            Some(item) => out.listed.get(&item).copied(),
+            None => out.keys.iter().position(|(k, _)| same(k, &bound)),
+        };
+        if let Some(key) = known {
+            return Ok(vec![key]);
         }
+        out.listed.extend(item.map(|item| (item, out.keys.len())));
         let column = self.new_column("key", bound.ty());
         out.keys.push((bound, column));
         Ok(vec![out.keys.len() - 1])
     }
 
-    fn group_expr(&mut self, e: &Ast, items: &[Item], level: &Level<'_>) -> Result<Expr, SqlError> {
+    /// An expression of GROUP BY, and the position of the output column that it names by number or name.
+    fn group_expr(
+        &mut self,
+        e: &Ast,
+        items: &[Item],
+        level: &Level<'_>,
+    ) -> Result<(Expr, Option<usize>), SqlError> {
         let at = position_of(e);
-        let mut listed = |item: &Item| -> Result<Expr, SqlError> {
+        let mut listed = |(position, item): (usize, &Item)| {
             let collected = level.collected.borrow();
             let columns = item.expr.columns();
             let refuse = |what: &str| {
@@ -224,28 +256,32 @@ impl Binder<'_> {
                 )
                 .at(item.position));
             }
-            self.copy(&item.expr)
+            Ok((self.copy(&item.expr)?, Some(position)))
         };
         if let Some(i) = output_position(e, items.len(), "GROUP BY")?
             && let Some(item) = items.get(i)
         {
-            return listed(item);
+            return listed((i, item));
         }
         if let Ast::Identifier(name) = bare(e) {
             // A column of FROM comes before an output name.
             let own = level.ns.columns.iter().any(|c| *c.name == name.value);
             if !own {
-                let mut found: Option<&Item> = None;
-                for item in items.iter().filter(|i| *i.name == name.value) {
+                let mut found: Option<(usize, &Item)> = None;
+                for (i, item) in items
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, i)| *i.name == name.value)
+                {
                     match found {
-                        Some(f) if !same(&f.expr, &item.expr) => {
+                        Some((_, f)) if !same(&f.expr, &item.expr) => {
                             return Err(SqlError::new(
                                 SqlState::AMBIGUOUS_COLUMN,
                                 format!("GROUP BY \"{}\" is ambiguous", name.value),
                             )
                             .at(at));
                         }
-                        _ => found = Some(item),
+                        _ => found = found.or(Some((i, item))),
                     }
                 }
                 if let Some(item) = found {
@@ -253,7 +289,8 @@ impl Binder<'_> {
                 }
             }
         }
-        level.within(Clause::Plain("GROUP BY"), || self.expr(e, level))
+        let bound = level.within(Clause::Plain("GROUP BY"), || self.expr(e, level))?;
+        Ok((bound, None))
     }
 
     /// Puts keys in the place of the expressions that they are, everywhere above the grouping.
@@ -268,6 +305,21 @@ impl Binder<'_> {
         on: &mut [Expr],
         having: Option<&mut Expr>,
     ) -> Result<(), SqlError> {
+        let sorted = order
+            .iter_mut()
+            .map(|(key, _)| &mut key.expr)
+            .chain(&mut *on);
+        for e in sorted.filter(|e| matches!(e, Expr::Const(..) | Expr::Param(..))) {
+            let item = items.iter().position(|item| same(&item.expr, e));
+            if let Some(column) = item.and_then(|item| grouping.listed_column(item)) {
+                *e = column;
+            }
+        }
+        for (position, item) in items.iter_mut().enumerate() {
+            if let Some(column) = grouping.listed_column(position) {
+                item.expr = column;
+            }
+        }
         let mut error = None;
         let mut f = |binder: &mut Self, e: &mut Expr| {
             if error.is_none()
@@ -318,15 +370,16 @@ impl Binder<'_> {
             if !level.owns(*id) {
                 return Ok(());
             }
-            if grouping.sets.is_none()
-                && let Some(index) = Self::grouped_key(*id, level, grouping)
-            {
+            if let Some(index) = Self::grouped_key(*id, level, grouping) {
                 if self.views == 0 {
                     self.grouped_keys.insert(index);
                 }
                 let column = self.new_column("dependent", *ty);
                 let key = Expr::Column(*id, *ty);
                 *e = Expr::Column(column.id, column.ty);
+                for set in grouping.sets.iter_mut().flatten() {
+                    set.push(grouping.keys.len());
+                }
                 grouping.keys.push((key, column));
                 return Ok(());
             }
@@ -354,7 +407,7 @@ impl Binder<'_> {
         error.map_or(Ok(()), Err)
     }
 
-    /// The index of the primary key of the column's table, if that key is among the keys.
+    /// The index of the primary key of the column's table, if every group has that key.
     fn grouped_key(id: ColId, level: &Level<'_>, grouping: &Grouping) -> Option<Oid> {
         level.ns.tables.iter().find_map(|t| {
             let table = t.table.as_ref()?;
@@ -371,7 +424,7 @@ impl Binder<'_> {
                 t.columns.iter().any(|c| {
                     c.origin.map(|(_, n)| n) == attnum
                         && c.origin.map(|(o, _)| o) == Some(table.oid)
-                        && grouping.keys.iter().any(|(e, _)| same(e, &c.expr))
+                        && grouping.always_has(&c.expr)
                 })
             });
             is_grouped.then_some(primary.oid)
@@ -379,25 +432,28 @@ impl Binder<'_> {
     }
 
     /// The aggregation.
-    pub(crate) fn aggregate(input: Rel, grouping: Grouping, collected: &mut Collected) -> Rel {
-        let Grouping { keys, sets } = grouping;
-        let groupings = std::mem::take(&mut collected.groupings)
-            .into_iter()
-            .map(|(args, column)| {
-                let positions = args
-                    .iter()
-                    .filter_map(|a| keys.iter().position(|(k, _)| same(k, a)))
-                    .collect();
-                (positions, column)
-            })
-            .collect();
-        Rel::Aggregate {
+    pub(crate) fn aggregate(
+        input: Rel,
+        grouping: Grouping,
+        collected: &mut Collected,
+    ) -> Result<Rel, SqlError> {
+        let Grouping { keys, sets, .. } = grouping;
+        let mut groupings = Vec::with_capacity(collected.groupings.len());
+        for (args, column, position) in std::mem::take(&mut collected.groupings) {
+            let key = |arg| keys.iter().position(|(key, _)| same(key, arg));
+            let Some(positions) = args.iter().map(key).collect() else {
+                let message = "arguments to GROUPING must be grouping expressions of the associated query level";
+                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
+            };
+            groupings.push((positions, column));
+        }
+        Ok(Rel::Aggregate {
             input: Box::new(input),
             keys: keys.into_iter().map(|(e, c)| (comparable(e), c)).collect(),
             sets,
             grouping: groupings,
             calls: std::mem::take(&mut collected.aggregates),
-        }
+        })
     }
 }
 

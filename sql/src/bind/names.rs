@@ -121,8 +121,17 @@ pub(crate) struct Collected {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
     pub(crate) windows: Vec<(WindowCall, Column)>,
     pub(crate) sets: Vec<(&'static Function, Vec<Expr>, Column)>,
-    /// GROUPING(...) calls by their arguments.
-    pub(crate) groupings: Vec<(Vec<Expr>, Column)>,
+    /// GROUPING(...) calls: their arguments, their column and their position in the text.
+    pub(crate) groupings: Vec<(Vec<Expr>, Column, usize)>,
+}
+
+impl Collected {
+    /// Whether one of the columns is the result of an aggregate or of GROUPING.
+    pub(crate) fn aggregates_any(&self, columns: &[ColId]) -> bool {
+        let aggregates = self.aggregates.iter().map(|(_, column)| column);
+        let groupings = self.groupings.iter().map(|(_, column, _)| column);
+        aggregates.chain(groupings).any(|c| columns.contains(&c.id))
+    }
 }
 
 /// Why a LATERAL item finds the names of a level and may not use them.
@@ -191,6 +200,17 @@ impl<'p> Level<'p> {
     /// Whether FROM of this level makes the column.
     pub(crate) fn owns(&self, id: ColId) -> bool {
         self.own.contains(&id)
+    }
+
+    /// The innermost level that makes one of the columns, or this one. An aggregate or GROUPING with
+    /// such arguments belongs to it.
+    pub(crate) fn home_of(&self, columns: &[ColId]) -> &Level<'_> {
+        let mut levels = std::iter::successors(Some(self), |level| level.parent);
+        let home = levels.find(|level| {
+            columns.iter().any(|id| level.owns(*id))
+                || level.collected.borrow().aggregates_any(columns)
+        });
+        home.unwrap_or(self)
     }
 
     /// Runs something with another clause.
@@ -386,14 +406,29 @@ impl<'p> Level<'p> {
         schema: Option<&str>,
         alias: &Ident,
     ) -> Result<Vec<NamedColumn>, SqlError> {
+        let (level, table) = self.starred(schema, alias)?;
+        for column in &table.columns {
+            let _ = level.take(column, alias.span.start.line as usize);
+        }
+        Ok(table.columns.clone())
+    }
+
+    /// `alias.*` as one value, which is NULL where an outer join has found no row.
+    pub(crate) fn star_row(&self, schema: Option<&str>, alias: &Ident) -> Result<Expr, SqlError> {
+        let (level, table) = self.starred(schema, alias)?;
+        Ok(level.whole_row(table, alias.span.start.line as usize))
+    }
+
+    fn starred(
+        &self,
+        schema: Option<&str>,
+        alias: &Ident,
+    ) -> Result<(&Level<'_>, &NamedTable), SqlError> {
         let position = alias.span.start.line as usize;
         let mut level = Some(self);
         while let Some(l) = level {
             if let Some(t) = l.table(schema, &alias.value).map_err(|e| e.at(position))? {
-                for c in &t.columns {
-                    let _ = l.take(c, position);
-                }
-                return Ok(t.columns.clone());
+                return Ok((l, t));
             }
             level = l.parent;
         }

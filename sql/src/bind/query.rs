@@ -100,6 +100,7 @@ pub(crate) fn exact(rel: Rel, columns: &[Column]) -> Rel {
 }
 
 /// How many rows a query gives, and how many it leaves out before.
+#[derive(Default)]
 pub(crate) struct Counts {
     limit: Option<Expr>,
     offset: Option<Expr>,

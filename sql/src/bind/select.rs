@@ -17,8 +17,13 @@ use super::position_of;
 use super::query::{Bound, Counts, Tail, limit, output_position};
 use super::same::same;
 use super::tree::{ColId, Column, Expr, Rel, RowLock, SortKey};
+use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
+use crate::types::registry::Function;
 use crate::types::{Oid, PgType};
+
+/// A set-returning function of the select list, its arguments and its column.
+type SetCall = (&'static Function, Vec<Expr>, Column);
 
 /// An output column.
 pub(crate) struct Item {
@@ -61,6 +66,17 @@ fn check_order(
         }
     }
     Ok(())
+}
+
+/// Whether the select list is computed after the rows are sorted and counted off, as PostgreSQL does
+/// where the difference shows: `nextval` numbers the rows in their order and draws no number for those
+/// beyond LIMIT, and the rows of a set-returning function stay in its order.
+fn is_computed_late(items: &[Item], order: &[(SortKey, usize)], sets: &[SetCall]) -> bool {
+    let is_late = |e: &Expr| {
+        let columns = e.columns();
+        is_volatile(e) || sets.iter().any(|(_, _, set)| columns.contains(&set.id))
+    };
+    items.iter().any(|item| is_late(&item.expr)) && !order.iter().any(|(key, _)| is_late(&key.expr))
 }
 
 impl Binder<'_> {
@@ -205,7 +221,7 @@ impl Binder<'_> {
                 &mut on,
                 having_bound.as_mut(),
             )?;
-            rel = Self::aggregate(rel, grouping, &mut collected);
+            rel = Self::aggregate(rel, grouping, &mut collected)?;
             if let Some(predicate) = having_bound {
                 rel = Rel::Filter {
                     input: Box::new(rel),
@@ -219,7 +235,20 @@ impl Binder<'_> {
                 calls: std::mem::take(&mut collected.windows),
             };
         }
-        rel = project_sets(rel, std::mem::take(&mut collected.sets));
+        let sets = std::mem::take(&mut collected.sets);
+        let is_plain = !is_distinct && on.is_empty() && !tail.ties && tail.locks.is_empty();
+        let mut counts = counts;
+        if is_plain && is_computed_late(&items, &order, &sets) {
+            if !order.is_empty() {
+                let keys = order.drain(..).map(|(key, _)| key).collect();
+                let input = Box::new(rel);
+                rel = Rel::Sort { input, keys };
+            }
+            if sets.is_empty() && tail.offset.is_none() {
+                rel = limit(rel, tail, Vec::new(), std::mem::take(&mut counts))?;
+            }
+        }
+        rel = project_sets(rel, sets);
         self.project(rel, items, order, on, is_distinct, tail, &level, counts)
     }
 
@@ -666,10 +695,7 @@ impl Binder<'_> {
 }
 
 /// Set-returning functions, those that feed others first.
-pub(crate) fn project_sets(
-    mut rel: Rel,
-    mut sets: Vec<(&'static crate::types::registry::Function, Vec<Expr>, Column)>,
-) -> Rel {
+pub(crate) fn project_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
     while !sets.is_empty() {
         let ids: Vec<_> = sets.iter().map(|(_, _, c)| c.id).collect();
         let (ready, later): (Vec<_>, Vec<_>) = sets.into_iter().partition(|(_, args, _)| {
