@@ -54,8 +54,8 @@ pub(super) fn interval_fields(typmod: i32) -> &'static str {
     }
 }
 
-/// The unit of a bare number in an interval of that modifier.
-pub(super) fn interval_last_unit(typmod: i32) -> Option<IntervalUnit> {
+/// The first and the last field of an interval of that modifier.
+pub(super) fn interval_range(typmod: i32) -> Option<(IntervalUnit, IntervalUnit)> {
     if typmod < 0 {
         return None;
     }
@@ -63,7 +63,7 @@ pub(super) fn interval_last_unit(typmod: i32) -> Option<IntervalUnit> {
     if fields == ALL_FIELDS {
         return None;
     }
-    [
+    let mut units = [
         (SECOND_BIT, IntervalUnit::Second),
         (MINUTE_BIT, IntervalUnit::Minute),
         (HOUR_BIT, IntervalUnit::Hour),
@@ -72,8 +72,10 @@ pub(super) fn interval_last_unit(typmod: i32) -> Option<IntervalUnit> {
         (YEAR_BIT, IntervalUnit::Year),
     ]
     .into_iter()
-    .find(|(bit, _)| fields & bit != 0)
-    .map(|(_, unit)| unit)
+    .filter(|(bit, _)| fields & bit != 0)
+    .map(|(_, unit)| unit);
+    let last = units.next()?;
+    Some((units.next_back().unwrap_or(last), last))
 }
 
 /// Brings a value to the modifier of its type. `explicit` is a cast that was written (cuts text),

@@ -1,6 +1,6 @@
 //! Sums and differences of dates, times and intervals.
 
-use super::civil::{Civil, check_timestamp, days_in_month};
+use super::civil::{Civil, check_timestamp, days_in_month, days_to_timestamp};
 use super::parse::finite;
 use super::{DAY, HOUR, INFINITY, NEG_INFINITY, SECOND, Zone};
 use crate::error::{SqlError, SqlState};
@@ -55,8 +55,10 @@ pub fn add_interval_tz(timestamp: i64, span: Interval, zone: Zone) -> Result<i64
         value = zone.to_utc(add_months(zone.to_local(value), i64::from(span.months))?)?;
     }
     if span.days != 0 {
-        let local = zone.to_local(value) + i64::from(span.days) * DAY;
-        value = zone.to_utc(check_timestamp(local)?)?;
+        value = zone.to_utc(days_to_timestamp(
+            i64::from(span.days),
+            zone.to_local(value),
+        )?)?;
     }
     check_timestamp(
         value
@@ -74,15 +76,24 @@ pub fn subtract(a: i64, b: i64) -> Result<Interval, SqlError> {
         ));
     }
     let micros = a.checked_sub(b).ok_or_else(interval_out_of_range)?;
-    Ok(justify_hours(Interval {
+    justify_hours(Interval {
         months: 0,
         days: 0,
         micros,
-    }))
+    })
+}
+
+/// An interval of these parts; `22008` where months or days do not fit.
+fn interval_of(months: i64, days: i64, micros: i64) -> Result<Interval, SqlError> {
+    Ok(Interval {
+        months: months.try_into().map_err(|_| interval_out_of_range())?,
+        days: days.try_into().map_err(|_| interval_out_of_range())?,
+        micros,
+    })
 }
 
 /// Whole days of the time become days.
-pub fn justify_hours(span: Interval) -> Interval {
+pub fn justify_hours(span: Interval) -> Result<Interval, SqlError> {
     let mut days = i64::from(span.days) + span.micros / DAY;
     let mut micros = span.micros % DAY;
     if days > 0 && micros < 0 {
@@ -92,17 +103,13 @@ pub fn justify_hours(span: Interval) -> Interval {
         days += 1;
         micros -= DAY;
     }
-    Interval {
-        months: span.months,
-        days: days as i32,
-        micros,
-    }
+    interval_of(span.months.into(), days, micros)
 }
 
 /// Whole 30 days become months.
-pub fn justify_days(span: Interval) -> Interval {
-    let mut months = span.months + span.days / 30;
-    let mut days = span.days % 30;
+pub fn justify_days(span: Interval) -> Result<Interval, SqlError> {
+    let mut months = i64::from(span.months) + i64::from(span.days / 30);
+    let mut days = i64::from(span.days % 30);
     if months > 0 && days < 0 {
         months -= 1;
         days += 30;
@@ -110,15 +117,11 @@ pub fn justify_days(span: Interval) -> Interval {
         months += 1;
         days -= 30;
     }
-    Interval {
-        months,
-        days,
-        micros: span.micros,
-    }
+    interval_of(months, days, span.micros)
 }
 
 /// Both, with one sign for all parts.
-pub fn justify(span: Interval) -> Interval {
+pub fn justify(span: Interval) -> Result<Interval, SqlError> {
     let mut days = i64::from(span.days) + span.micros / DAY;
     let mut micros = span.micros % DAY;
     let mut months = i64::from(span.months) + days / 30;
@@ -137,11 +140,7 @@ pub fn justify(span: Interval) -> Interval {
         days += 1;
         micros -= DAY;
     }
-    Interval {
-        months: months as i32,
-        days: days as i32,
-        micros,
-    }
+    interval_of(months, days, micros)
 }
 
 /// `a + b`

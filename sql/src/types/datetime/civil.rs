@@ -85,12 +85,20 @@ pub fn iso_week_start(year: i64, week: i64) -> i64 {
 impl Civil {
     /// The fields of a finite timestamp.
     pub fn from_micros(micros: i64) -> Self {
-        let (year, month, day) = civil_from_days(micros.div_euclid(DAY));
+        Self {
+            micros: micros.rem_euclid(DAY),
+            ..Self::from_days(micros.div_euclid(DAY))
+        }
+    }
+
+    /// The midnight of a day since 1970-01-01.
+    pub fn from_days(days: i64) -> Self {
+        let (year, month, day) = civil_from_days(days);
         Self {
             year,
             month,
             day,
-            micros: micros.rem_euclid(DAY),
+            micros: 0,
         }
     }
 

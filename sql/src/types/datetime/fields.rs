@@ -43,14 +43,25 @@ pub fn extract_timestamp(
     if local == INFINITY || local == NEG_INFINITY {
         return extract_infinite(word, &lower, local == INFINITY, ty);
     }
-    let civil = Civil::from_micros(local);
+    if lower == "epoch" {
+        return Ok(Some(seconds(utc.map_or(local, |(moment, _)| moment))));
+    }
+    let offset = utc.map(|(_, offset)| offset);
+    extract_civil(word, &lower, Civil::from_micros(local), offset, ty)
+}
+
+/// A part of a finite date or wall-clock time, but for the epoch of a time. `lower` is `word` in lower case.
+fn extract_civil(
+    word: &str,
+    lower: &str,
+    civil: Civil,
+    offset: Option<i32>,
+    ty: &str,
+) -> Result<Option<Numeric>, SqlError> {
     let integer = |v: i64| Ok(Some(Numeric::from_i64(v)));
     let days = civil.days();
-    match lower.as_str() {
-        "epoch" => {
-            let moment = utc.map_or(local, |(m, _)| m);
-            return Ok(Some(seconds(moment)));
-        }
+    match lower {
+        "epoch" => return integer(days * (DAY / SECOND)),
         "dow" => return integer(weekday(days)),
         "isodow" => return integer((weekday(days) + 6) % 7 + 1),
         "doy" => return integer(day_of_year(days)),
@@ -66,11 +77,11 @@ pub fn extract_timestamp(
                 .map(|v| Some(if civil.micros == 0 { whole } else { v }));
         }
         "timezone" | "timezone_hour" | "timezone_minute" => {
-            let Some((_, offset)) = utc else {
+            let Some(offset) = offset else {
                 return Err(unsupported_unit(word, ty));
             };
             let offset = i64::from(offset);
-            return integer(match lower.as_str() {
+            return integer(match lower {
                 "timezone" => offset,
                 "timezone_hour" => offset / 3600,
                 _ => offset % 3600 / 60,
@@ -78,7 +89,7 @@ pub fn extract_timestamp(
         }
         _ => {}
     }
-    let Some(unit) = unit(&lower) else {
+    let Some(unit) = unit(lower) else {
         return Err(unknown_unit(word, ty));
     };
     if let Some(time) = time_part(unit, civil.micros) {
@@ -157,13 +168,16 @@ pub fn extract_date(word: &str, days: i32) -> Result<Option<Numeric>, SqlError> 
     if below_day || lower.starts_with("timezone") {
         return Err(unsupported_unit(word, "date"));
     }
-    let local = match days {
-        super::DATE_INFINITY => INFINITY,
-        super::DATE_NEG_INFINITY => NEG_INFINITY,
-        _ => i64::from(days) * DAY,
+    let civil = match days {
+        super::DATE_INFINITY | super::DATE_NEG_INFINITY => {
+            let part = extract_infinite(word, &lower, days == super::DATE_INFINITY, "date");
+            return part.map_err(|_| unknown_unit(word, "date"));
+        }
+        // Dates reach further than timestamps.
+        _ => Civil::from_days(days.into()),
     };
     let integral = |v: Numeric| if v.is_finite() { v.truncate(0) } else { v };
-    match extract_timestamp(word, local, None) {
+    match extract_civil(word, &lower, civil, None, "date") {
         Ok(v) => Ok(v.map(integral)),
         Err(_) => Err(unknown_unit(word, "date")),
     }

@@ -17,11 +17,13 @@ struct Sum {
 
 const MICROS_DAY: i128 = 86_400_000_000;
 
-/// A decimal number as billionths.
+/// A decimal number in units of 1 / [`UNIT`].
 #[derive(Clone, Copy)]
 struct Decimal(i128);
 
-const UNIT: i128 = 1_000_000_000;
+/// Digits behind the point that are read.
+const DIGITS: u32 = 17;
+const UNIT: i128 = 10_i128.pow(DIGITS);
 
 impl Decimal {
     fn parse(text: &str) -> Option<Self> {
@@ -39,7 +41,7 @@ impl Decimal {
         } else {
             integer.parse().ok()?
         };
-        for i in 0..9 {
+        for i in 0..DIGITS as usize {
             let digit = fraction.as_bytes().get(i).copied().unwrap_or(b'0');
             if !digit.is_ascii_digit() {
                 return None;
@@ -49,7 +51,13 @@ impl Decimal {
         Some(Self(if negative { -value } else { value }))
     }
 
-    /// The integer part and the fraction in billionths, of the same sign.
+    /// The product, rounded to an integer.
+    fn times(self, factor: i128) -> i128 {
+        let (whole, part) = self.parts();
+        whole * factor + round(part * factor)
+    }
+
+    /// The integer part and the fraction in units, of the same sign.
     fn parts(self) -> (i128, i128) {
         (self.0 / UNIT, self.0 % UNIT)
     }
@@ -66,18 +74,18 @@ fn round(value: i128) -> i128 {
 }
 
 impl Sum {
-    fn fraction_of_days(&mut self, billionths: i128) {
-        self.micros += round(billionths * MICROS_DAY);
+    fn fraction_of_days(&mut self, units: i128) {
+        self.micros += round(units * MICROS_DAY);
     }
 
     fn add(&mut self, value: Decimal, unit: Unit) {
         let (whole, part) = value.parts();
         match unit {
-            Unit::Microsecond => self.micros += round(value.0),
-            Unit::Millisecond => self.micros += round(value.0 * 1000),
-            Unit::Second => self.micros += round(value.0 * 1_000_000),
-            Unit::Minute => self.micros += round(value.0 * 60_000_000),
-            Unit::Hour => self.micros += round(value.0 * 3_600_000_000),
+            Unit::Microsecond => self.micros += value.times(1),
+            Unit::Millisecond => self.micros += value.times(1000),
+            Unit::Second => self.micros += value.times(1_000_000),
+            Unit::Minute => self.micros += value.times(60_000_000),
+            Unit::Hour => self.micros += value.times(3_600_000_000),
             Unit::Day => {
                 self.days += whole;
                 self.fraction_of_days(part);
@@ -95,17 +103,12 @@ impl Sum {
                 self.fraction_of_days(rest.parts().1);
             }
             Unit::Quarter => self.add(Decimal(value.0 * 3), Unit::Month),
-            Unit::Year => self.years(value, 12),
-            Unit::Decade => self.years(value, 120),
-            Unit::Century => self.years(value, 1200),
-            Unit::Millennium => self.years(value, 12_000),
+            // Fractions of years are rounded to months.
+            Unit::Year => self.months += value.times(12),
+            Unit::Decade => self.months += value.times(120),
+            Unit::Century => self.months += value.times(1200),
+            Unit::Millennium => self.months += value.times(12_000),
         }
-    }
-
-    /// Fractions of years are rounded to months.
-    fn years(&mut self, value: Decimal, months: i128) {
-        let (whole, part) = value.parts();
-        self.months += whole * months + round(part * months);
     }
 
     fn finish(self, text: &str) -> Result<Interval, SqlError> {
@@ -125,8 +128,8 @@ fn interval_overflow(text: &str) -> SqlError {
     )
 }
 
-/// "hh:mm[:ss[.f]]" or "mm:ss.f" in microseconds.
-fn clock(text: &str) -> Option<i128> {
+/// "hh:mm[:ss[.f]]" or "mm:ss.f" in microseconds. `lacks_hours` makes "mm:ss" of two fields.
+fn clock(text: &str, lacks_hours: bool) -> Option<i128> {
     let (negative, body) = match text.split_at_checked(1) {
         Some(("-", rest)) => (true, rest),
         Some(("+", rest)) => (false, rest),
@@ -137,18 +140,18 @@ fn clock(text: &str) -> Option<i128> {
         if t.is_empty() {
             Some(0)
         } else {
-            t.parse::<i128>().ok()
+            t.parse::<i64>().ok().map(i128::from)
         }
     };
     let seconds = |t: &str| {
         if t.is_empty() {
             Some(0)
         } else {
-            Some(round(Decimal::parse(t)?.0 * 1_000_000))
+            Some(Decimal::parse(t)?.times(1_000_000))
         }
     };
     let (h, m, s) = match parts.as_slice() {
-        [m, s] if s.contains('.') => (0, integer(m)?, seconds(s)?),
+        [m, s] if lacks_hours || s.contains('.') => (0, integer(m)?, seconds(s)?),
         [h, m] => (integer(h)?, integer(m)?, 0),
         [h, m, s] => (integer(h)?, integer(m)?, seconds(s)?),
         _ => return None,
@@ -160,9 +163,10 @@ fn clock(text: &str) -> Option<i128> {
     Some(if negative { -total } else { total })
 }
 
-/// Input of `interval`. `last` is the unit of a number without one (from the fields of the
-/// type's modifier), seconds otherwise.
-pub fn parse_interval(text: &str, last: Option<Unit>) -> Result<Interval, SqlError> {
+/// Input of `interval`. `range` is the first and the last field of the type's modifier; the last is the
+/// unit of a number without one.
+pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interval, SqlError> {
+    let lacks_hours = range == Some((Unit::Minute, Unit::Second));
     let bad = || invalid_datetime("interval", text);
     let trimmed = text.trim();
     if let Some(iso) = trimmed.strip_prefix(['P', 'p']) {
@@ -187,7 +191,7 @@ pub fn parse_interval(text: &str, last: Option<Unit>) -> Result<Interval, SqlErr
                 }
             },
             Shape::Time => {
-                sum.micros += clock(field).ok_or_else(|| interval_overflow(text))?;
+                sum.micros += clock(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
                 seen_time = true;
                 pending = if pending.is_some() {
                     return Err(bad());
@@ -196,7 +200,7 @@ pub fn parse_interval(text: &str, last: Option<Unit>) -> Result<Interval, SqlErr
                 };
             }
             Shape::Signed if field.contains(':') => {
-                sum.micros += clock(field).ok_or_else(|| interval_overflow(text))?;
+                sum.micros += clock(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
                 seen_time = true;
             }
             Shape::Number | Shape::Signed
@@ -207,9 +211,10 @@ pub fn parse_interval(text: &str, last: Option<Unit>) -> Result<Interval, SqlErr
                     Some(unit) => unit,
                     // "1 02:03": days before a time
                     None if seen_time => Unit::Day,
-                    None if i + 1 == fields.len() => last.unwrap_or(Unit::Second),
+                    None if i + 1 == fields.len() => range.map_or(Unit::Second, |(_, last)| last),
                     None => return Err(bad()),
                 };
+                seen_time |= unit == Unit::Hour;
                 sum.add(value, unit);
             }
             // "1-2": years and months
@@ -217,7 +222,7 @@ pub fn parse_interval(text: &str, last: Option<Unit>) -> Result<Interval, SqlErr
                 let negative = field.starts_with('-');
                 let body = field.trim_start_matches(['+', '-']);
                 let (years, months) = body.split_once('-').ok_or_else(bad)?;
-                let years: i128 = years.parse().map_err(|_| bad())?;
+                let years = i128::from(years.parse::<i64>().map_err(|_| bad())?);
                 let months: i128 = months.parse().map_err(|_| bad())?;
                 if months > 11 {
                     return Err(interval_overflow(text));
@@ -262,7 +267,7 @@ fn parse_iso(text: &str) -> Option<Sum> {
         pairs(date, &mut sum, false)?;
     }
     match time {
-        Some(time) if alternative(time, ':') => sum.micros += clock(time)?,
+        Some(time) if alternative(time, ':') => sum.micros += clock(time, false)?,
         Some(time) => pairs(time, &mut sum, true)?,
         None => {}
     }

@@ -81,6 +81,14 @@ impl Read {
                     self.zone = Some(Zone::lookup(text).ok_or(Bad::Format)?);
                     return Ok(());
                 }
+                // "040506-08" behind a date: a time without separators, and its zone
+                if let Some((time, zone)) = text.split_once('-').filter(|_| self.has_date()) {
+                    self.number(time, None)?;
+                    return self.signed(&format!("-{zone}"));
+                }
+                if self.has_date() {
+                    return Err(Bad::Format);
+                }
                 self.date(text)
             }
             Shape::Time => {
@@ -235,7 +243,7 @@ impl Read {
 
     /// A number of a date, by which fields are still missing (order MDY).
     fn date_number(&mut self, digits: &str) -> Result<(), Bad> {
-        let value: i64 = digits.parse().map_err(|_| Bad::Overflow)?;
+        let value = i64::from(digits.parse::<i32>().map_err(|_| Bad::Overflow)?);
         let year = |read: &mut Self| {
             read.two_digit_year = digits.len() <= 2;
             read.year = Some(value);
@@ -330,7 +338,7 @@ impl Read {
                 Ok(())
             }
             n if n > 8 && untouched => {
-                self.year = Some(part(0, n - 4));
+                self.date_number(digits.get(..n - 4).unwrap_or_default())?;
                 self.month = Some(part(n - 4, n - 2));
                 self.day = Some(part(n - 2, n));
                 Ok(())
@@ -386,11 +394,11 @@ impl Read {
 }
 
 fn clock(h: i64, m: i64, s: i64, micros: i64) -> Result<i64, Bad> {
-    let total = h * HOUR + m * MINUTE + s * SECOND + micros;
-    if m > 59 || s > 60 || total > DAY {
+    let total = || h * HOUR + m * MINUTE + s * SECOND + micros;
+    if h > 24 || m > 59 || s > 60 || total() > DAY {
         return Err(Bad::Overflow);
     }
-    Ok(total)
+    Ok(total())
 }
 
 /// "hh:mm", "hh:mm:ss", "hh:mm:ss.ffffff", "mm:ss.fff".
@@ -430,7 +438,7 @@ fn read(text: &str) -> Result<Read, Bad> {
         (fields.first(), fields.get(1))
         && matches!(word.as_str(), "j" | "jd" | "julian")
     {
-        read.julian = Some(digits.parse().map_err(|_| Bad::Format)?);
+        read.julian = Some(digits.parse::<i32>().map_err(|_| Bad::Format)?.into());
         for i in 2..fields.len() {
             read.field(&fields, i)?;
         }

@@ -89,6 +89,8 @@ pub(super) struct Fields {
     of_day: Slot,
     millis: Slot,
     micros: Slot,
+    /// The digits of FF1 to FF6, to which the seconds are rounded.
+    precision: Option<u8>,
     pub(super) pm: Slot,
     /// The hour is one of twelve.
     pub(super) twelve: bool,
@@ -159,7 +161,11 @@ impl Fields {
             Key::Second => (&mut self.second, value),
             Key::SecondsOfDay => (&mut self.of_day, value),
             Key::Milliseconds => (&mut self.millis, fraction(value, used, 3)),
-            Key::Microseconds | Key::Fraction(_) => (&mut self.micros, fraction(value, used, 6)),
+            Key::Microseconds => (&mut self.micros, fraction(value, used, 6)),
+            Key::Fraction(digits) => {
+                self.precision = Some(digits);
+                (&mut self.micros, fraction(value, used, 6))
+            }
             Key::Month => (&mut self.month, value),
             Key::Day => (&mut self.day, value),
             Key::DayOfYear | Key::IsoDayOfYear => (&mut self.day_of_year, value),
@@ -209,7 +215,8 @@ impl Fields {
         if !valid {
             return Err(out_of_range(text));
         }
-        Ok(hour * HOUR + minute * MINUTE + second * SECOND + fraction)
+        let step = 10_i64.pow(self.precision.map_or(0, |digits| 6 - u32::from(digits)));
+        Ok(hour * HOUR + minute * MINUTE + second * SECOND + (fraction + step / 2) / step * step)
     }
 
     fn zone(&self, text: &str) -> Result<Option<Zone>, SqlError> {

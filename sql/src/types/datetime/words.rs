@@ -97,7 +97,7 @@ pub(super) fn unit(word: &str) -> Option<Unit> {
         "y" | "yr" | "yrs" | "year" | "years" => Unit::Year,
         "dec" | "decs" | "decade" | "decades" => Unit::Decade,
         "c" | "cent" | "century" | "centuries" => Unit::Century,
-        "mil" | "mils" | "millennia" | "millennium" => Unit::Millennium,
+        "mil" | "mils" | "millennia" | "millennium" | "millenniums" => Unit::Millennium,
         _ => return None,
     })
 }

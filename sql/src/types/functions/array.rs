@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
 use crate::room;
+use crate::types::array::check_dimensions;
 use crate::types::array::{ArrayValue, FILLED_MAX};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::compare::compare;
@@ -260,6 +261,11 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Err(null());
     }
     let ints = |i: usize| -> Result<Vec<i32>, SqlError> {
+        if a.array(i)?.dims.len() > 1 {
+            return Err(subscript_error("wrong number of array subscripts")
+                .with_detail("Dimension array must be one dimensional."));
+        }
+        check_dimensions(a.array(i)?.items.len())?;
         a.array(i)?
             .items
             .iter()
@@ -283,7 +289,9 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Err(subscript_error("wrong number of array subscripts")
             .with_detail("Low bound array has different size than dimensions array."));
     }
-    let count: i64 = lengths.iter().map(|n| i64::from(*n)).product();
+    // A negative length is refused as too large.
+    let length = |n: &i32| if *n < 0 { i64::MAX } else { i64::from(*n) };
+    let count = lengths.iter().map(length).fold(1, i64::saturating_mul);
     if lengths.is_empty() || count == 0 {
         return Ok(make(io::type_of(a.datum(0)), Vec::new(), Vec::new()));
     }

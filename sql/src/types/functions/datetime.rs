@@ -195,13 +195,13 @@ fn interval_div(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(arith::divide(a.interval(0)?, a.float(1)?)?))
 }
 fn justify_hours(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Interval(arith::justify_hours(a.interval(0)?)))
+    Ok(Datum::Interval(arith::justify_hours(a.interval(0)?)?))
 }
 fn justify_days(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Interval(arith::justify_days(a.interval(0)?)))
+    Ok(Datum::Interval(arith::justify_days(a.interval(0)?)?))
 }
 fn justify_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Interval(arith::justify(a.interval(0)?)))
+    Ok(Datum::Interval(arith::justify(a.interval(0)?)?))
 }
 
 fn age(_: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -340,7 +340,7 @@ fn make_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn time_micros(h: i64, m: i64, s: f64) -> Result<i64, SqlError> {
     let micros = (s * 1_000_000.0).round_ties_even();
-    let total = h * 3_600_000_000 + m * 60_000_000 + micros as i64;
+    let total = (h * 3_600_000_000 + m * 60_000_000).saturating_add(micros as i64);
     if !(0..=24).contains(&h) || !(0..60).contains(&m) || !(0.0..=60.0).contains(&s) || total > DAY
     {
         return Err(SqlError::new(

@@ -184,8 +184,7 @@ impl Reader<'_> {
                 self.skip();
             }
         } else if !read
-            && !self.template.plus
-            && !self.template.minus
+            && (self.template.plus || self.template.minus)
             && let Some(sign @ ('-' | '+')) = here
         {
             self.sign = sign;

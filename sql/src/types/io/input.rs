@@ -52,8 +52,8 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::TIMESTAMP => Datum::Timestamp(datetime::parse_timestamp(text, cx)?),
         Oid::TIMESTAMPTZ => Datum::Timestamptz(datetime::parse_timestamptz(text, cx)?),
         Oid::INTERVAL => {
-            let unit = crate::types::typmod::interval_last_unit(ty.typmod);
-            Datum::Interval(datetime::parse_interval(text, unit)?)
+            let range = crate::types::typmod::interval_range(ty.typmod);
+            Datum::Interval(datetime::parse_interval(text, range)?)
         }
         Oid::REGCLASS
         | Oid::REGTYPE

@@ -399,9 +399,18 @@ fn set(_: &dyn EvalContext, a: &[Datum]) -> Value {
         },
     )
 }
+fn unknown_treatment() -> SqlError {
+    invalid_parameter(
+        "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", \
+             or \"raise_exception\"",
+    )
+}
 fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(0).is_null() || a.datum(1).is_null() || (a.len() > 3 && a.datum(3).is_null()) {
         return Ok(Datum::Null);
+    }
+    if a.len() > 4 && a.datum(4).is_null() {
+        return Err(unknown_treatment());
     }
     if !a.datum(2).is_null() {
         return set(cx, a.get(..4.min(a.len())).unwrap_or(a));
@@ -427,10 +436,7 @@ fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         ),
         "delete_key" => change_at(a, "delete path in", &Change::Delete),
         "return_target" => Ok(a.datum(0).clone()),
-        _ => Err(invalid_parameter(
-            "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", \
-             or \"raise_exception\"",
-        )),
+        _ => Err(unknown_treatment()),
     }
 }
 fn insert(_: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::{SqlError, SqlState};
-use crate::room::Buffer;
+use crate::room::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
@@ -153,12 +153,44 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.finish().map(Datum::Text)
 }
 
-fn parse_ident(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let text = a.text(0)?;
-    let parts = crate::types::regclass::split_name(text)
-        .map_err(|_| invalid_parameter(format!("string is not a valid identifier: \"{text}\"")))?;
-    let items = parts.into_iter().map(Datum::text).collect();
-    Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items))))
+/// The identifier at the start of a text, folded or unquoted, and the rest.
+fn identifier(text: &str) -> Option<(String, &str)> {
+    let Some(mut rest) = text.strip_prefix('"') else {
+        let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+        let end = text.find(|c: char| !is_letter(c) && !c.is_ascii_digit() && c != '$');
+        let (name, rest) = text.split_at(end.unwrap_or(text.len()));
+        return name
+            .starts_with(is_letter)
+            .then(|| (name.to_ascii_lowercase(), rest));
+    };
+    let mut name = String::new();
+    loop {
+        let (part, after) = rest.split_once('"')?;
+        name.push_str(part);
+        match after.strip_prefix('"') {
+            Some(more) => rest = more,
+            None => return (!name.is_empty()).then_some((name, after)),
+        }
+        name.push('"');
+    }
+}
+
+/// `parse_ident(text, strict)`: only the strict form refuses other text behind the name.
+fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    let (text, is_strict) = (a.text(0)?, a.len() < 2 || a.bool(1)?);
+    let bad = || invalid_parameter(format!("string is not a valid identifier: \"{text}\""));
+    let (mut items, mut rest) = (Vec::new(), text);
+    loop {
+        cx.check_cancelled()?;
+        let (name, after) = identifier(rest.trim_ascii_start()).ok_or_else(bad)?;
+        let bytes = name.len();
+        room::push(&mut items, Datum::text(name), bytes)?;
+        match after.trim_ascii_start().strip_prefix('.') {
+            Some(more) => rest = more,
+            None if is_strict && !after.trim_ascii().is_empty() => return Err(bad()),
+            None => return Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items)))),
+        }
+    }
 }
 
 /// `unistr`: \XXXX, \+XXXXXX, \uXXXX, \UXXXXXXXX.
