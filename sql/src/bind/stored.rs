@@ -82,7 +82,11 @@ pub fn canonical(
             (bound, "check constraint")
         }
         StoredKind::Generated(ty) => {
-            let bound = binder.over_columns(e, table, columns, "column generation expressions")?;
+            let clause = "column generation expressions";
+            let bound = match super::position::bare(e) {
+                Ast::Value(_) => binder.standalone(e, Some(PgType::new(ty.oid)), clause)?,
+                _ => binder.over_columns(e, table, columns, clause)?,
+            };
             if !immutable(&bound) {
                 return Err(SqlError::new(
                     SqlState::INVALID_OBJECT_DEFINITION,

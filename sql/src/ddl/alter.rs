@@ -124,6 +124,14 @@ impl Ddl {
         }
         let table = match relation {
             Relation::Table(table) if !table.is_materialized() => table,
+            Relation::View(_)
+                if matches!(
+                    action,
+                    AlterAction::SetDefault(..) | AlterAction::DropDefault(_)
+                ) =>
+            {
+                return Err(SqlError::unsupported("a default of a view's column"));
+            }
             other => return Err(not_a_table(&other)),
         };
         match action {

@@ -24,6 +24,14 @@ fn about(table: &TableDesc, name: &str, state: SqlState, what: &str) -> SqlError
     )
 }
 
+fn check_identity_type(ty: PgType) -> Result<(), SqlError> {
+    if matches!(ty.oid, Oid::INT2 | Oid::INT4 | Oid::INT8) {
+        return Ok(());
+    }
+    let message = "identity column type must be smallint, integer, or bigint";
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+}
+
 /// Whether values of `old` are values of `new` as they are stored.
 fn same_values(old: PgType, new: PgType) -> bool {
     let unlimited = new.typmod < 0;
@@ -175,11 +183,19 @@ impl Ddl {
         using: Option<&Expr>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
-        let ty = resolve_type(ty)?;
+        let (written, ty) = (ty, resolve_type(ty)?);
         check_column_type(&name.value, ty)?;
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("a column vanished"));
         };
+        if let Some(sequence) = old.identity.and(old.sequence) {
+            check_identity_type(ty)?;
+            let options = SequenceOptions {
+                ty: Some(written.clone()),
+                ..SequenceOptions::default()
+            };
+            self.change_sequence(sequence, &options).await?;
+        }
         if old.ty == ty && using.is_none() {
             return Ok(());
         }
@@ -268,12 +284,7 @@ impl Ddl {
                 "must be declared NOT NULL before identity can be added",
             ));
         }
-        if !matches!(old.ty.oid, Oid::INT2 | Oid::INT4 | Oid::INT8) {
-            return Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                "identity column type must be smallint, integer, or bigint",
-            ));
-        }
+        check_identity_type(old.ty)?;
         let wanted = WantedSequence {
             column: position,
             options: def.options.clone(),

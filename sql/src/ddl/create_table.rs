@@ -9,7 +9,7 @@ use super::{names, options};
 use crate::bind::tree::OutputColumn;
 use crate::bind::{check_collation, resolve_type};
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{ColumnDesc, Identity, RelationKind, TableDesc};
+use crate::catalog::desc::{ColumnDesc, Identity, Relation, RelationKind, TableDesc};
 use crate::catalog::foreign_key::Deferral;
 use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
@@ -349,7 +349,10 @@ impl Ddl {
         wanted: &mut Vec<WantedSequence>,
         constraints: &mut Vec<Constraint>,
     ) -> Result<(), SqlError> {
-        let source = self.table(&like.source)?;
+        let source = match self.find(&like.source)? {
+            Some(Relation::View(view)) => view,
+            _ => self.table(&like.source)?,
+        };
         for (_, column) in source.live_columns() {
             let attnum = next_attnum(&table.columns)?;
             check_column_name(&table.columns, &ast::Ident::new(column.name.clone()))?;

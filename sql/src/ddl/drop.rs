@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::execute::Ddl;
+use super::named_relations::draws_from;
 use super::names;
-use crate::catalog::desc::{INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, TableDesc};
+use crate::catalog::desc::{
+    INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
+};
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -130,7 +133,9 @@ impl Ddl {
             if let Relation::Sequence(sequence) = &relation {
                 for table in self.catalog().tables.values() {
                     for (_, column) in table.live_columns() {
-                        if column.sequence == Some(sequence.oid) && !gone.contains(&table.oid) {
+                        if !gone.contains(&table.oid)
+                            && draws_from(column, sequence, self.catalog())
+                        {
                             let shown = self.shown(&Relation::Table(Arc::clone(table)));
                             lines.push((
                                 format!(
@@ -145,6 +150,7 @@ impl Ddl {
                 continue;
             }
             if let Relation::Table(table) = &relation {
+                queue.extend(self.owned_by(table.oid).into_iter().map(Relation::Sequence));
                 for (child, key) in self.catalog().references_to(table) {
                     if !gone.contains(&child.oid) {
                         lines.push((self.constraint_text(child, &key.name), on.clone()));
@@ -340,48 +346,28 @@ impl Ddl {
                 for (child, key) in references {
                     self.remove_foreign_key(child, key)?;
                 }
-                let owned: Vec<_> = self
-                    .catalog()
-                    .sequences
-                    .values()
-                    .filter(|s| s.owned_by.is_some_and(|(t, _)| t == oid))
-                    .map(Arc::clone)
-                    .collect();
-                for sequence in owned {
-                    self.change.remove_sequence(&sequence)?;
+                self.change.remove_table(&table)?;
+                for sequence in self.owned_by(oid) {
+                    self.remove_relation(sequence.oid)?;
                 }
-                self.change.remove_table(&table)
+                Ok(())
             }
             Some(Relation::Sequence(sequence)) => {
-                self.forget_default(sequence.oid)?;
+                self.change_defaults_of(sequence.oid, |column, _| {
+                    column.sequence.take_if(|own| *own == sequence.oid);
+                    column.default = None;
+                })?;
                 self.change.remove_sequence(&sequence)
             }
             _ => Ok(()),
         }
     }
 
-    /// Takes the defaults away that a dropped sequence served.
-    fn forget_default(&mut self, sequence: Oid) -> Result<(), SqlError> {
-        let tables: Vec<_> = self
-            .catalog()
-            .tables
-            .values()
-            .filter(|t| t.columns.iter().any(|c| c.sequence == Some(sequence)))
-            .map(Arc::clone)
-            .collect();
-        for table in tables {
-            let mut new = TableDesc::clone(&table);
-            for column in new
-                .columns
-                .iter_mut()
-                .filter(|c| c.sequence == Some(sequence))
-            {
-                column.sequence = None;
-                column.default = None;
-            }
-            self.change.put_table(new)?;
-        }
-        Ok(())
+    /// The sequences that the columns of a table own.
+    pub(super) fn owned_by(&self, table: Oid) -> Vec<Arc<SequenceDesc>> {
+        let sequences = self.catalog().sequences.values();
+        let owned = sequences.filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table));
+        owned.map(Arc::clone).collect()
     }
 
     fn drop_schema(&mut self, name: &Name, if_exists: bool, cascade: bool) -> Result<(), SqlError> {

@@ -4,7 +4,7 @@
 //! shown without it where the search path finds them. Stored names without a schema are in `public`.
 
 use super::names;
-use crate::catalog::desc::{CatalogSnapshot, Relation};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc};
 use crate::parse::keywords::quoted;
 use crate::types::Oid;
 
@@ -94,4 +94,27 @@ pub(crate) fn named_in(text: &str, catalog: &CatalogSnapshot) -> Vec<Oid> {
         String::new()
     });
     found
+}
+
+/// Whether the default of a column draws from a sequence.
+pub(crate) fn draws_from(
+    column: &ColumnDesc,
+    sequence: &SequenceDesc,
+    catalog: &CatalogSnapshot,
+) -> bool {
+    // Each DROP TABLE asks this of all columns, so most are ruled out without a look at the catalog.
+    let start = sequence.name.split(['\'', '"']).next().unwrap_or_default();
+    let names_it =
+        |text: &String| text.contains(start) && named_in(text, catalog).contains(&sequence.oid);
+    column.sequence == Some(sequence.oid) || column.default.as_ref().is_some_and(names_it)
+}
+
+/// A stored text for a sequence that is about to get this name and schema.
+pub(crate) fn following(text: &str, moved: &SequenceDesc, catalog: &CatalogSnapshot) -> String {
+    respell(text, catalog, &["public".to_owned()], |r| {
+        match r.oid() == moved.oid {
+            true => format!("{}.{}", quoted(&moved.schema_name), quoted(&moved.name)),
+            false => visible_name(catalog, &[], r.schema(), r.name()),
+        }
+    })
 }

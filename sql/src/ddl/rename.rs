@@ -9,6 +9,7 @@ use super::change::check_user_schema;
 use super::create_table::check_column_name;
 use super::execute::Ddl;
 use super::expression::{nextval, rename_in_text};
+use super::named_relations::following;
 use super::names;
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
@@ -49,21 +50,14 @@ impl Ddl {
         Ok(())
     }
 
-    /// A sequence with another name or schema: the default of its serial column follows.
-    fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        if let Some((table, position)) = sequence.owned_by
-            && let Some(table) = self.catalog().tables.get(&table)
-            && table
-                .columns
-                .get(position)
-                .is_some_and(|c| c.sequence == Some(sequence.oid) && c.identity.is_none())
-        {
-            let mut new = TableDesc::clone(table);
-            if let Some(column) = new.columns.get_mut(position) {
-                column.default = Some(nextval(&sequence.schema_name, &sequence.name));
-            }
-            self.change.put_table(new)?;
-        }
+    /// A sequence with another name or schema: the defaults that draw from it follow.
+    pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
+        self.change_defaults_of(sequence.oid, |column, catalog| {
+            column.default = column.default.as_ref().map(|text| match column.sequence {
+                Some(own) if own == sequence.oid => nextval(&sequence.schema_name, &sequence.name),
+                _ => following(text, &sequence, catalog),
+            });
+        })?;
         self.change.put_sequence(sequence)
     }
 
@@ -219,14 +213,7 @@ impl Ddl {
                 new.schema = schema;
                 new.schema_name.clone_from(&to.value);
                 self.change.put_table(new)?;
-                let owned: Vec<_> = self
-                    .catalog()
-                    .sequences
-                    .values()
-                    .filter(|s| s.owned_by.is_some_and(|(t, _)| t == table.oid))
-                    .map(Arc::clone)
-                    .collect();
-                for sequence in owned {
+                for sequence in self.owned_by(table.oid) {
                     self.change.check_free(schema, &sequence.name)?;
                     let mut new = SequenceDesc::clone(&sequence);
                     new.schema = schema;

@@ -6,7 +6,6 @@ use sqlparser::ast::Ident;
 
 use super::alter::check_owner;
 use super::execute::Ddl;
-use super::expression::nextval;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{SchemaDesc, SequenceDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
@@ -90,13 +89,6 @@ impl Ddl {
         check_name(&schema.name)?;
         check_name(&to.value)?;
         self.check_free_schema(&to.value)?;
-        let tables: Vec<_> = self
-            .catalog()
-            .tables
-            .values()
-            .filter(|t| t.schema == schema.oid)
-            .map(Arc::clone)
-            .collect();
         let sequences: Vec<_> = self
             .catalog()
             .sequences
@@ -107,8 +99,15 @@ impl Ddl {
         for sequence in &sequences {
             let mut new = SequenceDesc::clone(sequence);
             new.schema_name.clone_from(&to.value);
-            self.change.put_sequence(new)?;
+            self.put_moved_sequence(new)?;
         }
+        let tables: Vec<_> = self
+            .catalog()
+            .tables
+            .values()
+            .filter(|t| t.schema == schema.oid)
+            .map(Arc::clone)
+            .collect();
         for table in tables {
             if let Some(view) = self.dependent_views(table.oid).first() {
                 return Err(SqlError::unsupported(format!(
@@ -118,12 +117,6 @@ impl Ddl {
             }
             let mut new = TableDesc::clone(&table);
             new.schema_name.clone_from(&to.value);
-            for column in new.columns.iter_mut().filter(|c| c.identity.is_none()) {
-                let own = sequences.iter().find(|s| Some(s.oid) == column.sequence);
-                if let Some(sequence) = own {
-                    column.default = Some(nextval(&to.value, &sequence.name));
-                }
-            }
             self.change.put_table(new)?;
         }
         let mut new = SchemaDesc::clone(&schema);

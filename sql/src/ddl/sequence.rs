@@ -1,10 +1,11 @@
 //! CREATE SEQUENCE, ALTER SEQUENCE.
 
 use super::execute::Ddl;
+use super::named_relations::draws_from;
 use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{Relation, SequenceDesc};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
@@ -170,6 +171,35 @@ impl Ddl {
         }
         self.change.put_sequence(sequence)?;
         Ok(TAG)
+    }
+
+    /// Changes each column that draws from a sequence.
+    pub(super) fn change_defaults_of(
+        &mut self,
+        sequence: Oid,
+        change: impl Fn(&mut ColumnDesc, &CatalogSnapshot),
+    ) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let Some(sequence) = catalog.sequences.get(&sequence) else {
+            return Ok(());
+        };
+        let draws = |column: &ColumnDesc| draws_from(column, sequence, catalog);
+        let mut changed = Vec::new();
+        for table in catalog
+            .tables
+            .values()
+            .filter(|t| t.columns.iter().any(draws))
+        {
+            let mut new = TableDesc::clone(table);
+            for column in new.columns.iter_mut().filter(|column| draws(column)) {
+                change(column, catalog);
+            }
+            changed.extend((new.columns != table.columns).then_some(new));
+        }
+        for table in changed {
+            self.change.put_table(table)?;
+        }
+        Ok(())
     }
 
     /// OWNED BY table.column.

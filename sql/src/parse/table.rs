@@ -572,7 +572,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         p.next_token();
         return Ok(AlterAction::Storage);
     }
-    if p.at(&["set"]) && matches!(p.ahead(1), Token::LParen) {
+    if (p.at(&["set"]) || p.at(&["reset"])) && matches!(p.ahead(1), Token::LParen) {
         p.advance_token();
         parenthesized(p)?;
         return Ok(AlterAction::Storage);
