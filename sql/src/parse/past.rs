@@ -79,7 +79,7 @@ pub(super) fn alone(rest: &[Lexed]) -> Option<Statement> {
 pub(super) fn check(statement: &Statement) -> Result<(), SqlError> {
     match statement {
         Statement::Query(_)
-        | Statement::Begin(_)
+        | Statement::Begin(..)
         | Statement::CreateTableAs(_)
         | Statement::Undrop(_)
         | Statement::SetTransaction { session: false, .. } => Ok(()),

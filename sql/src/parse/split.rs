@@ -335,11 +335,11 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     Ok(Some(match word {
         "begin" => {
             utility::work(p);
-            Statement::Begin(utility::modes(p)?)
+            Statement::Begin(utility::modes(p)?, "BEGIN")
         }
         "start" => {
             p.need(&["transaction"])?;
-            Statement::Begin(utility::modes(p)?)
+            Statement::Begin(utility::modes(p)?, "START TRANSACTION")
         }
         "commit" | "end" => {
             if p.at(&["prepared"]) {

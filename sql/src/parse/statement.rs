@@ -87,8 +87,8 @@ pub enum Statement {
     Undrop(Name),
     /// COMMENT ON.
     Comment(Comment),
-    /// BEGIN, START TRANSACTION.
-    Begin(TransactionModes),
+    /// BEGIN or START TRANSACTION, with its command tag.
+    Begin(TransactionModes, &'static str),
     /// COMMIT, END.
     Commit {
         /// AND CHAIN.

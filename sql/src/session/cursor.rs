@@ -15,8 +15,10 @@ use crate::types::Datum;
 /// A cursor.
 pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
-    /// Outlives its transaction.
-    pub(crate) held: bool,
+    /// WITH HOLD: outlives its transaction, if that commits.
+    held: bool,
+    /// How many savepoints its transaction had set before it; `None` once that has committed.
+    savepoints_before: Option<u64>,
     scroll: bool,
     source: Option<Box<dyn RowSource>>,
     /// Rows read of the source, from number `start`.
@@ -27,6 +29,17 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
+    /// Whether it was declared after the open transaction set the savepoint of that number; 0 stands for
+    /// the beginning of the transaction.
+    pub(super) fn follows(&self, savepoint: u64) -> bool {
+        self.savepoints_before.is_some_and(|set| set >= savepoint)
+    }
+
+    /// Its transaction has committed.
+    pub(super) fn commit(&mut self) {
+        self.savepoints_before.take_if(|_| self.held);
+    }
+
     /// Reads until row `number` is there (from 1) or the source ends.
     async fn read_to(&mut self, number: i64) -> Result<(), SqlError> {
         while self.start + i64::try_from(self.rows.len()).unwrap_or(i64::MAX) < number {
@@ -89,7 +102,7 @@ impl Cursor {
                     target
                 };
             }
-            FetchDirection::Relative(0) => out.extend(self.row(self.at)),
+            FetchDirection::Relative(0) => self.jump(self.at, &mut out).await?,
             FetchDirection::Relative(n) => {
                 self.check_backward()?;
                 let target = self.at.saturating_add(n).max(0);
@@ -119,7 +132,8 @@ impl Cursor {
     }
 
     async fn jump(&mut self, target: i64, out: &mut Vec<Vec<Datum>>) -> Result<(), SqlError> {
-        if target < self.at {
+        // To return the current row again is a step back too.
+        if target < self.at || (target == self.at && (1..=self.count()).contains(&target)) {
             self.check_backward()?;
         }
         self.read_to(target).await?;
@@ -163,6 +177,7 @@ impl Session {
         let mut cursor = Cursor {
             columns,
             held: declare.hold,
+            savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
             scroll: declare.scroll != Some(false),
             source: Some(source),
             rows: Vec::new(),
@@ -171,6 +186,7 @@ impl Session {
         };
         if declare.hold && !self.in_block() {
             cursor.read_to(i64::MAX).await?;
+            cursor.commit();
         }
         self.cursors.insert(declare.name.clone(), cursor);
         Ok(Outcome::Done("DECLARE CURSOR".to_owned()))

@@ -554,7 +554,7 @@ impl Session {
     /// Forgets portals, and cursors that do not outlive the transaction.
     pub(crate) fn drop_portals(&mut self) {
         self.portals.clear();
-        self.cursors.retain(|_, cursor| cursor.held);
+        self.cursors.retain(|_, cursor| !cursor.follows(0));
     }
 }
 

@@ -73,7 +73,7 @@ fn is_short(statement: &Statement) -> bool {
     matches!(
         statement,
         Statement::Empty
-            | Statement::Begin(_)
+            | Statement::Begin(..)
             | Statement::Commit { .. }
             | Statement::Rollback { .. }
             | Statement::Savepoint(_)
@@ -125,9 +125,9 @@ impl Session {
         }
         match statement {
             Statement::Empty => Ok(Outcome::Empty),
-            Statement::Begin(modes) => {
+            Statement::Begin(modes, tag) => {
                 self.begin_block(modes)?;
-                done("BEGIN")
+                done(*tag)
             }
             Statement::Commit { chain } => done(self.commit_block(*chain).await?),
             Statement::Rollback { chain } => done(self.rollback_block(*chain).await?),

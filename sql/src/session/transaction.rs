@@ -7,6 +7,7 @@ use futures::FutureExt;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 
 use super::advisory;
+use super::cursor::Cursor;
 use super::eval::now_micros;
 use super::log::Log;
 use super::session::Session;
@@ -58,7 +59,7 @@ pub(crate) struct Transaction {
     /// What it has done, as long as that can be done again.
     pub(super) log: Option<Log>,
     /// Savepoints that were set in it.
-    savepoints_set: u64,
+    pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
     settings: SavedSettings,
 }
@@ -242,6 +243,7 @@ impl Session {
             }
             attempt += 1;
         }
+        self.cursors.values_mut().for_each(Cursor::commit);
         if let Some(tx) = self.transaction.take() {
             if let Some(txn) = &tx.txn {
                 self.shared.temporary.keep(txn, tx.catalog.as_deref());
@@ -548,6 +550,9 @@ impl Session {
         tx.savepoints.truncate(position + 1);
         // What the client was told of the part that was taken back is not kept.
         (tx.failed, tx.log) = (false, None);
+        if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
+            self.cursors.retain(|_, cursor| !cursor.follows(number));
+        }
         advisory::give_back(locks).boxed().await;
         Ok(())
     }
