@@ -22,7 +22,7 @@ use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
 use crate::exec::query::{is_large, order_of};
 use crate::exec::remote::{self, Away, Distribution, Placed, Placement, Spread, Top, Wanted};
 use crate::exec::rows::{Env, Executor, Slots};
-use crate::parse::depth::with_ample_stack;
+use crate::parse::depth::{with_ample_stack, with_stack};
 use crate::plan::free;
 use crate::plan::node::{Op, Plan};
 use crate::types::{Oid, sort_key};
@@ -408,13 +408,17 @@ async fn collect(
     Ok(rows)
 }
 
-/// Expressions with an evaluator for them, their subqueries run; `None` if the row engine must run a
-/// subquery: it depends on the row, or running it without need could be noticed.
+/// Expressions with an evaluator for them, their subqueries run; `None` if the row engine must compute
+/// them: a subquery depends on the row, running it without need could be noticed, or the order of calls could.
 pub(super) async fn ready(
     executor: &Arc<Executor>,
     exprs: Vec<Expr>,
     columns: &[Column],
 ) -> Result<Option<(Arc<Evaluator>, Vec<Arc<Expr>>)>, SqlError> {
+    // A kernel finishes one call for all rows before the next, which `currval` beside `nextval` shows.
+    if exprs.iter().map(sequence_calls).sum::<usize>() > 1 {
+        return Ok(None);
+    }
     let exprs: Vec<Arc<Expr>> = exprs.into_iter().map(Arc::new).collect();
     let mut results: Results = Vec::new();
     for expr in &exprs {
@@ -437,6 +441,15 @@ pub(super) async fn ready(
     }
     let evaluator = Evaluator::new(executor.cx.clone(), columns, results);
     Ok(Some((Arc::new(evaluator), exprs)))
+}
+
+/// How many calls in an expression move or read a sequence.
+fn sequence_calls(expr: &Expr) -> usize {
+    let names = ["nextval", "currval", "lastval", "setval"];
+    let mut calls =
+        usize::from(matches!(expr, Expr::Call { function, .. } if names.contains(&function.name)));
+    with_stack(|| expr.for_each_child(&mut |child| calls += sequence_calls(child)));
+    calls
 }
 
 /// Runs a plan by the row engine, over the inputs that were taken out of it.
