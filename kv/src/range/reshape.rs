@@ -244,10 +244,11 @@ impl Replica {
         #[cfg(not(test))]
         let waits = true;
         #[cfg(test)]
-        let takes_turns = !self
-            .state()
-            .planted
-            .has(super::planted::Fault::OverlapsSplits);
+        let takes_turns = waits
+            && !self
+                .state()
+                .planted
+                .has(super::planted::Fault::OverlapsSplits);
         #[cfg(not(test))]
         let takes_turns = true;
         let latches = LatchRequest {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use sqlparser::ast;
 
 use super::coerce::Context;
+use super::lock::LockedItems;
 use super::names::{Level, Namespace};
 use super::presence::Presences;
 use super::table_oid::TableOids;
@@ -50,8 +51,10 @@ pub struct Binder<'a> {
     pub(crate) ctes: Vec<super::cte::CteEntry>,
     /// Whether calls with constant arguments are computed now.
     pub(crate) fold: bool,
-    /// Whether scans of tables show their key, for row locks.
-    pub(crate) with_keys: bool,
+    /// The items of the current FROM whose rows are locked.
+    pub(crate) locked: LockedItems,
+    /// The statement locks rows somewhere.
+    pub(crate) takes_locks: bool,
     /// Number of the last FROM.
     pub(crate) queries: u32,
     /// What stored text must say in the place of what was written: start, end, text.
@@ -89,7 +92,8 @@ impl<'a> Binder<'a> {
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
             fold: true,
-            with_keys: false,
+            locked: LockedItems::default(),
+            takes_locks: false,
             queries: 0,
             notes: None,
             steps: Steps::default(),

@@ -305,10 +305,8 @@ impl Binder<'_> {
                 } else {
                     outside(outer)
                 };
-                let before = std::mem::replace(&mut self.with_keys, false);
-                let bound = self.query_bound(subquery, parent, true);
-                self.with_keys = before;
-                let bound = bound?;
+                let name = alias.as_ref().map_or("", |alias| &alias.name.value);
+                let bound = self.item_query(subquery, name, parent)?;
                 let columns = bound
                     .columns
                     .iter()
@@ -320,7 +318,7 @@ impl Binder<'_> {
                     })
                     .collect();
                 let ns = named(String::new(), None, columns, alias.as_ref(), false)?;
-                Ok((bound.rel, ns))
+                Ok((bound.rel, ns.with_keys(bound.keys)))
             }
             TableFactor::Function {
                 lateral: _,
@@ -342,7 +340,11 @@ impl Binder<'_> {
                 let (rel, ns) = self.joined(table_with_joins, outer)?;
                 match alias {
                     None => Ok((rel, ns)),
-                    Some(a) => Ok((rel, named(String::new(), None, ns.columns, Some(a), false)?)),
+                    Some(a) => {
+                        let keys = ns.tables.into_iter().flat_map(|t| t.keys).collect();
+                        let ns = named(String::new(), None, ns.columns, Some(a), false)?;
+                        Ok((rel, ns.with_keys(keys)))
+                    }
                 }
             }
             _ => Err(SqlError::unsupported("this item in FROM")),
@@ -482,7 +484,7 @@ impl Binder<'_> {
             }
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
             Relation::Table(t) => {
-                let (rel, named_table) = self.scan(&t, self.with_keys);
+                let (rel, named_table) = self.scan(&t, !self.locked.is_empty());
                 let mut ns = named(
                     t.name.clone(),
                     Some(t.schema_name.clone()),
@@ -495,7 +497,7 @@ impl Binder<'_> {
                 }
                 if let Some(first) = ns.tables.first_mut() {
                     first.table = Some(t);
-                    first.key = named_table.key;
+                    first.keys = named_table.keys;
                 }
                 Ok((rel, ns))
             }
@@ -543,7 +545,7 @@ impl Binder<'_> {
             schema: Some(t.schema_name.clone()),
             columns: shown,
             table: Some(Arc::clone(t)),
-            key,
+            keys: vec![(Arc::clone(t), key)],
             scalar: false,
             table_oid: None,
             presence: None,
@@ -568,14 +570,12 @@ impl Binder<'_> {
         self.count_view()?;
         let query = crate::parse::query_text(text)?;
         let ctes = std::mem::take(&mut self.ctes);
-        let keys = std::mem::replace(&mut self.with_keys, false);
         let notes = self.notes.take();
         self.views += 1;
-        let bound = self.query_bound(&query, None, true);
+        let bound = self.item_query(&query, alias.map_or(&t.name, |a| &a.name.value), None);
         self.views -= 1;
         self.notes = notes;
         self.ctes = ctes;
-        self.with_keys = keys;
         let bound = bound.map_err(|mut e| {
             e.0.position = None;
             e
@@ -596,7 +596,7 @@ impl Binder<'_> {
             alias,
             false,
         )?;
-        Ok((bound.rel, ns))
+        Ok((bound.rel, ns.with_keys(bound.keys)))
     }
 
     /// The columns that `name.*` shows.
@@ -634,7 +634,7 @@ pub(super) fn named(
         schema,
         columns: Vec::new(),
         table: None,
-        key: Vec::new(),
+        keys: Vec::new(),
         scalar,
         table_oid: None,
         presence: None,

@@ -60,7 +60,7 @@ impl Binder<'_> {
                 rel,
                 columns,
                 output,
-                locks: bound.locks,
+                takes_locks: self.takes_locks,
             })
         })
     }

@@ -16,6 +16,7 @@ mod group;
 mod insert;
 mod json_row;
 mod key_values;
+mod lock;
 mod names;
 mod output_name;
 mod query;

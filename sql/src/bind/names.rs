@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Ident, NamedWindowDefinition};
 
+use super::lock::TableKey;
 use super::presence::Presence;
 use super::table_oid::{TABLEOID, TableOid};
 use super::tree::{AggCall, ColId, Column, Expr, WindowCall};
@@ -33,8 +34,8 @@ pub(crate) struct NamedTable {
     pub(crate) columns: Vec<NamedColumn>,
     /// The stored table.
     pub(crate) table: Option<Arc<TableDesc>>,
-    /// The scan's key columns, for row locks.
-    pub(crate) key: Vec<Column>,
+    /// For row locks: the keys of the stored table, or of those within a subquery, view or join.
+    pub(crate) keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
     pub(crate) scalar: bool,
     /// Of a stored table or a catalog view: its system column.
@@ -52,6 +53,14 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
+    /// Gives its one table these keys.
+    pub(crate) fn with_keys(mut self, keys: Vec<TableKey>) -> Self {
+        if let Some(table) = self.tables.first_mut() {
+            table.keys = keys;
+        }
+        self
+    }
+
     pub(crate) fn of_table(table: NamedTable) -> Self {
         Self {
             columns: table.columns.clone(),
@@ -73,7 +82,7 @@ impl Namespace {
             schema: None,
             columns,
             table: None,
-            key: Vec::new(),
+            keys: Vec::new(),
             scalar: false,
             table_oid: None,
             presence: None,

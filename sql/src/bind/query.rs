@@ -9,10 +9,11 @@ use sqlparser::ast::{
 
 use super::coerce::Context;
 use super::context::Binder;
+use super::lock::{TableKey, not_lockable};
 use super::names::{Clause, Level, Namespace};
 use super::position::bare;
 use super::position_of;
-use super::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, RowLock, SetOp, SortKey};
+use super::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
 use crate::types::{OWN_BLANKS, Oid, PgType, format_type};
@@ -24,7 +25,8 @@ pub(crate) struct Bound {
     pub(crate) columns: Vec<Column>,
     /// The table columns that they are.
     pub(crate) origins: Vec<Option<(Oid, i16)>>,
-    pub(crate) locks: Vec<RowLock>,
+    /// With [`Tail::is_locked`]: the keys of its tables, among the other columns of `rel`.
+    pub(crate) keys: Vec<TableKey>,
 }
 
 /// What stands behind the body of a query.
@@ -35,6 +37,8 @@ pub(crate) struct Tail<'q> {
     pub(crate) offset: Option<&'q Ast>,
     pub(crate) ties: bool,
     pub(crate) locks: &'q [LockClause],
+    /// The query is an item of a FROM whose rows are locked.
+    pub(crate) is_locked: bool,
     /// FETCH FIRST without a number: one row.
     pub(crate) one: bool,
 }
@@ -78,8 +82,14 @@ impl<'q> Tail<'q> {
             offset: self.offset.or(outer.offset),
             ties: self.ties || outer.ties,
             locks: either(self.locks, outer.locks),
+            is_locked: self.is_locked || outer.is_locked,
             one: self.one || outer.one,
         })
+    }
+
+    /// Whether the rows of the query are locked, by it or by the query around it.
+    pub(crate) fn has_locks(&self) -> bool {
+        self.is_locked || !self.locks.is_empty()
     }
 }
 
@@ -216,7 +226,7 @@ impl Binder<'_> {
             rel: bound.rel,
             columns: bound.columns,
             output,
-            locks: bound.locks,
+            takes_locks: self.takes_locks,
         })
     }
 
@@ -227,19 +237,36 @@ impl Binder<'_> {
         level: &Level<'_>,
         settle: bool,
     ) -> Result<Bound, SqlError> {
-        let before = std::mem::replace(&mut self.with_keys, false);
-        let out = self.query_bound(q, Some(level), settle);
-        self.with_keys = before;
-        let out = out?;
-        if !out.locks.is_empty() {
-            return Err(SqlError::unsupported("FOR UPDATE in a subquery"));
-        }
-        Ok(out)
+        self.query_bound(q, Some(level), settle)
     }
 
     pub(crate) fn query_bound(
         &mut self,
         q: &Query,
+        parent: Option<&Level<'_>>,
+        settle: bool,
+    ) -> Result<Bound, SqlError> {
+        self.whole_query(q, tail(q)?, parent, settle)
+    }
+
+    /// A subquery or view that FROM has under this name.
+    pub(crate) fn item_query(
+        &mut self,
+        q: &Query,
+        name: &str,
+        parent: Option<&Level<'_>>,
+    ) -> Result<Bound, SqlError> {
+        let tail = Tail {
+            is_locked: self.locked.contains(name),
+            ..tail(q)?
+        };
+        self.whole_query(q, tail, parent, true)
+    }
+
+    fn whole_query(
+        &mut self,
+        q: &Query,
+        tail: Tail<'_>,
         parent: Option<&Level<'_>>,
         settle: bool,
     ) -> Result<Bound, SqlError> {
@@ -252,7 +279,7 @@ impl Binder<'_> {
                     "multiple WITH clauses not allowed",
                 ));
             }
-            self.query_with(q, &tail(q)?, parent, settle)
+            self.query_with(q, &tail, parent, settle)
         })
     }
 
@@ -317,11 +344,8 @@ impl Binder<'_> {
         tail: &Tail<'_>,
         parent: Option<&Level<'_>>,
     ) -> Result<Bound, SqlError> {
-        if !tail.locks.is_empty() {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT",
-            ));
+        if !tail.locks.is_empty() || (tail.is_locked && !matches!(bound.rel, Rel::Values { .. })) {
+            return Err(not_lockable("UNION/INTERSECT/EXCEPT"));
         }
         let mut keys = Vec::new();
         for OrderByExpr {
@@ -477,11 +501,11 @@ impl Binder<'_> {
         };
         let mut left = with_stack(|| self.set_arm(left, parent, false))?;
         let mut right = with_stack(|| self.set_arm(right, parent, false))?;
-        if !left.locks.is_empty() || !right.locks.is_empty() {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT",
-            ));
+        if [&left, &right]
+            .iter()
+            .any(|arm| matches!(arm.rel, Rel::Lock { .. }))
+        {
+            return Err(not_lockable("UNION/INTERSECT/EXCEPT"));
         }
         if left.columns.len() != right.columns.len() {
             return Err(SqlError::new(
@@ -528,7 +552,7 @@ impl Binder<'_> {
             rel,
             columns,
             origins,
-            locks: Vec::new(),
+            keys: Vec::new(),
         })
     }
 
@@ -585,7 +609,7 @@ impl Binder<'_> {
             },
             columns,
             origins,
-            locks: Vec::new(),
+            keys: Vec::new(),
         })
     }
 }

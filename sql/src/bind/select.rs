@@ -4,23 +4,24 @@
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    Distinct, Expr as Ast, GroupByExpr, LockType, NonBlock, OrderByExpr, Select, SelectFlavor,
-    SelectItem, SelectItemQualifiedWildcardKind,
+    Distinct, Expr as Ast, GroupByExpr, OrderByExpr, Select, SelectFlavor, SelectItem,
+    SelectItemQualifiedWildcardKind,
 };
 
 use super::coerce::comparable;
 use super::context::Binder;
+use super::lock::{LockedItems, not_lockable};
 use super::names::{Clause, Level};
 use super::output_name;
 use super::position::bare;
 use super::position_of;
 use super::query::{Bound, Counts, Tail, limit, output_position};
 use super::same::same;
-use super::tree::{ColId, Column, Expr, Rel, RowLock, SortKey};
+use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::Function;
-use crate::types::{Oid, PgType};
+use crate::types::{Oid, PgType, RowNames};
 
 /// A set-returning function of the select list, its arguments and its column.
 type SetCall = (&'static Function, Vec<Expr>, Column);
@@ -40,6 +41,12 @@ impl Item {
         self.expr = comparable(binder.settle_unknown(expr)?);
         Ok(())
     }
+}
+
+/// The name of a field of a row; `f1`, `f2` where it has none.
+fn field_name(names: Option<&RowNames>, index: usize) -> Arc<str> {
+    let name = names.and_then(|names| names.get(index)).cloned();
+    name.unwrap_or_else(|| format!("f{}", index + 1).into())
 }
 
 /// Checks that DISTINCT leaves what ORDER BY names.
@@ -134,9 +141,9 @@ impl Binder<'_> {
                 "SELECT ... INTO is not allowed here",
             ));
         }
-        let before = std::mem::replace(&mut self.with_keys, !tail.locks.is_empty());
+        let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
         let from = self.from_list(from, parent);
-        self.with_keys = before;
+        self.locked = before;
         let (mut rel, ns) = from?;
         let mut level = Level::new(ns, parent);
         level.windows = named_window;
@@ -185,7 +192,7 @@ impl Binder<'_> {
             || !collected.aggregates.is_empty()
             || having_bound.is_some()
             || !collected.groupings.is_empty();
-        if !tail.locks.is_empty() {
+        if tail.has_locks() {
             let what = if grouped {
                 Some(if grouping.is_empty() {
                     "aggregate functions"
@@ -202,10 +209,7 @@ impl Binder<'_> {
                 None
             };
             if let Some(what) = what {
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    format!("FOR UPDATE is not allowed with {what}"),
-                ));
+                return Err(not_lockable(what));
             }
         }
         let mut order = order;
@@ -236,7 +240,7 @@ impl Binder<'_> {
             };
         }
         let sets = std::mem::take(&mut collected.sets);
-        let is_plain = !is_distinct && on.is_empty() && !tail.ties && tail.locks.is_empty();
+        let is_plain = !is_distinct && on.is_empty() && !tail.ties && !tail.has_locks();
         let mut counts = counts;
         if is_plain && is_computed_late(&items, &order, &sets) {
             if !order.is_empty() {
@@ -357,13 +361,21 @@ impl Binder<'_> {
         notes.push((start, end, text));
     }
 
-    /// A column that stands for another has its fields too.
+    /// A column that stands for a row, or for a column that does, has its fields too.
     pub(crate) fn name_fields(&mut self, of: &Expr, column: ColId) {
-        if let Expr::Column(id, _) = of
-            && let Some(fields) = self.records.get(id).map(Arc::clone)
-        {
-            self.records.insert(column, fields);
-        }
+        let fields = match of {
+            Expr::Column(id, _) => self.records.get(id).map(Arc::clone),
+            Expr::Row(items, names) => {
+                let fields = items.iter().enumerate();
+                Some(
+                    fields
+                        .map(|(i, e)| (field_name(names.as_ref(), i), e.ty()))
+                        .collect(),
+                )
+            }
+            _ => None,
+        };
+        self.records.extend(fields.map(|fields| (column, fields)));
     }
 
     /// `(row).*`
@@ -394,8 +406,7 @@ impl Binder<'_> {
         let value = self.expr(e, level)?;
         if let Expr::Row(items, names) = value {
             for (i, expr) in items.into_iter().enumerate() {
-                let name = names.as_ref().and_then(|n| n.get(i)).cloned();
-                let name = name.unwrap_or_else(|| format!("f{}", i + 1).into());
+                let name = field_name(names.as_ref(), i);
                 out.push(Item {
                     expr,
                     name,
@@ -597,7 +608,7 @@ impl Binder<'_> {
             keys.push(SortKey { expr, ..key });
         }
         let on: Vec<Expr> = on.into_iter().map(|e| place(self, e, &mut exprs)).collect();
-        let locks = self.row_locks(tail, level, &mut exprs)?;
+        let (locks, table_keys) = self.row_locks(tail, level, &mut exprs)?;
         let mut rel = Rel::Project {
             input: Box::new(rel),
             exprs,
@@ -621,76 +632,16 @@ impl Binder<'_> {
             };
         }
         rel = limit(rel, tail, keys, counts)?;
+        if !locks.is_empty() {
+            let input = Box::new(rel);
+            rel = Rel::Lock { input, locks };
+        }
         Ok(Bound {
             rel,
             columns,
             origins,
-            locks,
+            keys: table_keys,
         })
-    }
-
-    /// FOR UPDATE and family: the keys of the locked tables pass through the select list.
-    fn row_locks(
-        &mut self,
-        tail: &Tail<'_>,
-        level: &Level<'_>,
-        exprs: &mut Vec<(Expr, Column)>,
-    ) -> Result<Vec<RowLock>, SqlError> {
-        let mut out: Vec<RowLock> = Vec::new();
-        for lock in tail.locks {
-            let strength = match lock.lock_type {
-                LockType::Share => pontoon_kv::LockStrength::Share,
-                LockType::Update => pontoon_kv::LockStrength::Update,
-            };
-            let wait = match lock.nonblock {
-                None => pontoon_kv::LockWait::Wait(None),
-                Some(NonBlock::Nowait) => pontoon_kv::LockWait::NoWait,
-                Some(NonBlock::SkipLocked) => pontoon_kv::LockWait::SkipLocked,
-            };
-            let of = lock
-                .of
-                .as_ref()
-                .and_then(|n| n.0.last())
-                .and_then(|p| p.as_ident());
-            let mut found = false;
-            for t in &level.ns.tables {
-                if of.is_some_and(|o| o.value != t.alias) {
-                    continue;
-                }
-                found = true;
-                let Some(table) = &t.table else {
-                    if of.is_some() {
-                        return Err(SqlError::unsupported(
-                            "FOR UPDATE of a subquery or function",
-                        ));
-                    }
-                    continue;
-                };
-                let mut key = Vec::with_capacity(t.key.len());
-                for c in &t.key {
-                    let column = self.new_column(Arc::clone(&c.name), c.ty);
-                    key.push(column.clone());
-                    exprs.push((Expr::Column(c.id, c.ty), column));
-                }
-                out.push(RowLock {
-                    table: Arc::clone(table),
-                    key,
-                    strength,
-                    wait,
-                });
-            }
-            if let (Some(o), false) = (of, found) {
-                return Err(SqlError::new(
-                    SqlState::UNDEFINED_TABLE,
-                    format!(
-                        "relation \"{}\" in FOR UPDATE clause not found in FROM clause",
-                        o.value
-                    ),
-                )
-                .at(o.span.start.line as usize));
-            }
-        }
-        Ok(out)
     }
 }
 

@@ -446,6 +446,13 @@ pub enum Rel {
         /// FETCH ... WITH TIES, by the sort keys of the input.
         with_ties: Option<Vec<SortKey>>,
     },
+    /// FOR UPDATE and family: locks the rows that pass. It stands above the LIMIT of its query.
+    Lock {
+        /// Input.
+        input: Box<Rel>,
+        /// One for each table.
+        locks: Vec<RowLock>,
+    },
     /// UNION and family; inputs have the same number and types of columns, by position.
     SetOp {
         /// Which.
@@ -502,8 +509,8 @@ pub struct BoundQuery {
     pub columns: Vec<Column>,
     /// How the client sees them.
     pub output: Arc<[OutputColumn]>,
-    /// FOR UPDATE and family.
-    pub locks: Vec<RowLock>,
+    /// It has a [`Rel::Lock`], perhaps in a subquery.
+    pub takes_locks: bool,
 }
 
 /// FOR UPDATE / NO KEY UPDATE / SHARE / KEY SHARE on a table of the query.
@@ -511,8 +518,8 @@ pub struct BoundQuery {
 pub struct RowLock {
     /// The scan's table.
     pub table: Arc<TableDesc>,
-    /// Columns of the scan that make the row's key, in key order.
-    pub key: Vec<Column>,
+    /// The columns that make the row's key, in key order.
+    pub key: Vec<Expr>,
     /// Strength.
     pub strength: pontoon_kv::LockStrength,
     /// NOWAIT, SKIP LOCKED.
@@ -674,7 +681,8 @@ impl Rel {
             | Self::Join { .. }
             | Self::Distinct { .. }
             | Self::Sort { .. }
-            | Self::Limit { .. } => {}
+            | Self::Limit { .. }
+            | Self::Lock { .. } => {}
             Self::Scan { columns, .. } | Self::Virtual { columns, .. } => {
                 columns.iter().for_each(|(_, c)| f(c));
             }
@@ -726,7 +734,8 @@ impl Rel {
             Self::Filter { input, .. }
             | Self::Distinct { input, .. }
             | Self::Sort { input, .. }
-            | Self::Limit { input, .. } => input.output(),
+            | Self::Limit { input, .. }
+            | Self::Lock { input, .. } => input.output(),
             Self::Join { left, right, .. } => {
                 let mut out = left.output();
                 out.extend(right.output());

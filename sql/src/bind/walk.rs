@@ -125,6 +125,10 @@ macro_rules! walkers {
                     }
                     g(input);
                 }
+                Rel::Lock { input, locks } => {
+                    locks.$iter().for_each(|lock| lock.key.$iter().for_each(&mut *f));
+                    g(input);
+                }
                 Rel::SetOp { left, right, .. } => {
                     g(left);
                     g(right);

@@ -73,7 +73,7 @@ pub(super) fn seen_as(t: &Arc<TableDesc>, alias: &str, columns: &[(usize, Column
             })
             .collect(),
         table: Some(Arc::clone(t)),
-        key: Vec::new(),
+        keys: Vec::new(),
         scalar: false,
         table_oid: Some(TableOid::constant(t.oid)),
         presence: None,

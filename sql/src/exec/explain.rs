@@ -71,13 +71,6 @@ pub async fn explain(
         out.lines.push(format!("{verb} on {}", table.name));
         depth = 1;
     }
-    if let Some(locks) = match statement {
-        BoundStatement::Query(q) if !q.locks.is_empty() => Some("LockRows"),
-        _ => None,
-    } {
-        out.line(depth, locks.to_owned(), None);
-        depth += 1;
-    }
     out.plan(&plan, depth);
     out.engine(point, &plan);
     let mut lines = out.lines;
@@ -339,6 +332,7 @@ impl Printer<'_> {
                 self.note(depth, format!("Sort Key: {text}"));
             }
             Op::Limit { .. } => self.line(depth, "Limit".to_owned(), rows),
+            Op::Lock { .. } => self.line(depth, "LockRows".to_owned(), rows),
             Op::SetOp { op, all, .. } => {
                 let name = match (op, all) {
                     (SetOp::Union, true) => "Append",

@@ -1,23 +1,19 @@
-//! Queries: which engine runs them, row locks, the stream that the client reads.
+//! Queries: which engine runs them, and the stream that the client reads.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pontoon_kv::{Key, LockWait};
 
-use crate::bind::tree::{BoundQuery, Column, Expr, RowLock};
+use crate::bind::tree::{BoundQuery, Column, Expr};
 use crate::error::SqlError;
 use crate::place;
 use crate::plan::node::{Access, Op, Plan};
 use crate::plan::prune::children;
 use crate::session::api::{Outcome, RowBatch, RowSource, RowsTag};
-use crate::table::key;
 use crate::types::Datum;
 
 use super::context::{ExecContext, Runtime};
-use super::error::rerun;
 use super::prepared::{Executable, StatementSource};
 use super::rows::{Executor, Slots};
 use super::vector;
@@ -62,6 +58,8 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
             Access::Part(_) => true,
         },
         Op::Inlet(_) => true,
+        // Only the row engine takes locks.
+        Op::Lock { .. } => false,
         // The first rows of a scan: the row engine stops when it has them.
         Op::Limit {
             input,
@@ -120,10 +118,7 @@ pub async fn run(
     executable: &Executable,
     cx: ExecContext,
 ) -> Result<Outcome, SqlError> {
-    let mut wanted = query.columns.clone();
-    for lock in &query.locks {
-        wanted.extend(lock.key.iter().cloned());
-    }
+    let wanted = query.columns.clone();
     let plan = executable.plan(
         &StatementSource {
             rel: &query.rel,
@@ -133,15 +128,8 @@ pub async fn run(
     )?;
     let tag = RowsTag::Counted("SELECT");
     let columns = query.output.clone();
-    if !query.locks.is_empty() {
-        let rows = locked(query, &plan, &wanted, &cx).await?;
-        return Ok(Outcome::Rows {
-            columns,
-            source: Box::new(Materialised::new(rows)),
-            tag,
-        });
-    }
-    if is_large(&plan, &cx.runtime) {
+    // A lock may ask for the statement to run again, so no row leaves before all are locked.
+    if is_large(&plan, &cx.runtime) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
@@ -150,7 +138,7 @@ pub async fn run(
             tag,
         });
     }
-    let rows = collect_by_rows(&plan, &wanted, &cx).await?;
+    let rows = collect(plan, &wanted, &cx).await?;
     Ok(Outcome::Rows {
         columns,
         source: Box::new(Materialised::new(rows)),
@@ -242,102 +230,4 @@ pub fn order_of(slots: &Slots, wanted: &[Column]) -> Result<Vec<usize>, SqlError
         .map(|c| slots.get(c.id))
         .collect::<Option<Vec<_>>>()
         .ok_or_else(|| SqlError::internal("a plan lacks a column"))
-}
-
-/// FOR UPDATE and family: locks the rows that are given to the client.
-async fn locked(
-    query: &BoundQuery,
-    plan: &Plan,
-    wanted: &[Column],
-    cx: &ExecContext,
-) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let executor = Executor::new(cx.clone());
-    let skips = query.locks.iter().any(|l| l.wait == LockWait::SkipLocked);
-    // Rows that others hold do not count against LIMIT.
-    let (input, limit, offset) = match &plan.op {
-        Op::Limit {
-            input,
-            limit,
-            offset,
-            with_ties: None,
-        } if skips => {
-            let (limit, offset) = executor
-                .bounds(limit.as_ref(), offset.as_ref(), None)
-                .await?;
-            (input.as_ref(), limit, offset)
-        }
-        _ => (plan, None, 0),
-    };
-    let rows = executor.run(input, None, None).await?;
-    let mut rows = project(rows, &input.columns, wanted)?;
-    let enough = limit.map_or(usize::MAX, |l| {
-        usize::try_from(l.saturating_add(offset)).unwrap_or(usize::MAX)
-    });
-    let mut at = query.columns.len();
-    if enough == usize::MAX {
-        for lock in &query.locks {
-            rows = lock_rows(rows, lock, at, cx).await?;
-            at += lock.key.len();
-        }
-    } else {
-        let mut kept = Vec::new();
-        for row in rows {
-            if kept.len() >= enough {
-                break;
-            }
-            let (mut one, mut at) = (vec![row], query.columns.len());
-            for lock in &query.locks {
-                one = lock_rows(one, lock, at, cx).await?;
-                at += lock.key.len();
-            }
-            kept.append(&mut one);
-        }
-        rows = kept.split_off(
-            kept.len()
-                .min(usize::try_from(offset).unwrap_or(usize::MAX)),
-        );
-    }
-    for row in &mut rows {
-        row.truncate(query.columns.len());
-    }
-    Ok(rows)
-}
-
-/// Locks the rows of one table of the query; gives those rows that were locked.
-async fn lock_rows(
-    rows: Vec<Vec<Datum>>,
-    lock: &RowLock,
-    at: usize,
-    cx: &ExecContext,
-) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let mut keys: Vec<Option<Key>> = Vec::with_capacity(rows.len());
-    for row in &rows {
-        let mut bytes = key::prefix(lock.table.storage, key::PRIMARY);
-        let values = row.get(at..at + lock.key.len()).unwrap_or_default();
-        for (value, column) in values.iter().zip(&lock.key) {
-            key::append_primary(value, column.ty.oid, &mut bytes);
-        }
-        // A row of the other side of an outer join has no key here.
-        keys.push((!values.iter().any(Datum::is_null)).then(|| Key::from(bytes)));
-    }
-    let asked: Vec<Key> = keys.iter().flatten().cloned().collect();
-    let before = cx.txn.read_timestamp();
-    let wait = match lock.wait {
-        LockWait::Wait(None) => super::write::lock_wait(cx.eval.as_ref()),
-        wait => wait,
-    };
-    let got = cx.txn.lock(&asked, lock.strength, wait).await?;
-    if cx.txn.read_timestamp() != before {
-        return Err(rerun());
-    }
-    if got.len() == asked.len() {
-        return Ok(rows);
-    }
-    let got: HashSet<Key> = got.into_iter().collect();
-    Ok(rows
-        .into_iter()
-        .zip(keys)
-        .filter(|(_, k)| k.as_ref().is_none_or(|k| got.contains(k)))
-        .map(|(row, _)| row)
-        .collect())
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::bind::tree::{ColId, Column, Expr, JoinKind, Rel, SortKey};
+use crate::bind::tree::{ColId, Column, Expr, JoinKind, Rel, RowLock, SortKey};
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
 use crate::interrupt;
@@ -259,6 +259,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
             };
             over(op, columns, rows, conditions, sizes)
         }
+        Rel::Lock { input, locks } => lock(input, locks, conditions, sizes),
         Rel::SetOp {
             op,
             all,
@@ -402,6 +403,16 @@ fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &Sizes<'
         on: on.to_vec(),
     };
     over(op, columns, rows, conditions, sizes)
+}
+
+/// Row locks. As in PostgreSQL, rows that a condition of the query around it rejects are not locked,
+/// unless LIMIT has chosen them.
+fn lock(input: &Rel, locks: &[RowLock], mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+    let is_limited = matches!(input, Rel::Limit { .. });
+    let below = extract(&mut conditions, |c| !is_limited && !free::is_volatile(c));
+    let input = Box::new(build(input, below, sizes));
+    let (columns, rows, locks) = (input.columns.clone(), input.rows, locks.to_vec());
+    over(Op::Lock { input, locks }, columns, rows, conditions, sizes)
 }
 
 fn sort(input: Plan, keys: &[SortKey]) -> Plan {

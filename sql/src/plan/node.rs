@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use pontoon_kv::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::bind::tree::{AggCall, ColId, Column, Expr, SetOp, SortKey, WindowCall};
+use crate::bind::tree::{AggCall, ColId, Column, Expr, RowLock, SetOp, SortKey, WindowCall};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::types::registry::Function;
@@ -166,6 +166,13 @@ pub enum Op {
         offset: Option<Expr>,
         /// WITH TIES.
         with_ties: Option<Vec<SortKey>>,
+    },
+    /// Locks the rows that pass.
+    Lock {
+        /// Input. With SKIP LOCKED, a LIMIT here counts only the rows that were locked.
+        input: Box<Plan>,
+        /// One for each table.
+        locks: Vec<RowLock>,
     },
     /// UNION and family, by position.
     SetOp {

@@ -70,7 +70,8 @@ macro_rules! inputs {
                 | Op::Window { input, .. }
                 | Op::Distinct { input, .. }
                 | Op::Sort { input, .. }
-                | Op::Limit { input, .. } => vec![input],
+                | Op::Limit { input, .. }
+                | Op::Lock { input, .. } => vec![input],
                 Op::Join { left, right, .. } | Op::SetOp { left, right, .. } => vec![left, right],
                 Op::With {
                     query,
@@ -136,6 +137,7 @@ pub fn for_each_expr<'a>(plan: &'a Plan, f: &mut dyn FnMut(&'a Expr)) {
             }
         }
         Op::Distinct { on, .. } => on.iter().for_each(f),
+        Op::Lock { locks, .. } => locks.iter().flat_map(|lock| &lock.key).for_each(f),
         Op::Sort { keys, .. } => keys.iter().for_each(|k| f(&k.expr)),
         Op::Limit {
             limit,
@@ -184,7 +186,10 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
             columns.clone_from(&input.columns);
             columns.extend(own);
         }
-        Op::Filter { input, .. } | Op::Sort { input, .. } | Op::Limit { input, .. } => {
+        Op::Filter { input, .. }
+        | Op::Sort { input, .. }
+        | Op::Limit { input, .. }
+        | Op::Lock { input, .. } => {
             prune(input, &below);
             columns.clone_from(&input.columns);
         }

@@ -129,7 +129,7 @@ impl Shape<'_> {
 }
 
 fn select(query: &BoundQuery) -> Option<PointPlan> {
-    if !query.locks.is_empty() {
+    if query.takes_locks {
         return None;
     }
     let (rel, limit) = match &query.rel {

@@ -425,7 +425,7 @@ impl Session {
         }
         if let BoundStatement::Query(query) = &bound.statement
             && runner.read_only
-            && !query.locks.is_empty()
+            && query.takes_locks
         {
             return Err(read_only("SELECT FOR UPDATE"));
         }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::{ScanOptions, Span};
 
@@ -277,6 +278,7 @@ impl Executor {
                 )
                 .await
             }
+            Op::Lock { input, locks } => self.lock(input, locks, outer, wanted).boxed().await,
             Op::SetOp {
                 op,
                 all,

@@ -13,6 +13,7 @@ mod diff;
 mod env;
 mod executor;
 mod join;
+mod lock;
 mod order;
 mod sets;
 mod subquery;

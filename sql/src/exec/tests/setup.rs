@@ -355,6 +355,6 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
                 origin: None,
             })
             .collect(),
-        locks: Vec::new(),
+        takes_locks: false,
     })
 }

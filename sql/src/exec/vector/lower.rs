@@ -252,6 +252,7 @@ fn operator<'a>(
             | Op::Virtual { .. }
             | Op::Values(_)
             | Op::Function { .. }
+            | Op::Lock { .. }
             | Op::CteRef { .. } => Ok(by_rows(executor, plan.clone(), Vec::new(), false)),
         }
     }

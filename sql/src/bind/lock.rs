@@ -1,0 +1,127 @@
+//! FOR UPDATE and family: which tables a clause means, and the way of their keys to the lock.
+//!
+//! A clause covers the tables within the subqueries and views that it names. These pass their keys up, so
+//! that only the rows which the query with the clause returns are locked. WITH queries are not covered.
+
+use std::sync::Arc;
+
+use pontoon_kv::{LockStrength, LockWait};
+use sqlparser::ast::{Ident, LockClause, LockType, NonBlock};
+
+use super::context::Binder;
+use super::names::{Level, NamedTable};
+use super::query::Tail;
+use super::tree::{Column, Expr, RowLock};
+use crate::catalog::desc::TableDesc;
+use crate::error::{SqlError, SqlState};
+
+/// A stored table and the columns that hold the key of its rows.
+pub(crate) type TableKey = (Arc<TableDesc>, Vec<Column>);
+
+/// The items of one FROM that are locked, by name; `None` stands for all.
+#[derive(Default)]
+pub(crate) struct LockedItems(Vec<Option<String>>);
+
+impl LockedItems {
+    /// Those of a query with these clauses.
+    pub(crate) fn of(tail: &Tail<'_>) -> Self {
+        let named = tail
+            .locks
+            .iter()
+            .map(|clause| Some(name_of(clause)?.value.clone()));
+        Self(named.chain(tail.is_locked.then_some(None)).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, item: &str) -> bool {
+        self.0
+            .iter()
+            .any(|name| name.as_ref().is_none_or(|name| name == item))
+    }
+}
+
+/// The name behind OF.
+fn name_of(clause: &LockClause) -> Option<&Ident> {
+    clause.of.as_ref()?.0.last()?.as_ident()
+}
+
+/// The error for a query whose rows are not those of its tables.
+pub(crate) fn not_lockable(what: &str) -> SqlError {
+    let message = format!("FOR UPDATE is not allowed with {what}");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}
+
+/// The items of FROM that a clause covers.
+fn covered<'l>(clause: &LockClause, level: &'l Level<'_>) -> Result<Vec<&'l NamedTable>, SqlError> {
+    let Some(name) = name_of(clause) else {
+        return Ok(level.ns.tables.iter().collect());
+    };
+    let position = name.span.start.line as usize;
+    match level.ns.tables.iter().find(|t| t.alias == name.value) {
+        Some(item) if item.keys.is_empty() => {
+            Err(SqlError::unsupported("FOR UPDATE of an item without a table").at(position))
+        }
+        Some(item) => Ok(vec![item]),
+        None => {
+            let name = &name.value;
+            let message =
+                format!("relation \"{name}\" in FOR UPDATE clause not found in FROM clause");
+            Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(position))
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// The locks of a query, and the keys that the query around it locks. Both pass through the select
+    /// list `exprs`.
+    pub(crate) fn row_locks(
+        &mut self,
+        tail: &Tail<'_>,
+        level: &Level<'_>,
+        exprs: &mut Vec<(Expr, Column)>,
+    ) -> Result<(Vec<RowLock>, Vec<TableKey>), SqlError> {
+        let mut locks = Vec::new();
+        for clause in tail.locks {
+            let strength = match clause.lock_type {
+                LockType::Share => LockStrength::Share,
+                LockType::Update => LockStrength::Update,
+            };
+            let wait = match clause.nonblock {
+                None => LockWait::Wait(None),
+                Some(NonBlock::Nowait) => LockWait::NoWait,
+                Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
+            };
+            for (table, key) in self.pass_keys(covered(clause, level)?, exprs) {
+                let key = key.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
+                locks.push(RowLock {
+                    table,
+                    key,
+                    strength,
+                    wait,
+                });
+            }
+        }
+        self.takes_locks |= !locks.is_empty();
+        let locked = level.ns.tables.iter().filter(|_| tail.is_locked);
+        Ok((locks, self.pass_keys(locked.collect(), exprs)))
+    }
+
+    /// Adds the keys of these items to a select list.
+    fn pass_keys(
+        &mut self,
+        items: Vec<&NamedTable>,
+        exprs: &mut Vec<(Expr, Column)>,
+    ) -> Vec<TableKey> {
+        let mut pass = |inner: &Column| {
+            let column = self.new_column(Arc::clone(&inner.name), inner.ty);
+            exprs.push((Expr::Column(inner.id, inner.ty), column.clone()));
+            column
+        };
+        let keys = items.into_iter().flat_map(|item| &item.keys);
+        keys.map(|(table, key)| (Arc::clone(table), key.iter().map(&mut pass).collect()))
+            .collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! FOR UPDATE and family: locks the rows that pass.
+//!
+//! A lock on a row that has changed moves the transaction's snapshot, and the statement runs again.
+
+use std::collections::HashSet;
+
+use pontoon_kv::{Key, LockWait};
+
+use super::Values;
+use super::env::{Env, Slots};
+use super::executor::Executor;
+use crate::bind::tree::RowLock;
+use crate::error::SqlError;
+use crate::exec::error::rerun;
+use crate::exec::write::lock_wait;
+use crate::plan::node::{Op, Plan};
+use crate::table::key;
+
+impl Executor {
+    /// Runs [`Op::Lock`]. At most `wanted` rows are needed, and no more are locked.
+    pub(super) async fn lock<'a>(
+        &'a self,
+        input: &'a Plan,
+        locks: &[RowLock],
+        outer: Option<&'a Env<'a>>,
+        wanted: Option<u64>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let as_count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
+        if !locks.iter().any(|lock| lock.wait == LockWait::SkipLocked) {
+            let mut rows = self.run(input, outer, wanted).await?;
+            rows.truncate(wanted.map_or(usize::MAX, as_count));
+            return self
+                .lock_rows(rows, locks, &Slots::new(&input.columns))
+                .await;
+        }
+        // Rows that other transactions hold do not count against LIMIT.
+        let (input, (limit, offset)) = match &input.op {
+            Op::Limit {
+                input,
+                limit,
+                offset,
+                with_ties: None,
+            } => (
+                &**input,
+                self.bounds(limit.as_ref(), offset.as_ref(), outer).await?,
+            ),
+            _ => (input, (None, 0)),
+        };
+        let enough = limit.into_iter().chain(wanted).min();
+        let enough = enough.map_or(usize::MAX, |rows| as_count(rows.saturating_add(offset)));
+        let mut rows = self.run(input, outer, None).await?.into_iter();
+        let (slots, mut kept) = (Slots::new(&input.columns), Vec::new());
+        while kept.len() < enough && rows.len() > 0 {
+            let next = rows.by_ref().take(enough - kept.len()).collect();
+            kept.extend(self.lock_rows(next, locks, &slots).await?);
+        }
+        Ok(kept.split_off(as_count(offset).min(kept.len())))
+    }
+
+    /// Returns the rows that were locked in all tables.
+    async fn lock_rows(
+        &self,
+        mut rows: Vec<Values>,
+        locks: &[RowLock],
+        slots: &Slots,
+    ) -> Result<Vec<Values>, SqlError> {
+        let txn = &self.cx.txn;
+        for lock in locks {
+            let keys = rows
+                .iter()
+                .map(|row| self.locked_key(lock, &Env::new(slots, row, None)));
+            let keys = keys.collect::<Result<Vec<_>, _>>()?;
+            let asked: Vec<Key> = keys.iter().flatten().cloned().collect();
+            let wait = match lock.wait {
+                LockWait::Wait(None) => lock_wait(self.cx.eval.as_ref()),
+                wait => wait,
+            };
+            let before = txn.read_timestamp();
+            let got = txn.lock(&asked, lock.strength, wait).await?;
+            if txn.read_timestamp() != before {
+                return Err(rerun());
+            }
+            if got.len() < asked.len() {
+                let (got, mut keys): (HashSet<Key>, _) = (got.into_iter().collect(), keys.iter());
+                rows.retain(|_| {
+                    keys.next()
+                        .and_then(Option::as_ref)
+                        .is_none_or(|key| got.contains(key))
+                });
+            }
+        }
+        Ok(rows)
+    }
+
+    /// `None` where an outer join has found no row of the table.
+    fn locked_key(&self, lock: &RowLock, row: &Env<'_>) -> Result<Option<Key>, SqlError> {
+        let mut bytes = key::prefix(lock.table.storage, key::PRIMARY);
+        for column in &lock.key {
+            let value = self.eval(column, row)?;
+            if value.is_null() {
+                return Ok(None);
+            }
+            key::append_primary(&value, column.ty().oid, &mut bytes);
+        }
+        Ok(Some(bytes.into()))
+    }
+}

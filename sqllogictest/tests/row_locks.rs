@@ -1,0 +1,170 @@
+//! FOR UPDATE locks the rows that PostgreSQL locks, wherever the clause stands.
+//!
+//! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
+
+use std::thread;
+
+use pontoon_sqllogictest::server::{Engine, Server};
+
+const TABLES: &str = "
+CREATE TABLE jobs (id int PRIMARY KEY, worker int);
+INSERT INTO jobs SELECT generate_series(1, 1000);
+CREATE TABLE log AS SELECT generate_series(1, 1000) AS id;
+CREATE VIEW open_jobs AS SELECT id FROM jobs WHERE worker IS NULL;
+CREATE VIEW first_job AS SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE";
+
+/// A statement, and the jobs that it locks.
+const LOCKS: &[(&str, &str)] = &[
+    ("SELECT * FROM open_jobs WHERE id = 2 FOR UPDATE", "{2}"),
+    (
+        "SELECT * FROM open_jobs ORDER BY id LIMIT 2 FOR UPDATE",
+        "{1,2}",
+    ),
+    ("SELECT * FROM first_job", "{1}"),
+    (
+        "SELECT * FROM (SELECT * FROM open_jobs) s WHERE id = 3 FOR SHARE",
+        "{3}",
+    ),
+    (
+        "SELECT * FROM (jobs JOIN log USING (id)) j WHERE id = 4 FOR UPDATE",
+        "{4}",
+    ),
+    (
+        "SELECT * FROM open_jobs o JOIN log USING (id) WHERE id = 4 FOR UPDATE OF o",
+        "{4}",
+    ),
+    (
+        "SELECT * FROM open_jobs JOIN log USING (id) WHERE id = 4 FOR UPDATE OF log",
+        "",
+    ),
+    (
+        "SELECT * FROM jobs JOIN (VALUES (5)) v (id) USING (id) FOR UPDATE",
+        "{5}",
+    ),
+    (
+        "SELECT * FROM (SELECT * FROM jobs FOR UPDATE) s WHERE id = 5",
+        "{5}",
+    ),
+    (
+        "SELECT count(*) FROM (SELECT 1 FROM jobs WHERE id < 3 FOR UPDATE) s",
+        "{1,2}",
+    ),
+    (
+        "SELECT * FROM log WHERE id IN (SELECT id FROM jobs WHERE id = 6 FOR UPDATE)",
+        "{6}",
+    ),
+    (
+        "SELECT EXISTS (SELECT FROM jobs WHERE id = 7 FOR UPDATE)",
+        "{7}",
+    ),
+    (
+        "SELECT (SELECT id FROM jobs WHERE id = log.id FOR UPDATE) FROM log WHERE id < 3",
+        "{1,2}",
+    ),
+    (
+        "WITH l AS (SELECT id FROM jobs WHERE id = 8 FOR UPDATE) SELECT * FROM l, l m",
+        "{8}",
+    ),
+    (
+        "WITH l AS (SELECT id FROM jobs WHERE id = 8) SELECT * FROM l FOR UPDATE",
+        "",
+    ),
+    (
+        "INSERT INTO log SELECT id FROM jobs WHERE id = 9 FOR UPDATE",
+        "{9}",
+    ),
+];
+
+/// Each takes one job for the worker `ME` and returns it.
+const TAKES: &[&str] = &[
+    "UPDATE jobs SET worker = ME WHERE id = (NEXT) RETURNING id",
+    "UPDATE jobs SET worker = ME WHERE id IN (NEXT) RETURNING id",
+    "UPDATE jobs SET worker = ME FROM (NEXT) n WHERE n.id = jobs.id RETURNING jobs.id",
+    "WITH n AS (NEXT) UPDATE jobs SET worker = ME FROM n WHERE n.id = jobs.id RETURNING jobs.id",
+];
+const NEXT: &str =
+    "SELECT id FROM jobs WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
+
+fn with_jobs() -> Server {
+    let server = Server::start(Engine::under_test()).unwrap();
+    server.session().unwrap().simple(TABLES).unwrap();
+    server
+}
+
+fn take(statement: &str, worker: usize) -> String {
+    statement
+        .replace("NEXT", NEXT)
+        .replace("ME", &worker.to_string())
+}
+
+#[test]
+fn subqueries_views_and_with_queries_lock_their_rows() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let skipped = "SELECT array_agg(id ORDER BY id) FROM jobs
+                   WHERE id NOT IN (SELECT id FROM jobs FOR UPDATE SKIP LOCKED)";
+    for (sql, locked) in LOCKS {
+        holder
+            .simple(&format!("{BEGIN}; {sql}"))
+            .unwrap_or_else(|e| panic!("{sql}: {e}"));
+        assert_eq!(
+            other.scalar(skipped).unwrap().unwrap_or_default(),
+            *locked,
+            "{sql}"
+        );
+        holder.simple("ROLLBACK").unwrap();
+    }
+    let grouped = "SELECT * FROM (SELECT count(*) FROM jobs) s FOR UPDATE";
+    assert_eq!(holder.query(grouped).unwrap_err().code(), Some("0A000"));
+    let read_only = "BEGIN READ ONLY; SELECT * FROM first_job";
+    assert_eq!(holder.simple(read_only).unwrap_err().code(), Some("25006"));
+}
+
+#[test]
+fn workers_skip_the_jobs_that_others_hold() {
+    let server = with_jobs();
+    let mut workers = Vec::new();
+    for (n, statement) in TAKES.iter().enumerate() {
+        let mut worker = server.session().unwrap();
+        worker
+            .simple(&format!("SET lock_timeout = '5s'; {BEGIN}"))
+            .unwrap();
+        let taken = worker.scalar(&take(statement, n)).unwrap();
+        assert_eq!(taken, Some((n + 1).to_string()), "{statement}");
+        workers.push(worker);
+    }
+    let with = format!("WITH one AS MATERIALIZED (SELECT 1) {NEXT}");
+    let next = server.session().unwrap().scalar(&with).unwrap();
+    assert_eq!(next, Some((TAKES.len() + 1).to_string()));
+}
+
+#[test]
+fn concurrent_workers_take_each_job_once() {
+    const JOBS_EACH: usize = 25;
+    let server = with_jobs();
+    let mut taken: Vec<usize> = thread::scope(|scope| {
+        let workers: Vec<_> = TAKES
+            .iter()
+            .enumerate()
+            .map(|(n, statement)| {
+                let mut worker = server.session().unwrap();
+                let sql = take(statement, n);
+                scope.spawn(move || {
+                    worker
+                        .simple("SET default_transaction_isolation = 'read committed'")
+                        .unwrap();
+                    let mut job = || worker.scalar(&sql).unwrap().unwrap().parse().unwrap();
+                    [(); JOBS_EACH].map(|()| job())
+                })
+            })
+            .collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap())
+            .collect()
+    });
+    taken.sort_unstable();
+    taken.dedup();
+    assert_eq!(taken.len(), TAKES.len() * JOBS_EACH);
+}
