@@ -34,27 +34,38 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// Begins to change the catalog: waits for other transactions that are changing it.
-    pub(crate) async fn begin(
+    /// Takes the lock for schema changes. True if that has moved the transaction past another one, which
+    /// is a conflict only for earlier statements that used what it changed.
+    pub(crate) async fn lock(
         txn: &Txn,
         base: &CatalogSnapshot,
         wait: LockWait,
-    ) -> Result<Self, SqlError> {
+    ) -> Result<bool, SqlError> {
+        if base.version >= OWN_VERSIONS {
+            return Ok(false);
+        }
+        let before = txn.read_timestamp();
+        // This statement has not used the catalog yet.
+        txn.rest_on(&[]);
+        txn.lock(&[rows::version_key()], LockStrength::Update, wait)
+            .await?;
+        Ok(txn.read_timestamp() != before)
+    }
+
+    /// Begins to change the catalog, under [`Self::lock`].
+    pub(crate) async fn begin(txn: &Txn, base: &CatalogSnapshot) -> Result<Self, SqlError> {
         let key = rows::version_key();
         // A row that appears while an index is filled or a constraint is checked must be noticed
         // at every isolation level.
         txn.validate_reads(true);
-        if base.version < OWN_VERSIONS {
-            txn.lock(std::slice::from_ref(&key), LockStrength::Update, wait)
-                .await?;
-        }
+        txn.require_catalog();
         let stored = match txn.get(&key).await? {
             Some(bytes) => rows::decode_u64(&bytes)?,
             None => return Err(rows::damaged("there is no version row")),
         };
         if base.version < OWN_VERSIONS {
             if stored != base.version {
-                // The lock moved the transaction past another change; the statement runs again.
+                // At REPEATABLE READ the catalog stays as the transaction has first seen it.
                 return Err(pontoon_kv::Error::Conflict {
                     reason: pontoon_kv::ConflictReason::ConcurrentUpdate,
                 }

@@ -28,7 +28,20 @@ pub(crate) struct Ddl {
     pub(crate) notices: Vec<SqlError>,
 }
 
-/// Runs a schema change.
+/// Waits until other transactions have ended their schema changes. True if the transaction has moved past
+/// one, so that `catalog` is outdated.
+pub(crate) async fn wait_for_turn(
+    statement: &Statement,
+    runner: &Runner,
+    catalog: &CatalogSnapshot,
+) -> Result<bool, SqlError> {
+    if is_about_temporary(statement, catalog, &runner.values.search_path) {
+        return Ok(false);
+    }
+    Change::lock(&runner.txn, catalog, runner.lock_wait()).await
+}
+
+/// Runs a schema change, after [`wait_for_turn`].
 pub(crate) async fn execute(
     statement: &Statement,
     runner: Runner,
@@ -36,7 +49,7 @@ pub(crate) async fn execute(
 ) -> Result<Done, SqlError> {
     let change = match is_about_temporary(statement, &catalog, &runner.values.search_path) {
         true => Change::begin_temporary(&runner.txn, &catalog),
-        false => Change::begin(&runner.txn, &catalog, runner.lock_wait()).await?,
+        false => Change::begin(&runner.txn, &catalog).await?,
     };
     let mut ddl = Ddl {
         runner,

@@ -30,6 +30,6 @@ mod undrop;
 mod view;
 
 pub(crate) use database::template_name;
-pub(crate) use execute::execute;
+pub(crate) use execute::{execute, wait_for_turn};
 pub(crate) use expression::column_default;
 pub(crate) use temporary::apply_on_commit;

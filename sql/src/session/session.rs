@@ -488,9 +488,13 @@ impl Session {
     }
 
     async fn try_ddl(&mut self, statement: &Statement, alone: bool) -> Result<String, SqlError> {
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, mut catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
+        let turn = ddl::wait_for_turn(statement, &runner, &catalog);
+        if bounds.run(turn.boxed()).await? {
+            (_, catalog) = self.begin_work().await?;
+        }
         let done = bounds
             .run(Box::pin(ddl::execute(statement, runner, catalog)))
             .await?;
