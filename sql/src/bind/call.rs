@@ -521,6 +521,12 @@ impl Binder<'_> {
 /// The arguments with a literal array at the end taken apart.
 fn spread(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
     match args.pop() {
+        Some(Expr::Array { items, ty }) if items.iter().any(|item| item.ty().oid == ty.oid) => {
+            for inner in items {
+                args.push(inner);
+                args = spread(args, position)?;
+            }
+        }
         Some(Expr::Array { items, .. }) => args.extend(items),
         Some(Expr::Const(Datum::Array(a), _)) => {
             let ty = PgType::new(a.element);

@@ -257,21 +257,45 @@ fn parse_iso(text: &str) -> Option<Sum> {
     if date.is_empty() && time.is_none_or(str::is_empty) {
         return None;
     }
-    let alternative = |t: &str, sep: char| t.trim_start_matches('-').contains(sep);
-    if alternative(date, '-') {
-        let parts: Vec<&str> = date.split('-').collect();
-        for (part, unit) in parts.iter().zip([Unit::Year, Unit::Month, Unit::Day]) {
-            sum.add(Decimal::parse(part)?, unit);
-        }
-    } else {
+    let has_letters = |part: &str| part.is_empty() || part.contains(char::is_alphabetic);
+    if has_letters(date) {
         pairs(date, &mut sum, false)?;
+    } else {
+        positional(date, '-', 8, [Unit::Year, Unit::Month, Unit::Day], &mut sum)?;
     }
     match time {
-        Some(time) if alternative(time, ':') => sum.micros += clock(time, false)?,
-        Some(time) => pairs(time, &mut sum, true)?,
+        Some(time) if has_letters(time) => pairs(time, &mut sum, true)?,
+        Some(time) => positional(
+            time,
+            ':',
+            6,
+            [Unit::Hour, Unit::Minute, Unit::Second],
+            &mut sum,
+        )?,
         None => {}
     }
     Some(sum)
+}
+
+/// Up to three numbers without letters: between separators, or in exactly `width` digits.
+fn positional(
+    text: &str,
+    separator: char,
+    width: usize,
+    units: [Unit; 3],
+    sum: &mut Sum,
+) -> Option<()> {
+    let parts: Vec<&str> = if text.len() == width && text.bytes().all(|b| b.is_ascii_digit()) {
+        let (first, rest) = text.split_at(width - 4);
+        let (second, third) = rest.split_at(2);
+        vec![first, second, third]
+    } else {
+        text.splitn(units.len(), separator).collect()
+    };
+    for (part, unit) in parts.into_iter().zip(units) {
+        sum.add(Decimal::parse(part)?, unit);
+    }
+    Some(())
 }
 
 fn pairs(mut text: &str, sum: &mut Sum, time: bool) -> Option<()> {

@@ -135,7 +135,11 @@ impl Read {
             "pm" => self.pm = Some(true),
             "ad" => {}
             "bc" => self.bc = true,
-            "at" | "on" | "dst" | "timezone" => {}
+            "at" | "on" | "timezone" => {}
+            "dst" => match &mut self.zone {
+                Some(Zone::Fixed(seconds)) => *seconds += 3600,
+                _ => return Err(Bad::Format),
+            },
             "t" => {
                 self.iso_time = true;
             }
@@ -364,6 +368,9 @@ impl Read {
             return Err(Bad::Overflow);
         }
         if let Some(of_year) = self.day_of_year {
+            if !(1..=366).contains(&of_year) {
+                return Err(Bad::Format);
+            }
             return Ok(days_from_civil(year, 1, 1) + of_year - 1);
         }
         let (month, day) = (self.month.ok_or(Bad::Format)?, self.day.ok_or(Bad::Format)?);

@@ -124,9 +124,11 @@ impl Zone {
             chrono::LocalResult::Ambiguous(_, later) => Some(later.fix().local_minus_utc()),
             chrono::LocalResult::None => None,
         };
-        naive(local_micros)
-            .and_then(|t| seconds(&t))
-            .or_else(|| naive(local_micros - 4 * HOUR).and_then(|t| seconds(&t)))
+        // Some zones have skipped a whole day.
+        let before = [0, 4 * HOUR, 25 * HOUR].map(|back| local_micros.saturating_sub(back));
+        before
+            .into_iter()
+            .find_map(|local| seconds(&naive(local)?))
             .unwrap_or(0)
     }
 
