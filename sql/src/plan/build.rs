@@ -480,8 +480,12 @@ fn project(
 ) -> Plan {
     let by: BTreeMap<_, _> = exprs.iter().map(|(e, c)| (c.id, e)).collect();
     let mut below = Vec::new();
+    // The select list of a query with LIMIT is computed for each row that LIMIT lets through.
+    let is_for_all =
+        matches!(input, Rel::Limit { .. }) && exprs.iter().any(|(e, _)| free::is_volatile(e));
     conditions.retain(|c| {
-        let moves = !free::is_volatile(c)
+        let moves = !is_for_all
+            && !free::is_volatile(c)
             && free::of_expr(c)
                 .iter()
                 .filter_map(|id| by.get(id))
