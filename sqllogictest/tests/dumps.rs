@@ -90,6 +90,27 @@ fn a_database_goes_both_ways_in_every_format() {
 }
 
 #[test]
+fn rows_go_into_existing_tables_with_their_foreign_keys_off() {
+    let pontoon = with_shop(Engine::Pontoon);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    program("pg_dump", &pontoon, "shop", &["-Fc", "-f", path]);
+    program("createdb", &pontoon, "postgres", &["copy"]);
+    for part in [
+        &["--schema-only"][..],
+        &["--data-only", "--disable-triggers"],
+    ] {
+        program(
+            "pg_restore",
+            &pontoon,
+            "copy",
+            &[part, &["-d", "copy", path]].concat(),
+        );
+    }
+    assert_eq!(contents(&pontoon, "copy"), contents(&pontoon, "shop"));
+}
+
+#[test]
 fn all_databases_go_both_ways() {
     let mut source = with_shop(Engine::Postgres);
     let setting = "ALTER DATABASE shop SET lock_timeout = '7s'";
