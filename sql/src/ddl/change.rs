@@ -63,14 +63,10 @@ impl Change {
             Some(bytes) => rows::decode_u64(&bytes)?,
             None => return Err(rows::damaged("there is no version row")),
         };
-        if base.version < OWN_VERSIONS {
-            if stored != base.version {
-                // At REPEATABLE READ the catalog stays as the transaction has first seen it.
-                return Err(pontoon_kv::Error::Conflict {
-                    reason: pontoon_kv::ConflictReason::ConcurrentUpdate,
-                }
-                .into());
-            }
+        if base.version < OWN_VERSIONS && stored != base.version {
+            // At REPEATABLE READ the catalog stays as the transaction has first seen it.
+            let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
+            return Err(pontoon_kv::Error::Conflict { reason }.into());
         }
         Ok(Self {
             txn: txn.clone(),
