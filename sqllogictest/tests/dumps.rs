@@ -92,6 +92,8 @@ fn a_database_goes_both_ways_in_every_format() {
 #[test]
 fn rows_go_into_existing_tables_with_their_foreign_keys_off() {
     let pontoon = with_shop(Engine::Pontoon);
+    // Its row breaks a check that is NOT VALID, and checks stay on.
+    program("psql", &pontoon, "shop", &["-c", "DELETE FROM log"]);
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     program("pg_dump", &pontoon, "shop", &["-Fc", "-f", path]);
@@ -107,6 +109,8 @@ fn rows_go_into_existing_tables_with_their_foreign_keys_off() {
             &[part, &["-d", "copy", path]].concat(),
         );
     }
+    let refresh = "REFRESH MATERIALIZED VIEW names";
+    program("psql", &pontoon, "copy", &["-c", refresh]);
     assert_eq!(contents(&pontoon, "copy"), contents(&pontoon, "shop"));
 }
 
