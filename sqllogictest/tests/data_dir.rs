@@ -108,8 +108,8 @@ impl Drop for SmallDisk {
 
 /// How long the disk stays full.
 const FULL_FOR: Duration = Duration::from_secs(20);
-/// Within this after there is room again, writes must be accepted.
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
+/// The node notices within this time that the disk is full, or has room again.
+const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 fn count(client: &mut Client) -> u32 {
     let counted = client.scalar("SELECT count(*) FROM t").unwrap();
@@ -141,6 +141,19 @@ fn insert_until_full(client: &mut Client, mut rows: u32) -> u32 {
     rows
 }
 
+/// A node that last sampled the disk while it was filling up refuses wide rows and still takes narrow ones.
+fn wait_until_all_writes_are_refused(node: &PontoonNode) {
+    let since = Instant::now();
+    loop {
+        let health = node.admin_page("/health?scope=write").unwrap();
+        if health.starts_with("writes are refused") {
+            return;
+        }
+        assert!(since.elapsed() < NOTICED_WITHIN, "{health}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 #[test]
 fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let folder = tempfile::tempdir().unwrap();
@@ -158,6 +171,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     // Somebody else takes every byte.
     let ballast = disk.fill();
     let mut rows = insert_until_full(&mut client, 1);
+    wait_until_all_writes_are_refused(&node);
     let full_since = Instant::now();
     let mut looks = 0;
     while full_since.elapsed() < FULL_FOR {
@@ -173,15 +187,13 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     assert!(health.contains("writes are refused"), "{health}");
     let health = node.admin_page("/health?scope=read").unwrap();
     assert!(health.starts_with("ok"), "{health}");
-    let health = node.admin_page("/health?scope=write").unwrap();
-    assert!(health.starts_with("writes are refused"), "{health}");
 
     fs::remove_file(ballast).unwrap();
     let room_since = Instant::now();
     let insert = format!("INSERT INTO t VALUES ({rows}, 'after')");
     while let Err(error) = client.query(&insert) {
         assert_eq!(error.code(), Some("53100"), "{error}");
-        assert!(room_since.elapsed() < RECOVERY_MAX, "{error}");
+        assert!(room_since.elapsed() < NOTICED_WITHIN, "{error}");
     }
     println!("writes after {} ms", room_since.elapsed().as_millis());
     rows += 1;
