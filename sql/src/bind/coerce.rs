@@ -143,7 +143,9 @@ impl Binder<'_> {
         }
         let typed = match comparable(e) {
             Expr::Const(datum, ty) if ty.oid == Oid::UNKNOWN => {
-                return self.literal(datum, target, explicit, position);
+                let literal = self.literal(datum, target, explicit, position)?;
+                self.note_named_relation(&literal, position);
+                return Ok(literal);
             }
             Expr::Param(i, ty) if ty.oid == Oid::UNKNOWN && target.oid != Oid::UNKNOWN => {
                 self.parameter_type(i, target.oid, position)?;

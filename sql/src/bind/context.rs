@@ -59,6 +59,8 @@ pub struct Binder<'a> {
     pub(crate) queries: u32,
     /// What stored text must say in the place of what was written: start, end, text.
     pub(crate) notes: Option<Vec<(usize, usize, String)>>,
+    /// The `regclass` literals of stored text: position and relation.
+    pub(crate) named_relations: Vec<(usize, Oid)>,
     /// Looks whether the statement must end, as long as it is being bound.
     pub(crate) steps: Steps,
     /// A call is left in the statement whose function is long (`Function::is_long`).
@@ -96,6 +98,7 @@ impl<'a> Binder<'a> {
             takes_locks: false,
             queries: 0,
             notes: None,
+            named_relations: Vec::new(),
             steps: Steps::default(),
             is_long: Cell::new(false),
             views: 0,

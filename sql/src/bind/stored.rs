@@ -4,10 +4,12 @@
 use sqlparser::ast::Expr as Ast;
 
 use super::context::{BindContext, Binder};
-use super::deparse::deparse;
+use super::deparse::{deparse, identifier};
 use super::tree::{Column, Expr};
+use crate::catalog::desc::{CatalogSnapshot, Relation};
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::types::{Oid, PgType};
+use crate::types::{Datum, Oid, PgType};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table, which
 /// the caller numbers.
@@ -117,7 +119,7 @@ pub fn canonical(
         columns
             .iter()
             .find(|c| c.id == id)
-            .map_or_else(|| "?".to_owned(), |c| super::deparse::identifier(&c.name))
+            .map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
     };
     let text = deparse(&bound, &name, cx.eval)?;
     Ok((bound, text))
@@ -152,24 +154,62 @@ pub fn storable(ty: PgType) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Checks the query of a view. Returns the indexes of the primary keys that its GROUP BY needs, and text
-/// that means the same on every search path and after columns were added: tables with their schemas,
-/// stars spelled out.
+impl Binder<'_> {
+    /// Remembers a literal of a view's text that names a relation, as in `nextval('s')`.
+    pub(super) fn note_named_relation(&mut self, literal: &Expr, position: usize) {
+        if let (Some(_), Expr::Const(Datum::Oid(oid), ty)) = (&self.notes, literal)
+            && ty.oid == Oid::REGCLASS
+        {
+            self.named_relations.push((position, *oid));
+        }
+    }
+}
+
+/// The name with its schema of a permanent table, view or sequence, as a literal.
+fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
+    let relation = catalog.relation(oid)?;
+    if matches!(relation, Relation::Index(..)) || relation.schema() == TEMPORARY {
+        return None;
+    }
+    let schema = &catalog.schemas.get(&relation.schema())?.name;
+    let name = format!("{}.{}", identifier(schema), identifier(relation.name()));
+    Some(format!("'{}'", name.replace('\'', "''")))
+}
+
+/// The position behind the plain string literal at a position.
+fn end_of_literal(text: &[char], position: usize) -> Option<usize> {
+    let mut rest = text.get(position.checked_sub(1)?..)?;
+    rest.strip_prefix(&['\''])?;
+    while let ['\'', inside @ ..] = rest {
+        rest = inside.get(inside.iter().position(|c| *c == '\'')? + 1..)?;
+    }
+    Some(text.len() - rest.len() + 1)
+}
+
+/// Checks the query of a view. Returns what it needs beside the relations that it reads (the indexes of
+/// primary keys for GROUP BY, and relations that literals name), and text that means the same on every
+/// search path and after columns were added: relations with their schemas, stars spelled out.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
     let query = crate::parse::query_text(sql)?;
     let mut binder = Binder::new(cx);
     binder.notes = Some(Vec::new());
     binder.query(&query)?;
     let mut notes = binder.notes.take().unwrap_or_default();
+    let mut chars: Vec<char> = sql.chars().collect();
+    let mut needed = binder.grouped_keys;
+    for (position, oid) in binder.named_relations {
+        if let Some(literal) = qualified_literal(cx.catalog, oid) {
+            needed.insert(oid);
+            notes.extend(end_of_literal(&chars, position).map(|end| (position, end, literal)));
+        }
+    }
     notes.sort_by_key(|n| std::cmp::Reverse(n.0));
     notes.dedup();
-    let mut chars: Vec<char> = sql.chars().collect();
     for (start, end, text) in notes {
         if start == 0 || end <= start || end - 1 > chars.len() {
             continue;
         }
         chars.splice(start - 1..end - 1, text.chars());
     }
-    let keys = binder.grouped_keys.into_iter().collect();
-    Ok((keys, chars.into_iter().collect()))
+    Ok((needed.into_iter().collect(), chars.into_iter().collect()))
 }

@@ -325,6 +325,7 @@ impl Ddl {
         };
         self.drop_views_of_column(table, name, cascade).await?;
         self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
+        self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
         let table = &self.table_now(table.oid)?;
         for (_, other) in table.live_columns() {
             if let Some(text) = other.generated.clone()
@@ -363,16 +364,6 @@ impl Ddl {
             .map(Arc::clone)
             .collect();
         new.indexes.retain(|i| !touches(i));
-        let sequences: Vec<_> = self
-            .catalog()
-            .sequences
-            .values()
-            .filter(|s| s.owned_by == Some((table.oid, position)))
-            .map(Arc::clone)
-            .collect();
-        for sequence in sequences {
-            self.change.remove_sequence(&sequence)?;
-        }
         let Some(column) = new.columns.get_mut(position) else {
             return Err(SqlError::internal("a column vanished"));
         };

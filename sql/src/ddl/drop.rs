@@ -1,6 +1,7 @@
 //! DROP, with what depends on the dropped.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use super::execute::Ddl;
@@ -15,7 +16,27 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
 use crate::types::Oid;
 
-const CASCADE_HINT: &str = "Use DROP ... CASCADE to drop the dependent objects too.";
+/// The error of a DROP without CASCADE. `dependents` has each object that remains, and what it depends on.
+fn still_needed(
+    dropped: &str,
+    dependents: impl IntoIterator<Item = (impl Display, impl Display)>,
+) -> SqlError {
+    let message = format!("cannot drop {dropped} because other objects depend on it");
+    with_dependents(message, dependents)
+}
+
+fn with_dependents(
+    message: String,
+    dependents: impl IntoIterator<Item = (impl Display, impl Display)>,
+) -> SqlError {
+    let lines = dependents.into_iter();
+    let lines: Vec<_> = lines
+        .map(|(what, on)| format!("{what} depends on {on}"))
+        .collect();
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_detail(lines.join("\n"))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
+}
 
 impl Ddl {
     pub(crate) async fn drop(&mut self, drop: &Drop) -> Result<&'static str, SqlError> {
@@ -147,7 +168,6 @@ impl Ddl {
                         }
                     }
                 }
-                continue;
             }
             if let Relation::Table(table) = &relation {
                 queue.extend(self.owned_by(table.oid).into_iter().map(Relation::Sequence));
@@ -197,25 +217,14 @@ impl Ddl {
         }
         let (lines, views) = self.dependents(roots);
         if !lines.is_empty() && !cascade {
-            let details: Vec<String> = lines
-                .iter()
-                .map(|(what, on)| format!("{what} depends on {on}"))
-                .collect();
-            let message = match roots {
-                [one] => format!(
-                    "cannot drop {} {} because other objects depend on it",
-                    one.word(),
-                    self.shown(one)
-                ),
+            return Err(match roots {
+                [one] => still_needed(&format!("{} {}", one.word(), self.shown(one)), lines),
                 _ => {
-                    "cannot drop desired object(s) because other objects depend on them".to_owned()
+                    let message =
+                        "cannot drop desired object(s) because other objects depend on them";
+                    with_dependents(message.to_owned(), lines)
                 }
-            };
-            return Err(
-                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_detail(details.join("\n"))
-                    .with_hint(CASCADE_HINT),
-            );
+            });
         }
         self.cascade_notice(lines.iter().map(|(what, _)| what.clone()).collect());
         for view in views {
@@ -244,15 +253,8 @@ impl Ddl {
             return Ok(());
         }
         if !cascade {
-            let details: Vec<_> = views
-                .iter()
-                .map(|view| format!("view {} depends on {part}", view.name))
-                .collect();
-            let message = format!("cannot drop {part} because other objects depend on it");
-            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
-            return Err(error
-                .with_detail(details.join("\n"))
-                .with_hint(CASCADE_HINT));
+            let named = |view: &Arc<TableDesc>| (format!("view {}", view.name), part);
+            return Err(still_needed(part, views.iter().map(named)));
         }
         let oids: Vec<Oid> = views.iter().map(|view| view.oid).collect();
         self.drop_cascaded(&oids)
@@ -274,19 +276,35 @@ impl Ddl {
             .map(|(child, key)| ((child.oid, key.oid), self.constraint_text(child, &key.name)))
             .unzip();
         if !keys.is_empty() && !cascade {
-            let details: Vec<_> = lines
-                .iter()
-                .map(|l| format!("{l} depends on {on}"))
-                .collect();
-            let message = format!("cannot drop {dropped} because other objects depend on it");
-            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
-            return Err(error
-                .with_detail(details.join("\n"))
-                .with_hint(CASCADE_HINT));
+            return Err(still_needed(dropped, lines.iter().map(|key| (key, on))));
         }
         self.cascade_notice(lines);
         keys.into_iter()
             .try_for_each(|(child, key)| self.remove_foreign_key(child, key))
+    }
+
+    /// Drops the sequences that a column owns, or fails without `cascade` if others draw from them.
+    pub(super) fn drop_sequences_of_column(
+        &mut self,
+        table: &TableDesc,
+        position: usize,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        let mut owned = self.owned_by(table.oid);
+        owned.retain(|sequence| sequence.owned_by == Some((table.oid, position)));
+        let mut new = TableDesc::clone(table);
+        let Some(column) = new.columns.get_mut(position).filter(|_| !owned.is_empty()) else {
+            return Ok(());
+        };
+        (column.default, column.identity, column.sequence) = (None, None, None);
+        let dropped = format!("column {} of table {}", column.name, table.name);
+        self.change.put_table(new)?;
+        let owned: Vec<_> = owned.into_iter().map(Relation::Sequence).collect();
+        let (dependents, _) = self.dependents(&owned);
+        if !dependents.is_empty() && !cascade {
+            return Err(still_needed(&dropped, dependents));
+        }
+        self.drop_relations(&owned, true)
     }
 
     /// "drop cascades to ..."
@@ -412,21 +430,9 @@ impl Ddl {
             .map(|r| format!("{} {}", r.word(), self.shown(r)))
             .collect();
         if !inside.is_empty() && !cascade {
-            let mut details: Vec<String> = own
-                .iter()
-                .map(|what| format!("{what} depends on schema {shown}"))
-                .collect();
-            details.extend(
-                lines
-                    .iter()
-                    .map(|(what, on)| format!("{what} depends on {on}")),
-            );
-            return Err(SqlError::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop schema {shown} because other objects depend on it"),
-            )
-            .with_detail(details.join("\n"))
-            .with_hint(CASCADE_HINT));
+            let dropped = format!("schema {shown}");
+            let own = own.into_iter().map(|what| (what, dropped.clone()));
+            return Err(still_needed(&dropped, own.chain(lines)));
         }
         self.cascade_notice(
             own.into_iter()

@@ -14,15 +14,16 @@ use super::names;
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
+use crate::types::Oid;
 
 impl Ddl {
     /// Refuses what would leave a view's text behind.
-    fn check_no_views(&self, table: &TableDesc, what: &str) -> Result<(), SqlError> {
-        match self.dependent_views(table.oid).first() {
+    fn check_no_views(&self, oid: Oid, name: &str, what: &str) -> Result<(), SqlError> {
+        match self.dependent_views(oid).first() {
             None => Ok(()),
             Some(view) => Err(SqlError::unsupported(format!(
-                "{what} of \"{}\", which view \"{}\" uses,",
-                table.name, view.name
+                "{what} of \"{name}\", which view \"{}\" uses,",
+                view.name
             ))),
         }
     }
@@ -35,7 +36,7 @@ impl Ddl {
         self.change.check_free(relation.schema(), &to.value)?;
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table, "a new name")?;
+                self.check_no_views(table.oid, &table.name, "a new name")?;
                 let mut new = TableDesc::clone(table);
                 new.name.clone_from(&to.value);
                 self.change.put_table(new)?;
@@ -52,6 +53,9 @@ impl Ddl {
 
     /// A sequence with another name or schema: the defaults that draw from it follow.
     pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
+        if let Some(old) = self.catalog().sequences.get(&sequence.oid) {
+            self.check_no_views(old.oid, &old.name, "a new name or schema")?;
+        }
         self.change_defaults_of(sequence.oid, |column, catalog| {
             column.default = column.default.as_ref().map(|text| match column.sequence {
                 Some(own) if own == sequence.oid => nextval(&sequence.schema_name, &sequence.name),
@@ -83,7 +87,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(table, from)?;
         self.check_free_column(table, to)?;
-        self.check_no_views(table, "a new name of a column")?;
+        self.check_no_views(table.oid, &table.name, "a new name of a column")?;
         let mut new = TableDesc::clone(table);
         for check in &mut new.checks {
             check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
@@ -121,7 +125,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(view, from)?;
         self.check_free_column(view, to)?;
-        self.check_no_views(view, "a new name of a column")?;
+        self.check_no_views(view.oid, &view.name, "a new name of a column")?;
         let mut new = TableDesc::clone(view);
         if let Some(column) = new.columns.get_mut(position) {
             column.name.clone_from(&to.value);
@@ -205,7 +209,7 @@ impl Ddl {
         }
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table, "another schema")?;
+                self.check_no_views(table.oid, &table.name, "another schema")?;
                 for index in &table.indexes {
                     self.change.check_free(schema, &index.name)?;
                 }

@@ -121,7 +121,7 @@ impl Runner {
         })
     }
 
-    /// The query of a view as it is to be stored. The keys that it needs are added to `depends`.
+    /// The query of a view as it is to be stored. What else it needs is added to `depends`.
     pub(crate) fn view_text(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -136,8 +136,9 @@ impl Runner {
             eval: eval.as_ref(),
             virtual_table,
         };
-        let (keys, text) = crate::bind::view_text(&cx, sql)?;
-        depends.extend(keys);
+        let (mut needed, text) = crate::bind::view_text(&cx, sql)?;
+        needed.retain(|oid| !depends.contains(oid));
+        depends.extend(needed);
         Ok(text)
     }
 
