@@ -144,6 +144,21 @@ fn a_transaction_left_open_is_ended() {
     assert!(is_ended(&mut client));
 }
 
+#[test]
+fn an_idle_session_is_ended_outside_of_transactions_only() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let mut client = Client::connect(&node.address()).unwrap();
+    client
+        .simple("BEGIN; SET idle_session_timeout = '100ms'")
+        .unwrap();
+    thread::sleep(Duration::from_millis(300));
+    client.query("COMMIT").unwrap();
+    let error = unasked_error(&mut client);
+    assert_eq!(error.code, "57P05", "{error}");
+    assert_eq!(error.severity, "FATAL", "{error}");
+    assert!(is_ended(&mut client));
+}
+
 /// More statements than there are processors compute without a pause, for minutes.
 #[test]
 fn long_statements_hold_up_nobody_else() {

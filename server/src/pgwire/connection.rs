@@ -148,12 +148,10 @@ impl<S: Stream> Connection<S> {
 
     /// Waits for input, with the time limit of an idle transaction. Ends when the session must.
     async fn wait(&mut self) -> Woken {
-        let idle = self.session.status() == TransactionStatus::Idle;
-        let limit = match idle {
-            true => None,
-            false => self.session.idle_in_transaction_timeout(),
-        };
-        let until = limit.map(|limit| Instant::now() + limit);
+        let until = self
+            .session
+            .idle_timeout()
+            .map(|limit| Instant::now() + limit);
         loop {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
             let look = self.session.has_locks().then_some(LOCKS_EVERY);
@@ -164,10 +162,9 @@ impl<S: Stream> Connection<S> {
             let error = match (self.session.reason_to_end(), woken) {
                 (Some(reason), _) => reason,
                 (None, Some(woken)) => return woken,
-                (None, None) if left.is_some_and(|left| left <= LOCKS_EVERY) => SqlError::new(
-                    SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
-                    "terminating connection due to idle-in-transaction timeout",
-                ),
+                (None, None) if left.is_some_and(|left| left <= LOCKS_EVERY) => {
+                    self.session.idle_error()
+                }
                 (None, None) => continue,
             };
             self.farewell(error);

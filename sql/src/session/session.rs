@@ -227,10 +227,30 @@ impl Session {
         })
     }
 
-    /// `idle_in_transaction_session_timeout`, while a block is open.
-    pub fn idle_in_transaction_timeout(&self) -> Option<Duration> {
-        let ms = self.shared.values().idle_timeout_ms;
-        (self.in_block() && ms > 0).then(|| Duration::from_millis(ms))
+    /// How long the client may be silent: `idle_in_transaction_session_timeout` while a block is open,
+    /// otherwise `idle_session_timeout`.
+    pub fn idle_timeout(&self) -> Option<Duration> {
+        let values = self.shared.values();
+        let ms = match self.in_block() {
+            true => values.idle_in_transaction_timeout_ms,
+            false => values.idle_session_timeout_ms,
+        };
+        (ms > 0).then(|| Duration::from_millis(ms))
+    }
+
+    /// Why a session ends whose [`Self::idle_timeout`] has passed.
+    pub fn idle_error(&self) -> SqlError {
+        let (state, kind) = match self.in_block() {
+            true => (
+                SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+                "in-transaction",
+            ),
+            false => (SqlState::IDLE_SESSION_TIMEOUT, "session"),
+        };
+        SqlError::new(
+            state,
+            format!("terminating connection due to idle-{kind} timeout"),
+        )
     }
 
     /// A statement begins: its time, and what bounds it.

@@ -25,7 +25,9 @@ pub(crate) struct Values {
     /// `lock_timeout`, 0 for none.
     pub(crate) lock_timeout_ms: u64,
     /// `idle_in_transaction_session_timeout`, 0 for none.
-    pub(crate) idle_timeout_ms: u64,
+    pub(crate) idle_in_transaction_timeout_ms: u64,
+    /// `idle_session_timeout`, 0 for none.
+    pub(crate) idle_session_timeout_ms: u64,
     /// `default_transaction_isolation`.
     pub(crate) isolation: IsolationLevel,
     /// `default_transaction_read_only`.
@@ -53,7 +55,8 @@ impl Default for Values {
             time_zone: Zone::Fixed(0),
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
-            idle_timeout_ms: 0,
+            idle_in_transaction_timeout_ms: 0,
+            idle_session_timeout_ms: 0,
             isolation: IsolationLevel::Serializable,
             read_only: false,
             is_replica: false,
@@ -115,7 +118,8 @@ impl Values {
             }
             "statement_timeout" => self.statement_timeout_ms = number(),
             "lock_timeout" => self.lock_timeout_ms = number(),
-            "idle_in_transaction_session_timeout" => self.idle_timeout_ms = number(),
+            "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = number(),
+            "idle_session_timeout" => self.idle_session_timeout_ms = number(),
             "default_transaction_isolation" => self.isolation = isolation(canonical),
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",
