@@ -18,6 +18,14 @@ pub fn text_out_of_range(text: &str, ty: &str) -> SqlError {
     )
 }
 
+/// `22003`: finite floats gave an infinite result.
+pub fn float_overflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value out of range: overflow",
+    )
+}
+
 /// `22012`.
 pub fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")

@@ -3,6 +3,7 @@
 use super::State;
 use crate::error::SqlError;
 use crate::types::datum::Datum;
+use crate::types::fault::float_overflow;
 use crate::types::numeric::{Numeric, NumericSum};
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
@@ -97,10 +98,10 @@ struct Moments {
 }
 
 impl Moments {
-    fn add(&mut self, y: f64, x: f64) {
+    fn add(&mut self, y: f64, x: f64) -> Result<(), SqlError> {
         self.n += 1.0;
-        self.sx += x;
-        self.sy += y;
+        self.sx = checked_sum(self.sx, x)?;
+        self.sy = checked_sum(self.sy, y)?;
         if self.n > 1.0 {
             let scale = 1.0 / (self.n * (self.n - 1.0));
             let dx = x * self.n - self.sx;
@@ -117,15 +118,27 @@ impl Moments {
             self.syy = f64::NAN;
             self.sxy = f64::NAN;
         }
+        self.check_squares()
     }
 
-    fn merge(&mut self, other: &Self) {
+    /// An infinite input makes its squares NaN, so infinite ones have overflowed.
+    fn check_squares(&self) -> Result<(), SqlError> {
+        match [self.sxx, self.syy, self.sxy]
+            .iter()
+            .any(|v| v.is_infinite())
+        {
+            true => Err(float_overflow()),
+            false => Ok(()),
+        }
+    }
+
+    fn merge(&mut self, other: &Self) -> Result<(), SqlError> {
         if other.n == 0.0 {
-            return;
+            return Ok(());
         }
         if self.n == 0.0 {
             *self = *other;
-            return;
+            return Ok(());
         }
         let n = self.n + other.n;
         let dx = self.sx / self.n - other.sx / other.n;
@@ -134,9 +147,17 @@ impl Moments {
         self.sxx += other.sxx + weight * dx * dx;
         self.syy += other.syy + weight * dy * dy;
         self.sxy += other.sxy + weight * dx * dy;
-        self.sx += other.sx;
-        self.sy += other.sy;
+        self.sx = checked_sum(self.sx, other.sx)?;
+        self.sy = checked_sum(self.sy, other.sy)?;
         self.n = n;
+        self.check_squares()
+    }
+}
+
+fn checked_sum(a: f64, b: f64) -> Result<f64, SqlError> {
+    match a + b {
+        sum if sum.is_infinite() && a.is_finite() && b.is_finite() => Err(float_overflow()),
+        sum => Ok(sum),
     }
 }
 
@@ -173,9 +194,8 @@ impl AggregateState for Float {
         match (float(0), float(1), args.len()) {
             (Some(x), _, 1) => self.moments.add(0.0, x),
             (Some(y), Some(x), _) => self.moments.add(y, x),
-            _ => {}
+            _ => Ok(()),
         }
-        Ok(())
     }
     fn merge(&mut self, partial: &[Datum]) -> Result<(), SqlError> {
         if let [
@@ -194,7 +214,7 @@ impl AggregateState for Float {
                 sy: *sy,
                 syy: *syy,
                 sxy: *sxy,
-            });
+            })?;
         }
         Ok(())
     }

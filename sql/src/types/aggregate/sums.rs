@@ -1,9 +1,10 @@
 //! sum and avg with PostgreSQL's result types.
 
 use super::State;
-use crate::error::{SqlError, SqlState};
+use crate::error::SqlError;
 use crate::types::datetime::arith;
 use crate::types::datum::{Datum, Interval};
+use crate::types::fault::float_overflow;
 use crate::types::fault::out_of_range;
 use crate::types::numeric::NumericSum;
 use crate::types::oid::{Oid, PgType};
@@ -117,10 +118,7 @@ impl FloatSum {
             self.total = f64::from(self.total as f32);
         }
         if self.total.is_infinite() && !self.infinite {
-            return Err(SqlError::new(
-                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                "value out of range: overflow",
-            ));
+            return Err(float_overflow());
         }
         Ok(())
     }

@@ -46,8 +46,8 @@ unary! {
     neg |v| v.neg();
     plus |v| v;
     abs |v| v.abs();
-    ceil |v| v.ceil();
-    floor |v| v.floor();
+    ceil |v| v.ceil().within_limits()?;
+    floor |v| v.floor().within_limits()?;
     sqrt |v| v.sqrt()?;
     exp |v| v.exp()?;
     ln |v| v.ln()?;
@@ -59,7 +59,7 @@ unary! {
 
 fn round(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let digits = if a.len() > 1 { a.int4(1)? } else { 0 };
-    Ok(Datum::Numeric(a.numeric(0)?.round(digits)))
+    Ok(Datum::Numeric(a.numeric(0)?.round(digits).within_limits()?))
 }
 
 fn trunc(_: &dyn EvalContext, a: &[Datum]) -> Value {

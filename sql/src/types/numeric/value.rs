@@ -103,13 +103,17 @@ impl Numeric {
         } else {
             (unscaled, scale)
         };
-        let value = Self::from_big(unscaled, scale as u16);
-        if let Self::Big { .. } = &value
-            && value.decimal_exponent().unwrap_or(0) >= MAX_INTEGER_DIGITS
+        Self::from_big(unscaled, scale as u16).within_limits()
+    }
+
+    /// The value, unless it has more digits before the point than the type allows.
+    pub fn within_limits(self) -> Result<Self, SqlError> {
+        if let Self::Big { .. } = &self
+            && self.decimal_exponent().unwrap_or(0) >= MAX_INTEGER_DIGITS
         {
             return Err(overflow());
         }
-        Ok(value)
+        Ok(self)
     }
 
     /// An integer.
