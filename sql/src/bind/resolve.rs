@@ -660,6 +660,9 @@ fn no_operator(name: &str, left: Oid, right: Oid, position: usize) -> SqlError {
 
 /// `42883`
 pub(crate) fn no_function(name: &str, types: &[Oid], position: usize) -> SqlError {
+    if registry().lacks_function(name) {
+        return SqlError::unsupported(format!("function {name}")).at(position);
+    }
     SqlError::new(
         SqlState::UNDEFINED_FUNCTION,
         format!("function {name}({}) does not exist", names(types)),

@@ -24,6 +24,9 @@ pub struct Registry {
     casts_by_types: HashMap<(Oid, Oid), &'static Cast>,
 }
 
+/// A function of this table is in the registry if it has a body.
+const FUNCTIONS: &str = include_str!("rows/proc.tsv");
+
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
 
 /// The one registry.
@@ -55,6 +58,12 @@ impl Registry {
     /// All functions of a name.
     pub fn functions_named(&self, name: &str) -> &[&'static Function] {
         self.by_name.get(name).map_or(&[], Vec::as_slice)
+    }
+    /// Whether PostgreSQL has functions of this name and the registry has none.
+    pub fn lacks_function(&self, name: &str) -> bool {
+        let described = rows::<11>(FUNCTIONS).map(|[_, name, ..]| name);
+        let others = rows(include_str!("rows/other_proc.tsv")).map(|[name]| name);
+        self.functions_named(name).is_empty() && described.chain(others).any(|known| known == name)
     }
     /// The function of a number.
     pub fn function(&self, oid: Oid) -> Option<&'static Function> {
@@ -244,7 +253,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
         volatility,
         kind,
         _,
-    ] in rows(include_str!("rows/proc.tsv"))
+    ] in rows(FUNCTIONS)
     {
         let oid = number(oid);
         let variadic = Some(number(variadic)).filter(|v| *v != Oid::INVALID);
