@@ -320,6 +320,10 @@ impl Binder<'_> {
         /// The result has a bit for each argument.
         const ARGUMENTS_MAX: usize = 31;
         let position = parts.position;
+        if parts.args.is_empty() {
+            let message = "syntax error at or near \")\"";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
+        }
         if parts.args.len() > ARGUMENTS_MAX {
             let message = "GROUPING must have fewer than 32 arguments";
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(position));

@@ -57,6 +57,24 @@ pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
     }
 }
 
+/// `pg_typeof`: a constant, but an argument with side effects is still computed.
+fn type_of(arg: &Expr) -> Expr {
+    let ty = PgType::new(Oid::REGTYPE);
+    let name = Expr::Const(Datum::Oid(arg.ty().oid), ty);
+    if !super::walk::is_volatile(arg) {
+        return name;
+    }
+    let computed = Expr::IsNull {
+        arg: Box::new(arg.clone()),
+        negated: false,
+    };
+    Expr::Case {
+        whens: vec![(computed, name.clone())],
+        otherwise: Some(Box::new(name)),
+        ty,
+    }
+}
+
 /// The function's folded name as the registry has it, and its position.
 pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlError> {
     let parts: Vec<_> = name.0.iter().filter_map(|p| p.as_ident()).collect();
@@ -301,10 +319,7 @@ impl Binder<'_> {
         }
         let args = self.bind_arguments(&parts.name, &parts.args, level)?;
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
-            return Ok(Expr::Const(
-                Datum::Oid(one.ty().oid),
-                PgType::new(Oid::REGTYPE),
-            ));
+            return Ok(type_of(one));
         }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         let name = super::json_row::renamed(&parts.name, &args);
