@@ -284,6 +284,7 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         "bytea_output" => only(&["hex"]),
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
+        "timezone_abbreviations" => only(&["", "Default"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),
         "extra_float_digits" => only(&["1", "2", "3"]),

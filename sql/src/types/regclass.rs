@@ -211,10 +211,10 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         Oid::REGCLASS => {
             if let Some((schema, name, visible)) = cx.catalog().relation_name(oid) {
                 if !visible {
-                    quote_identifier(&schema, out);
+                    quote_identifier(&schema, cx, out);
                     out.push('.');
                 }
-                return quote_identifier(&name, out);
+                return quote_identifier(&name, cx, out);
             }
         }
         Oid::REGTYPE => {
@@ -229,7 +229,7 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         }
         Oid::REGNAMESPACE => {
             if let Some(name) = cx.catalog().schema_name(oid) {
-                return quote_identifier(&name, out);
+                return quote_identifier(&name, cx, out);
             }
         }
         Oid::REGPROC | Oid::REGPROCEDURE => {
@@ -253,7 +253,7 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             if let Ok(Datum::Text(name)) =
                 cx.catalog().describe("pg_get_userbyid", &[Datum::Oid(oid)])
             {
-                return quote_identifier(&name, out);
+                return quote_identifier(&name, cx, out);
             }
         }
         _ => {

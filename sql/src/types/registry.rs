@@ -104,7 +104,7 @@ pub trait EvalContext: Send + Sync {
     fn advisory(&self, _call: AdvisoryCall) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("an advisory lock here"))
     }
-    /// A random number of 64 bits.
+    /// 64 bits from the generator that `setseed` restarts. They are no secret.
     fn random_u64(&self) -> u64;
     /// Fails when the statement was cancelled or timed out; long loops call it.
     fn check_cancelled(&self) -> Result<(), SqlError>;

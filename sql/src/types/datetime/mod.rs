@@ -21,6 +21,7 @@ pub use civil::Civil;
 pub use interval_text::{parse_interval, write_interval};
 pub use output::{write_date, write_time, write_timestamp, write_timestamptz, write_timetz};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
+pub use template::follows_locale;
 pub use template_in::{Read, read};
 pub use template_out::{interval_to_char, timestamp_to_char};
 pub use words::{Unit, ordinal};

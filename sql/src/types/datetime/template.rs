@@ -237,6 +237,20 @@ fn strip<'a>(text: &mut &'a str, upper: &str, lower: &str) -> Option<bool> {
     Some(capitals)
 }
 
+/// Whether a template has names of days or months that follow `lc_time`.
+pub fn follows_locale(template: &str) -> bool {
+    cut(template).iter().any(|piece| {
+        matches!(
+            piece,
+            Piece::Field(Field {
+                translated: true,
+                key: Key::DayName | Key::ShortDayName | Key::MonthName | Key::ShortMonthName,
+                ..
+            })
+        )
+    })
+}
+
 /// Cuts a template. A modifier in front of what is no keyword is dropped.
 pub(super) fn cut(template: &str) -> Vec<Piece<'_>> {
     let (mut out, mut steps) = (Vec::new(), Steps::default());

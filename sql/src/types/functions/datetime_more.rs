@@ -7,23 +7,39 @@ use crate::types::datum::Datum;
 use crate::types::fault::datetime_out_of_range;
 use crate::types::registry::EvalContext;
 
-use super::{number_read, number_write};
+use super::number_template::Template;
+use super::{locale, number_read, number_write};
 
 fn endless(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
 }
 
-fn timestamp_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
+/// The second argument as a template of dates and times.
+fn time_template<'a>(cx: &dyn EvalContext, a: &'a [Datum]) -> Result<&'a str, SqlError> {
+    let template = a.text(1)?;
+    locale::check_time(cx, template)?;
+    Ok(template)
+}
+
+/// The second argument as a template of numbers.
+fn number_template(cx: &dyn EvalContext, a: &[Datum]) -> Result<Template, SqlError> {
+    let template = Template::parse(a.text(1)?)?;
+    locale::check_number(cx, &template)?;
+    Ok(template)
+}
+
+fn timestamp_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if endless(a.moment(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    datetime::timestamp_to_char(a.moment(0)?, None, a.text(1)?).map(Datum::text)
+    datetime::timestamp_to_char(a.moment(0)?, None, time_template(cx, a)?).map(Datum::text)
 }
 fn timestamptz_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if endless(a.moment(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    datetime::timestamp_to_char(a.moment(0)?, Some(cx.time_zone()), a.text(1)?).map(Datum::text)
+    datetime::timestamp_to_char(a.moment(0)?, Some(cx.time_zone()), time_template(cx, a)?)
+        .map(Datum::text)
 }
 fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.text(1)?.is_empty() {
@@ -31,11 +47,11 @@ fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     datetime::interval_to_char(a.interval(0)?, a.text(1)?).map(Datum::text)
 }
-fn to_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    civil::check_date(datetime::read(a.text(0)?, a.text(1)?)?.days).map(Datum::Date)
+fn to_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    civil::check_date(datetime::read(a.text(0)?, time_template(cx, a)?)?.days).map(Datum::Date)
 }
 fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let read = datetime::read(a.text(0)?, a.text(1)?)?;
+    let read = datetime::read(a.text(0)?, time_template(cx, a)?)?;
     let local = civil::days_to_timestamp(read.days, read.micros)?;
     let zone = read.zone.unwrap_or_else(|| cx.time_zone());
     zone.to_utc(local).map(Datum::Timestamptz)
@@ -129,14 +145,14 @@ fn overlaps(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-fn number_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    number_write::write(a.datum(0), a.text(1)?).map(Datum::text)
+fn number_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    number_write::write(a.datum(0), number_template(cx, a)?).map(Datum::text)
 }
-fn to_number(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_number(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    number_read::read(a.text(0)?, a.text(1)?).map(Datum::Numeric)
+    number_read::read(a.text(0)?, &number_template(cx, a)?).map(Datum::Numeric)
 }
 
 pub(super) const SCALARS: &[Scalar] = &[

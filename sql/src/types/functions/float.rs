@@ -5,15 +5,9 @@ use std::f64::consts::{LN_2, PI};
 use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::division_by_zero;
+use crate::types::fault::{division_by_zero, float_overflow};
 use crate::types::registry::EvalContext;
 
-fn overflow() -> SqlError {
-    SqlError::new(
-        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-        "value out of range: overflow",
-    )
-}
 fn underflow() -> SqlError {
     SqlError::new(
         SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -30,7 +24,7 @@ fn input_range() -> SqlError {
 /// Infinite only when an operand was, zero only when it may be.
 fn checked(v: f64, infinite_in: bool, zero_ok: bool) -> Result<f64, SqlError> {
     if v.is_infinite() && !infinite_in {
-        return Err(overflow());
+        return Err(float_overflow());
     }
     if v == 0.0 && !zero_ok {
         return Err(underflow());
@@ -348,14 +342,15 @@ fn random(cx: &dyn EvalContext, _: &[Datum]) -> Value {
     ))
 }
 
-fn setseed(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let seed = a.float(0)?;
     if !(-1.0..=1.0).contains(&seed) {
-        return Err(crate::types::fault::invalid_parameter(
-            "setseed parameter is out of allowed range [-1,1]",
-        ));
+        return Err(crate::types::fault::invalid_parameter(format!(
+            "setseed parameter {seed} is out of allowed range [-1,1]"
+        )));
     }
-    Err(SqlError::unsupported("setseed"))
+    cx.set_setting("seed", &seed.to_string(), false)?;
+    Ok(Datum::void())
 }
 
 fn bucket_error(message: &'static str) -> SqlError {

@@ -11,6 +11,7 @@ mod datetime;
 mod datetime_more;
 mod float;
 mod integer;
+mod locale;
 mod number_read;
 mod number_template;
 mod number_write;

@@ -12,8 +12,7 @@ use super::number_template::{Mark, Template};
 const DATA: &str = "0123456789.,+-";
 
 /// `to_number(text, template)`.
-pub(super) fn read(text: &str, template: &str) -> Result<Numeric, SqlError> {
-    let template = Template::parse(template)?;
+pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError> {
     for (word, wanted) in [("EEEE", template.scientific), ("RN", template.roman)] {
         if wanted {
             return Err(SqlError::unsupported(format!("\"{word}\" for input")));

@@ -56,6 +56,8 @@ pub(super) struct Template {
     pub(super) sign: Option<Anchor>,
     pub(super) sign_after: usize,
     pub(super) point: bool,
+    /// `D` or `G`, which follow `lc_numeric`.
+    pub(super) follows_locale: bool,
     /// `FM`
     pub(super) fill: bool,
     /// `PR`
@@ -136,6 +138,7 @@ impl Template {
         if self.scientific && word != "EEEE" {
             return refuse("\"EEEE\" must be the last pattern used");
         }
+        self.follows_locale |= matches!(word, "D" | "G");
         let mark = match word {
             "9" | "0" => self.digit(word)?,
             "." | "D" => self.decimal_point()?,

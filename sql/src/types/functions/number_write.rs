@@ -40,8 +40,7 @@ impl From<String> for Digits {
 }
 
 /// `to_char(number, template)`.
-pub(super) fn write(value: &Datum, text: &str) -> Result<String, SqlError> {
-    let mut template = Template::parse(text)?;
+pub(super) fn write(value: &Datum, mut template: Template) -> Result<String, SqlError> {
     if template.roman {
         return Ok(write_roman(&template, whole(value)?));
     }

@@ -92,16 +92,9 @@ fn setval(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         .map(Datum::Int8)
 }
 
-fn random_uuid(cx: &dyn EvalContext, _: &[Datum]) -> Value {
-    let mut bytes = [0u8; 16];
-    let random = cx
-        .random_u64()
-        .to_be_bytes()
-        .into_iter()
-        .chain(cx.random_u64().to_be_bytes());
-    for (to, from) in bytes.iter_mut().zip(random) {
-        *to = from;
-    }
+/// Not from the session's generator: that one is predictable, and repeats itself after `setseed`.
+fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> Value {
+    let mut bytes: [u8; 16] = rand::random();
     if let Some(version) = bytes.get_mut(6) {
         *version = (*version & 0x0F) | 0x40;
     }

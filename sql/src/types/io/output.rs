@@ -1,5 +1,7 @@
 //! Output: the text of a value.
 
+use std::borrow::Cow;
+
 use super::scalar::{write_bytea, write_float4, write_float8, write_uuid};
 use crate::parse::keywords;
 use crate::types::datum::Datum;
@@ -64,8 +66,13 @@ pub fn to_text(value: &Datum, ty: Oid, cx: &dyn EvalContext) -> String {
 }
 
 /// Appends an identifier, quoted where it must be.
-pub fn quote_identifier(name: &str, out: &mut String) {
-    out.push_str(&keywords::quoted(name));
+pub fn quote_identifier(name: &str, cx: &dyn EvalContext, out: &mut String) {
+    match keywords::quoted(name) {
+        Cow::Borrowed(plain) if cx.setting("quote_all_identifiers").as_deref() == Some("on") => {
+            out.extend(["\"", plain, "\""]);
+        }
+        quoted => out.push_str(&quoted),
+    }
 }
 
 /// The element type of an array type and the like, for callers that hold only the value.

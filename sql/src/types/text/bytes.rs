@@ -276,9 +276,9 @@ fn convert_to(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(bytea(a.text(0)?.as_bytes().to_vec()))
 }
 
-fn quote_ident(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn quote_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = String::new();
-    io::quote_identifier(a.text(0)?, &mut out);
+    io::quote_identifier(a.text(0)?, cx, &mut out);
     Ok(Datum::text(out))
 }
 /// A string literal.

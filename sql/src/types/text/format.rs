@@ -137,7 +137,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             }
             (_, false) => {
                 let mut quoted = String::new();
-                io::quote_identifier(&text, &mut quoted);
+                io::quote_identifier(&text, cx, &mut quoted);
                 quoted
             }
         };

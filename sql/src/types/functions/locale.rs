@@ -1,0 +1,49 @@
+//! Refuses the templates of `to_char` and its family whose result depends on a locale other than `C`.
+
+use super::number_template::{Mark, Template};
+use crate::error::SqlError;
+use crate::types::datetime;
+use crate::types::registry::EvalContext;
+
+/// Locales whose signs and names are those of `C`.
+const PLAIN: &[&str] = &["", "C", "POSIX"];
+/// Locales that differ from `C` in their currency only.
+const ENGLISH: &[&str] = &["en_US", "en_GB", "en_AU", "en_CA"];
+
+/// The value of a setting, unless it names one of these locales in any encoding.
+fn other_than(cx: &dyn EvalContext, setting: &str, known: &[&[&str]]) -> Option<String> {
+    cx.setting(setting).filter(|locale| {
+        let name = locale.split('.').next().unwrap_or_default();
+        !known.iter().any(|names| names.contains(&name))
+    })
+}
+
+fn refusal(pattern: &str, setting: &str, locale: &str) -> SqlError {
+    SqlError::unsupported(format!("{pattern} with {setting} \"{locale}\""))
+        .with_hint(format!("Set {setting} to \"C\"."))
+}
+
+/// Checks a template of dates and times.
+pub(super) fn check_time(cx: &dyn EvalContext, template: &str) -> Result<(), SqlError> {
+    match other_than(cx, "lc_time", &[PLAIN, ENGLISH]) {
+        Some(locale) if datetime::follows_locale(template) => {
+            Err(refusal("modifier \"TM\"", "lc_time", &locale))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks a template of numbers.
+pub(super) fn check_number(cx: &dyn EvalContext, template: &Template) -> Result<(), SqlError> {
+    if template.follows_locale
+        && let Some(locale) = other_than(cx, "lc_numeric", &[PLAIN, ENGLISH])
+    {
+        return Err(refusal("pattern \"D\" or \"G\"", "lc_numeric", &locale));
+    }
+    if template.marks.contains(&Mark::Currency)
+        && let Some(locale) = other_than(cx, "lc_monetary", &[PLAIN])
+    {
+        return Err(refusal("pattern \"L\"", "lc_monetary", &locale));
+    }
+    Ok(())
+}
