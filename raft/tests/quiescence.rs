@@ -52,6 +52,7 @@ fn show(cluster: &Cluster) {
 }
 
 /// Proposes at whoever leads; returns the node, or `None` when nobody could after `ms`.
+#[expect(clippy::disallowed_methods, reason = "the paused clock of the runtime")]
 async fn write(cluster: &Cluster, group: GroupId, text: &str, ms: u64) -> Option<u64> {
     let until = tokio::time::Instant::now() + Duration::from_millis(ms);
     while tokio::time::Instant::now() < until {

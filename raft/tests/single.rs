@@ -157,7 +157,7 @@ fn acknowledged_commands_survive_loss_of_power() {
     simulate(async {
         let mut cluster = Cluster::start(1, 1, 3).await;
         cluster.initialize(&[1]).await;
-        let mut acknowledged = vec![0; 3];
+        let mut acknowledged = [0; 3];
         for round in 0..20 {
             for (n, group) in cluster.groups.clone().into_iter().enumerate() {
                 let group = cluster.group(1, group);

@@ -109,7 +109,7 @@ fn read_latches_are_given_back_after_validation() {
         "l and x were asked for before"
     );
     a.release_reads();
-    let held: Vec<_> = others.iter_mut().map(|other| ready(other)).collect();
+    let held: Vec<_> = others.iter_mut().map(ready).collect();
     assert!(held[0].is_some() && held[1].is_some() && held[2].is_none());
     drop(held);
     drop(a);

@@ -1,5 +1,10 @@
 //! Opening and reopening of a data directory, and garbage collection of a whole node.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the tests start clients and damage directories"
+)]
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

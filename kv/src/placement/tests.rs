@@ -440,11 +440,10 @@ fn the_smallest_neighbours_on_the_same_nodes_become_one() {
     let wishes = Wishes::default();
     let absorbs = |model: &Model| {
         let steps = plan(&model.picture, &wishes);
-        let of = steps.iter().find_map(|step| match step.change.what {
+        steps.iter().find_map(|step| match step.change.what {
             Alteration::Absorb(right) => Some((step.change.range, right)),
             _ => None,
-        });
-        of
+        })
     };
     let mut model = Model::new(3, 5);
     model.settle();

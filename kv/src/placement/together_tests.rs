@@ -170,8 +170,8 @@ fn a_pair_on_the_way_stays_the_next_one() {
 fn the_one_whose_replicas_are_nearer_moves() {
     let shapes = [(vec![1, 3, 5], MIB, 10), (vec![1, 2, 4], 9 * MIB, 10)];
     let mut model = Model::small(6, &shapes);
-    for n in 1..=6 {
-        let zone = ((n + 1) / 2).to_string();
+    for n in 1..=6_u64 {
+        let zone = n.div_ceil(2).to_string();
         model.node(n).0.row.locality = vec![("zone".into(), zone)];
     }
     model.settle();

@@ -649,7 +649,7 @@ impl Replica {
             return;
         }
         let turn = self.state.lingered.fetch_add(1, Ordering::Relaxed);
-        if turn % LINGERS_EVERY == 0 {
+        if turn.is_multiple_of(LINGERS_EVERY) {
             let wait = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) % most;
             self.runtime.sleep(Duration::from_millis(wait)).await;
         }

@@ -371,7 +371,7 @@ impl Client {
                 }
                 if self.rng.random_bool(0.5) {
                     txn.lock(
-                        &[key.clone()],
+                        std::slice::from_ref(&key),
                         LockStrength::Update,
                         LockWait::Wait(Some(500)),
                     )

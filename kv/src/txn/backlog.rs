@@ -31,6 +31,7 @@ mod tests {
     use crate::storage::MemoryEngine;
 
     #[tokio::test(start_paused = true)]
+    #[expect(clippy::disallowed_methods, reason = "the paused clock of the runtime")]
     async fn who_writes_much_waits_until_the_store_keeps_up() {
         let (engine, runtime) = (MemoryEngine::new(), Runtime::current().unwrap());
         let since = tokio::time::Instant::now();

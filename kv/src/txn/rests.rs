@@ -107,7 +107,7 @@ mod tests {
         let all = [Bytes::from_static(keys::CATALOG_VERSION)];
         let mut rests = RestsOn::new(Timestamp(5));
         assert_eq!(rows(&rests), all);
-        rests.say(&[a.clone()]);
+        rests.say(std::slice::from_ref(&a));
         rests.begin_statement();
         rests.use_it(Timestamp(7));
         assert_eq!(rows(&rests), all);

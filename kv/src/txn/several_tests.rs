@@ -1,5 +1,10 @@
 //! Transactions over several ranges, also such as nobody brings to an end.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the tests read the paused clock of the runtime"
+)]
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -374,7 +374,7 @@ mod tests {
             (panics, lives)
         })
         .await;
-        let error: TaskError = panics.await.map(|()| ()).unwrap_err();
+        let error: TaskError = panics.await.unwrap_err();
         assert!(error.is_panic());
         assert!(panicked.has());
         assert_eq!(lives.await.unwrap(), 7);
@@ -383,6 +383,10 @@ mod tests {
     }
 
     #[tokio::test]
+    #[expect(
+        clippy::async_yields_async,
+        reason = "the test awaits each handle by itself"
+    )]
     async fn a_task_that_a_member_starts_notes_its_panic_too() {
         let panicked = Panicked::default();
         let member = gathered(&panicked, async { spawn(async { spawn(later()) }) }).await;

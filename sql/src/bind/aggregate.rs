@@ -285,7 +285,8 @@ impl Binder<'_> {
             return Ok(None);
         };
         let bound = self.expr(filter, level)?;
-        self.to_bool(bound, "FILTER", position_of(filter)).map(Some)
+        self.coerce_to_bool(bound, "FILTER", position_of(filter))
+            .map(Some)
     }
 
     /// The aggregate of that name for these arguments.

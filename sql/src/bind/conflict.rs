@@ -55,7 +55,7 @@ impl Binder<'_> {
         let filter = match filter {
             Some(f) => {
                 let bound = self.expr(f, &level)?;
-                Some(self.to_bool(bound, "WHERE", position_of(f))?)
+                Some(self.coerce_to_bool(bound, "WHERE", position_of(f))?)
             }
             None => None,
         };

@@ -20,6 +20,9 @@ use crate::parse::Statement;
 use crate::types::registry::EvalContext;
 use crate::types::{Oid, PgType};
 
+/// The names and types of the fields of a record.
+pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
+
 /// Highest number of a parameter.
 const PARAMETERS_MAX: usize = 65_535;
 
@@ -70,7 +73,7 @@ pub struct Binder<'a> {
     /// What was copied and expanded so far.
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
-    pub(crate) records: HashMap<ColId, Arc<[(Arc<str>, PgType)]>>,
+    pub(crate) records: HashMap<ColId, RecordFields>,
     /// The columns `tableoid` that scans would have.
     pub(crate) table_oids: TableOids,
     /// The columns that tell whether an outer join has found a row.
@@ -210,7 +213,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Brings an expression to boolean, as WHERE and CHECK want it.
-    pub(crate) fn to_bool(
+    pub(crate) fn coerce_to_bool(
         &mut self,
         e: Expr,
         what: &str,

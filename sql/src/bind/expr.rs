@@ -55,7 +55,7 @@ impl Binder<'_> {
                 expr,
             } => {
                 let inner = self.expr(expr, level)?;
-                let inner = self.to_bool(inner, "NOT", position_of(expr))?;
+                let inner = self.coerce_to_bool(inner, "NOT", position_of(expr))?;
                 Ok(match inner {
                     Expr::Const(Datum::Bool(b), ty) if self.fold => {
                         Expr::Const(Datum::Bool(!b), ty)
@@ -264,7 +264,7 @@ impl Binder<'_> {
                 }
                 e => {
                     let bound = self.expr(e, level)?;
-                    items.push(self.to_bool(bound, what, position_of(e))?);
+                    items.push(self.coerce_to_bool(bound, what, position_of(e))?);
                 }
             }
         }
@@ -284,7 +284,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let bound = self.expr(e, level)?;
-        let arg = Box::new(self.to_bool(bound, what, position_of(e))?);
+        let arg = Box::new(self.coerce_to_bool(bound, what, position_of(e))?);
         Ok(Expr::IsBool {
             arg,
             value,
@@ -420,7 +420,7 @@ impl Binder<'_> {
                     let copy = self.copy(operand)?;
                     self.apply_operator("=", Some(copy), test, [at, operand_at, at])?
                 }
-                None => self.to_bool(test, "CASE/WHEN", at)?,
+                None => self.coerce_to_bool(test, "CASE/WHEN", at)?,
             });
             results.push(self.expr(result, level)?);
         }

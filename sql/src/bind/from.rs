@@ -56,7 +56,7 @@ fn outside<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
 
 impl Binder<'_> {
     /// The items of FROM, joined.
-    pub(crate) fn from_list(
+    pub(crate) fn joined_items(
         &mut self,
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
@@ -169,7 +169,7 @@ impl Binder<'_> {
                 let level = Level::new(ns, outside(outer));
                 level.clause.set(Clause::Plain("JOIN conditions"));
                 let bound = self.expr(e, &level)?;
-                let on = self.to_bool(bound, "JOIN/ON", position_of(e))?;
+                let on = self.coerce_to_bool(bound, "JOIN/ON", position_of(e))?;
                 Ok((Some(on), level.ns))
             }
             JoinConstraint::Natural => {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::coerce::{Context, array_of, category, element_of, is_polymorphic, preferred};
-use super::context::Binder;
+use super::context::{Binder, RecordFields};
 use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
 use crate::place;
@@ -505,7 +505,7 @@ impl Binder<'_> {
         function: &Function,
         declared: &[(&'static str, Oid)],
         args: &[Expr],
-    ) -> Arc<[(Arc<str>, PgType)]> {
+    ) -> RecordFields {
         let actual: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         declared
             .iter()

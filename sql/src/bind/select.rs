@@ -142,7 +142,7 @@ impl Binder<'_> {
             ));
         }
         let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
-        let from = self.from_list(from, parent);
+        let from = self.joined_items(from, parent);
         self.locked = before;
         let (mut rel, ns) = from?;
         let mut level = Level::new(ns, parent);
@@ -152,7 +152,7 @@ impl Binder<'_> {
         let mut items = self.targets(projection, &level, settle)?;
         if let Some(w) = selection {
             let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
-            let predicate = self.to_bool(bound, "WHERE", position_of(w))?;
+            let predicate = self.coerce_to_bool(bound, "WHERE", position_of(w))?;
             rel = Rel::Filter {
                 input: Box::new(rel),
                 predicate,
@@ -161,7 +161,7 @@ impl Binder<'_> {
         let having_bound = match having {
             Some(h) => {
                 let bound = level.within(Clause::Grouped("HAVING"), || self.expr(h, &level))?;
-                Some(self.to_bool(bound, "HAVING", position_of(h))?)
+                Some(self.coerce_to_bool(bound, "HAVING", position_of(h))?)
             }
             None => None,
         };

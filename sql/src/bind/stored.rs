@@ -80,7 +80,7 @@ pub fn canonical(
         }
         StoredKind::Check => {
             let bound = binder.over_columns(e, table, columns, "check constraints")?;
-            let bound = binder.to_bool(bound, "CHECK", super::position_of(e))?;
+            let bound = binder.coerce_to_bool(bound, "CHECK", super::position_of(e))?;
             (bound, "check constraint")
         }
         StoredKind::Generated(ty) => {

@@ -216,7 +216,7 @@ impl Binder<'_> {
             return Ok(rel);
         };
         let bound = level.within(Clause::Plain("WHERE"), || self.expr(filter, level))?;
-        let predicate = self.to_bool(bound, "WHERE", position_of(filter))?;
+        let predicate = self.coerce_to_bool(bound, "WHERE", position_of(filter))?;
         Ok(Rel::Filter {
             input: Box::new(rel),
             predicate,

@@ -389,7 +389,7 @@ impl Ddl {
             for check in &source.checks {
                 constraints.push(Constraint {
                     name: Some(ident(&check.name)),
-                    kind: ConstraintKind::Check(crate::parse::expression(&check.expr)?),
+                    kind: ConstraintKind::Check(Box::new(crate::parse::expression(&check.expr)?)),
                     deferral: Deferral::Never,
                     not_valid: false,
                     options: Vec::new(),

@@ -176,7 +176,7 @@ pub(super) fn of_column(
     } else if p.eat(&["check"]) {
         let condition = p.parens(expr)?;
         p.eat(&["no", "inherit"]);
-        (ConstraintKind::Check(condition), Vec::new())
+        (ConstraintKind::Check(Box::new(condition)), Vec::new())
     } else if p.eat(&["references"]) {
         (references(p, columns)?, Vec::new())
     } else {
@@ -248,7 +248,7 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
             }
         }
     } else if p.eat(&["check"]) {
-        ConstraintKind::Check(p.parens(expr)?)
+        ConstraintKind::Check(Box::new(p.parens(expr)?))
     } else if p.eat(&["foreign", "key"]) {
         let columns = p.column_list()?;
         p.need(&["references"])?;

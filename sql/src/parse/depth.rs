@@ -64,14 +64,12 @@ pub(crate) fn check(tokens: &[Lexed]) -> Result<(), SqlError> {
                 below += top.operators + top.cases;
                 stack.push(Level::default());
             }
-            Token::RParen | Token::RBracket => {
-                if stack.len() > 1 {
-                    stack.pop();
-                    if let Some(top) = stack.last_mut() {
-                        below = below.saturating_sub(top.operators + top.cases);
-                        if matches!(lexed.token.token, Token::RBracket) {
-                            top.operators += 1;
-                        }
+            Token::RParen | Token::RBracket if depth > 1 => {
+                stack.pop();
+                if let Some(top) = stack.last_mut() {
+                    below = below.saturating_sub(top.operators + top.cases);
+                    if matches!(lexed.token.token, Token::RBracket) {
+                        top.operators += 1;
                     }
                 }
             }

@@ -120,7 +120,7 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
         } else {
             None
         };
-        Some(ConflictTarget::Columns(columns, filter))
+        Some(ConflictTarget::Columns(columns, filter.map(Box::new)))
     } else {
         None
     };

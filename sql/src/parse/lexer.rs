@@ -118,7 +118,7 @@ impl Lexer<'_> {
     fn skip(&mut self) -> Result<(), SqlError> {
         loop {
             match (self.peek(0), self.peek(1)) {
-                (Some(c), _) if matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0b' | '\x0c') => {
+                (Some(' ' | '\t' | '\n' | '\r' | '\x0b' | '\x0c'), _) => {
                     self.at += 1;
                 }
                 (Some('-'), Some('-')) => {

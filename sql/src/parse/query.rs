@@ -179,10 +179,7 @@ fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
 /// The rest of a query whose WITH has been read.
 pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<Box<Query>> {
     let body = set_operations(p, 0)?;
-    let mut out = match body {
-        // `(SELECT ...) ORDER BY` belongs to the query outside only if something follows.
-        body => empty_query(with, body),
-    };
+    let mut out = empty_query(with, body);
     if p.eat(&["order", "by"]) {
         out.order_by = Some(OrderBy {
             kind: OrderByKind::Expressions(order_by_list(p)?),

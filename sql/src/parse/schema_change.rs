@@ -34,7 +34,7 @@ pub struct StorageOption {
 #[derive(Debug, Clone)]
 pub enum TableElement {
     /// A column.
-    Column(ColumnDef),
+    Column(Box<ColumnDef>),
     /// A table constraint.
     Constraint(Constraint),
     /// LIKE source.
@@ -146,7 +146,7 @@ pub enum ConstraintKind {
         nulls_not_distinct: bool,
     },
     /// CHECK.
-    Check(Expr),
+    Check(Box<Expr>),
     /// PRIMARY KEY / UNIQUE USING INDEX.
     UsingIndex {
         /// PRIMARY KEY.

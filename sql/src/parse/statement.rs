@@ -218,7 +218,7 @@ pub struct OnConflict {
 #[derive(Debug, Clone)]
 pub enum ConflictTarget {
     /// Columns or expressions, and a WHERE.
-    Columns(Vec<Expr>, Option<Expr>),
+    Columns(Vec<Expr>, Option<Box<Expr>>),
     /// ON CONSTRAINT.
     Constraint(Ident),
 }

@@ -95,7 +95,7 @@ fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
         {
             Ok(TableElement::Constraint(table_constraint(p)?))
         }
-        _ => Ok(TableElement::Column(column(p)?)),
+        _ => Ok(TableElement::Column(Box::new(column(p)?))),
     }
 }
 

@@ -104,7 +104,6 @@ fn empty(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError>
     Ok(Vec::new())
 }
 
-#[expect(clippy::too_many_lines, reason = "a flat table of names")]
 fn rows(schema: &str, name: &str) -> RowsFn {
     if schema == "information_schema" {
         return information_schema::rows(name).unwrap_or(empty);

@@ -119,7 +119,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
             }
             !now
         });
-        current = combine(current, &have, rel, own, right, &output, usable, sizes);
+        current = combine(current, rel, own, right, (&have, &output), usable, sizes);
         have = both;
     }
     filter(
@@ -253,14 +253,13 @@ pub(super) fn equality(
     }
 }
 
-/// Joins the next leaf of a group.
+/// Joins the next leaf of a group. `have` are the columns of `current`, `output` those of the leaf.
 fn combine(
     current: Plan,
-    have: &BTreeSet<ColId>,
     rel: &Rel,
     mut own: Vec<Expr>,
     right: Plan,
-    output: &BTreeSet<ColId>,
+    (have, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
     usable: Vec<Expr>,
     sizes: &Sizes<'_>,
 ) -> Plan {

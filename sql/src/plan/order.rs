@@ -40,10 +40,8 @@ pub fn remove_sorts(plan: &mut Plan) {
             rows: 0.0,
         },
     );
-    if reverse {
-        if let Some(scan) = scan_below(&mut below) {
-            scan.reverse = true;
-        }
+    if reverse && let Some(scan) = scan_below(&mut below) {
+        scan.reverse = true;
     }
     *plan = below;
 }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use super::api::WireValue;
 use super::prepared::{Prepared, is_bindable};
 use super::run::Runner;
-use super::session::Session;
+use super::state::Session;
 use crate::exec::{self, ExecContext, Executable};
 use crate::types::Datum;
 

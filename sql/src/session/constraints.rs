@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::session::Session;
+use super::state::Session;
 use super::transaction::warning;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::names;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::api::{Outcome, RowSource, RowsTag};
 use super::run::{ReadyRows, rows_of};
-use super::session::{Session, Work};
+use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;

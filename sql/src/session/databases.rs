@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::engine::Engine;
 use super::eval::Shared;
-use super::session::Session;
+use super::state::Session;
 use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::template_name;

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use super::ahead::Next;
 use super::api::{Format, Outcome, StatementDescription, WireValue};
 use super::prepared::{Prepared, inner_with_parameters, is_bindable};
-use super::session::{Session, Work};
+use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
+
+/// The columns of a portal and the format of each.
+type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);
 
 /// A bound statement.
 pub(crate) struct Portal {
@@ -228,10 +231,7 @@ impl Session {
     }
 
     /// Describe of a portal: its columns and their formats, `None` without rows.
-    pub fn describe_portal(
-        &mut self,
-        name: &str,
-    ) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>, SqlError> {
+    pub fn describe_portal(&mut self, name: &str) -> Result<Option<PortalColumns>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
             if let Some(cursor) = self.cursors.get(name) {
                 let formats = vec![Format::Text; cursor.columns.len()];

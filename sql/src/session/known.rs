@@ -4,6 +4,10 @@
 
 use super::variables::{Changeable, Kind, Variable};
 
+#[expect(
+    clippy::too_many_arguments,
+    reason = "one for each column of the table below"
+)]
 const fn row(
     name: &'static str,
     kind: Kind,

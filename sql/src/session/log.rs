@@ -21,8 +21,8 @@ use parking_lot::Mutex;
 
 use super::api::{Outcome, RowBatch, RowSource};
 use super::prepared::{Prepared, is_bindable};
-use super::session::{Session, Work};
 use super::settings::Values;
+use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
 use crate::parse;

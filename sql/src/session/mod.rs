@@ -21,8 +21,8 @@ mod ranges;
 mod removal;
 pub(crate) mod run;
 pub(crate) mod sequences;
-mod session;
 pub(crate) mod settings;
+mod state;
 mod statement;
 mod temporary;
 mod transaction;
@@ -32,8 +32,8 @@ pub(crate) mod zone;
 pub use crate::interrupt::CancelHandle;
 pub use crate::parse::Parsed;
 pub use engine::{Engine, EngineConfig, SessionStart};
-pub use session::Session;
-pub(crate) use session::{Work, read_only};
+pub use state::Session;
+pub(crate) use state::{Work, read_only};
 pub(crate) use statement::set_text;
 
 #[cfg(test)]

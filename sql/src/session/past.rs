@@ -6,7 +6,7 @@ use pontoon_kv::{IsolationLevel, Timestamp, TxnOptions};
 use sqlparser::ast::Expr;
 
 use super::run::Runner;
-use super::session::Session;
+use super::state::Session;
 use super::transaction::before_any_query;
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;

@@ -9,7 +9,7 @@ use pontoon_kv::{Db, Key, Span};
 use super::api::Outcome;
 use super::engine::virtual_table;
 use super::run::{Runner, rows_of};
-use super::session::Session;
+use super::state::Session;
 use super::statement::done;
 use crate::bind::tree::BoundStatement;
 use crate::bind::{BindContext, Binder, KeyColumn};

@@ -8,7 +8,7 @@ use super::api::{Outcome, RowsTag};
 use super::known::VARIABLES;
 use super::prepared::{Prepared, is_bindable};
 use super::run::ReadyRows;
-use super::session::{Session, Work, read_only};
+use super::state::{Session, Work, read_only};
 use super::variables;
 use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::error::{Severity, SqlError, SqlState};

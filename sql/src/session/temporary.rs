@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pontoon_kv::{PrivateRows, Txn};
 
 use super::sequences::Sequences;
-use super::session::Session;
+use super::state::Session;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary;
 use crate::ddl::apply_on_commit;

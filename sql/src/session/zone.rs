@@ -6,7 +6,7 @@ use crate::types::datetime::Zone;
 pub(crate) fn parse(text: &str) -> Option<Zone> {
     let text = text.trim();
     if let Ok(hours) = text.parse::<f64>() {
-        return (hours.abs() <= 168.0).then(|| Zone::Fixed((hours * 3600.0) as i32));
+        return (hours.abs() <= 168.0).then_some(Zone::Fixed((hours * 3600.0) as i32));
     }
     if text.eq_ignore_ascii_case("z") {
         return Some(Zone::Named(chrono_tz::UTC));

@@ -168,8 +168,8 @@ fn load() -> Registry {
             delimiter: letter(delimiter),
             align: letter(align),
         });
-        types.insert(info.oid, &*info);
-        ordered_types.push(&*info);
+        types.insert(info.oid, info);
+        ordered_types.push(info);
         type_names.insert(info.name, info.oid);
         type_names.insert(info.sql_name, info.oid);
     }
@@ -308,7 +308,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
             body,
         }));
     }
-    out.into_iter().map(|f| &*f).collect()
+    out
 }
 
 /// Whether the native comparison of the two types' Arrow forms (brought to the wider one) or sort
@@ -329,7 +329,7 @@ fn load_operators(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Oper
             let function = by_oid.get(&number(function)).copied()?;
             let (left, right) = (number(left), number(right));
             let named = |n: &'static str| Some(n).filter(|n| !n.is_empty());
-            Some(&*leak(Operator {
+            Some(leak(Operator {
                 oid: number(oid),
                 name,
                 left,
@@ -352,7 +352,7 @@ fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
                 "i" => CastMethod::InOut,
                 _ => CastMethod::Function(by_oid.get(&number(function)).copied()?),
             };
-            Some(&*leak(Cast {
+            Some(leak(Cast {
                 source,
                 target,
                 context: match context {

@@ -1,5 +1,10 @@
 //! Watches of one node: what they tell, when, and from where.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the tests read the paused clock of the runtime"
+)]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -216,7 +221,7 @@ async fn what_nodes_write_of_themselves_is_watched() {
     let (system, leadership) = node.coordinating().unwrap();
     let (rows, splits, _) = node.metadata(&system, leadership.term).await.unwrap();
     assert_eq!(rows.len(), 1);
-    assert_eq!(splits.into_iter().collect::<Vec<_>>(), [split.clone()]);
+    assert_eq!(splits.iter().collect::<Vec<_>>(), [&split]);
     db.unwant_splits(&keys::user_span()).await.unwrap();
     let (_, splits, _) = node.metadata(&system, leadership.term).await.unwrap();
     assert!(splits.is_empty());

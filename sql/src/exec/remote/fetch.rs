@@ -120,7 +120,7 @@ pub fn gather(
         let all = stream::select_all(all).boxed();
         Ok(reading.clone().counted(all))
     };
-    OwnExec::new("gather", schema, vec![here], Arc::new(start))
+    OwnExec::plan("gather", schema, vec![here], Arc::new(start))
 }
 
 /// An operator that gives the rows of parts one after the other.
@@ -150,7 +150,7 @@ pub fn in_order(
         });
         Ok(reading.counted(rows.boxed()))
     };
-    OwnExec::new("parts", schema, Vec::new(), Arc::new(start))
+    OwnExec::plan("parts", schema, Vec::new(), Arc::new(start))
 }
 
 fn execute(reading: &Reading, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {

@@ -30,7 +30,7 @@ pub fn inlet(executor: &Arc<Executor>, number: usize, schema: SchemaRef) -> Arc<
             batches,
         )))
     };
-    OwnExec::new("given", schema, Vec::new(), Arc::new(start))
+    OwnExec::plan("given", schema, Vec::new(), Arc::new(start))
 }
 
 fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Batches, SqlError> {

@@ -72,7 +72,7 @@ impl<'a> Partitioner<'a> {
         };
         let evaluator = Arc::new(Evaluator::new(cx.clone(), columns, Vec::new()));
         let keys = keys.iter().map(|(key, form)| {
-            VectorExpr::new(Arc::clone(&evaluator), Arc::new(key.clone()), *form)
+            VectorExpr::physical(Arc::clone(&evaluator), Arc::new(key.clone()), *form)
         });
         self.keys = Sorting::By(keys.collect());
     }

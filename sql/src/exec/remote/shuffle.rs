@@ -53,7 +53,7 @@ pub fn shuffle(
         let batches = stream::once(opened).flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::new("shuffle", schema, Vec::new(), Arc::new(start))
+    OwnExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
 }
 
 /// A part that shuffles.

@@ -47,8 +47,10 @@ pub struct Grouper {
     slots: Slots,
 }
 
-/// The parts of an aggregation.
-fn parts(plan: &Plan) -> Result<(&Plan, &[Expr], &[Vec<usize>], &[AggCall]), SqlError> {
+/// The input, keys, grouping sets and calls of an aggregation.
+type Parts<'a> = (&'a Plan, &'a [Expr], &'a [Vec<usize>], &'a [AggCall]);
+
+fn parts(plan: &Plan) -> Result<Parts<'_>, SqlError> {
     match &plan.op {
         Op::Aggregate {
             input,

@@ -134,9 +134,15 @@ async fn count_without_columns_and_of_nothing() {
         grouping: Vec::new(),
         calls: vec![(call_agg("count", Vec::new()), count.clone())],
     };
-    both(&db, aggregate(scan.clone()), &[count.clone()], &["4"]).await;
+    both(
+        &db,
+        aggregate(scan.clone()),
+        std::slice::from_ref(&count),
+        &["4"],
+    )
+    .await;
     let none = filter(scan, op(">", col(&c[3]), numeric("100")));
-    both(&db, aggregate(none), &[count.clone()], &["0"]).await;
+    both(&db, aggregate(none), std::slice::from_ref(&count), &["0"]).await;
 }
 
 #[tokio::test]

@@ -245,14 +245,18 @@ async fn grouped(
     for (call, (function, form)) in calls.iter().zip(natives) {
         let mut args: Vec<Arc<dyn PhysicalExpr>> = Vec::new();
         for _ in &call.args {
-            args.push(VectorExpr::new(Arc::clone(&evaluator), next()?, form));
+            args.push(VectorExpr::physical(Arc::clone(&evaluator), next()?, form));
         }
         if args.is_empty() {
             // DataFusion repeats the argument of count(*) for each row; a boolean takes one bit.
             args.push(lit(true));
         }
         filters.push(match &call.filter {
-            Some(_) => Some(VectorExpr::new(Arc::clone(&evaluator), next()?, Form::Mask)),
+            Some(_) => Some(VectorExpr::physical(
+                Arc::clone(&evaluator),
+                next()?,
+                Form::Mask,
+            )),
             None => None,
         });
         let built: AggregateFunctionExpr = AggregateExprBuilder::new(function, args)

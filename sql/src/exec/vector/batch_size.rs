@@ -67,7 +67,7 @@ pub(super) fn limited<const N: usize>(
         let batches = stream::once(started).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    Ok(OwnExec::new(
+    Ok(OwnExec::plan(
         "limited",
         schema,
         inputs.into(),
@@ -138,5 +138,5 @@ fn replay(
     let batches = Mutex::new(Some(Box::pin(batches) as SendableRecordBatchStream));
     let twice = || into_datafusion(SqlError::internal("an input was started twice"));
     let start = move |_| batches.lock().take().ok_or_else(twice);
-    OwnExec::new("replay", schema, Vec::new(), Arc::new(start))
+    OwnExec::plan("replay", schema, Vec::new(), Arc::new(start))
 }

@@ -80,7 +80,7 @@ pub fn bridge(
         let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
         Ok(Box::pin(stream) as SendableRecordBatchStream)
     };
-    OwnExec::new("rows", schema, execs, Arc::new(start))
+    OwnExec::plan("rows", schema, execs, Arc::new(start))
 }
 
 struct Running {

@@ -33,7 +33,7 @@ pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan>
             .map(|batch| compact(batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::new("compact", schema, vec![input], Arc::new(start))
+    OwnExec::plan("compact", schema, vec![input], Arc::new(start))
 }
 
 fn compact(batch: RecordBatch) -> Result<RecordBatch> {

@@ -43,7 +43,11 @@ static NEXT: AtomicU64 = AtomicU64::new(0);
 
 impl VectorExpr {
     /// An expression over the evaluator's columns.
-    pub fn new(evaluator: Arc<Evaluator>, expr: Arc<Expr>, form: Form) -> Arc<dyn PhysicalExpr> {
+    pub fn physical(
+        evaluator: Arc<Evaluator>,
+        expr: Arc<Expr>,
+        form: Form,
+    ) -> Arc<dyn PhysicalExpr> {
         Arc::new(Self {
             evaluator,
             expr,

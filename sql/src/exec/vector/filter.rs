@@ -28,5 +28,5 @@ pub(super) fn filter(
             .try_filter(|batch| future::ready(batch.num_rows() > 0));
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::new("filter", schema, vec![input], Arc::new(start))
+    OwnExec::plan("filter", schema, vec![input], Arc::new(start))
 }

@@ -149,8 +149,8 @@ fn on(keys: &[JoinKey], left: Ready, right: Ready, builds_right: bool) -> On {
     let pairs = keys.iter().zip(left.1).zip(right.1);
     let pairs = pairs.map(|((key, l), r)| {
         let form = form_of(key);
-        let l: Arc<dyn PhysicalExpr> = VectorExpr::new(Arc::clone(&left.0), l, form);
-        let r: Arc<dyn PhysicalExpr> = VectorExpr::new(Arc::clone(&right.0), r, form);
+        let l: Arc<dyn PhysicalExpr> = VectorExpr::physical(Arc::clone(&left.0), l, form);
+        let r: Arc<dyn PhysicalExpr> = VectorExpr::physical(Arc::clone(&right.0), r, form);
         if builds_right { (r, l) } else { (l, r) }
     });
     pairs.collect()
@@ -170,7 +170,7 @@ fn filter(
     };
     let of = |side, width| (0..width).map(move |index| ColumnIndex { index, side });
     let indices = of(of_left, left).chain(of(of_right, right)).collect();
-    let predicate = VectorExpr::new(evaluator, only(conditions)?, Form::Mask);
+    let predicate = VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
     Ok(JoinFilter::new(predicate, indices, schema_of(both)))
 }
 

@@ -39,7 +39,7 @@ pub fn schema_of(columns: &[Column]) -> SchemaRef {
 
 impl OwnExec {
     /// An operator with one partition.
-    pub fn new(
+    pub fn plan(
         name: &'static str,
         schema: SchemaRef,
         inputs: Vec<Arc<dyn ExecutionPlan>>,

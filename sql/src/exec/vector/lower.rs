@@ -95,7 +95,8 @@ fn operator<'a>(
                 let all = Expr::And(conditions.clone());
                 match ready(executor, vec![all], &below.columns).await? {
                     Some((evaluator, conditions)) => {
-                        let predicate = VectorExpr::new(evaluator, only(conditions)?, Form::Mask);
+                        let predicate =
+                            VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
                         Ok(Lowered {
                             exec: filter(below.exec, predicate),
                             columns: below.columns,
@@ -539,7 +540,7 @@ pub(super) fn physical(
     {
         return Arc::new(DfColumn::new(field.name(), at));
     }
-    VectorExpr::new(Arc::clone(evaluator), expr, Form::Plain)
+    VectorExpr::physical(Arc::clone(evaluator), expr, Form::Plain)
 }
 
 fn concat(plan: &Plan, left: Lowered, right: Lowered) -> Lowered {
@@ -559,7 +560,7 @@ fn concat(plan: &Plan, left: Lowered, right: Lowered) -> Lowered {
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    let exec = OwnExec::new(
+    let exec = OwnExec::plan(
         "append",
         schema,
         vec![left.exec, right.exec],

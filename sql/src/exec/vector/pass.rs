@@ -33,5 +33,5 @@ pub fn pass(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn Execution
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::new("pass", schema, vec![exec], Arc::new(start))
+    OwnExec::plan("pass", schema, vec![exec], Arc::new(start))
 }

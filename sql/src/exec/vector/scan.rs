@@ -51,7 +51,7 @@ pub fn scan(
         let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
         Ok(Box::pin(stream) as _)
     };
-    Ok(OwnExec::new("scan", schema, Vec::new(), Arc::new(start)))
+    Ok(OwnExec::plan("scan", schema, Vec::new(), Arc::new(start)))
 }
 
 struct Running {

@@ -56,7 +56,7 @@ pub(super) async fn sort_of(
         let expr = if plain_key(expr.ty().oid) {
             physical(&evaluator, expr, &below)
         } else {
-            VectorExpr::new(Arc::clone(&evaluator), expr, Form::SortKey)
+            VectorExpr::physical(Arc::clone(&evaluator), expr, Form::SortKey)
         };
         let options = SortOptions {
             descending: key.descending,

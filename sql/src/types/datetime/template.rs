@@ -228,7 +228,7 @@ fn keyword(text: &str) -> Option<(Key, Case, &str, &str)> {
 }
 
 /// Takes one of two spellings off the start of a text.
-fn strip<'a>(text: &mut &'a str, upper: &str, lower: &str) -> Option<bool> {
+fn strip(text: &mut &str, upper: &str, lower: &str) -> Option<bool> {
     let (tail, capitals) = match text.strip_prefix(upper) {
         Some(tail) => (tail, true),
         None => (text.strip_prefix(lower)?, false),

@@ -48,7 +48,9 @@ fn to_oid(_: &dyn EvalContext, a: &[Datum]) -> Value {
 /// A float rounded half to even, if it fits 64 bits.
 fn rounded(v: f64) -> Option<i64> {
     let v = v.round_ties_even();
-    (v >= -9_223_372_036_854_775_808.0 && v < 9_223_372_036_854_775_808.0).then_some(v as i64)
+    (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0)
+        .contains(&v)
+        .then_some(v as i64)
 }
 fn float_int2(_: &dyn EvalContext, a: &[Datum]) -> Value {
     int2(rounded(a.float(0)?))

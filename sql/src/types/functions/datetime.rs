@@ -356,7 +356,7 @@ fn time_micros(h: i64, m: i64, s: f64) -> Result<i64, SqlError> {
 
 fn seconds_text(s: f64) -> String {
     let text = format!("{s}");
-    if s < 10.0 && s >= 0.0 {
+    if (0.0..10.0).contains(&s) {
         format!("0{text}")
     } else {
         text

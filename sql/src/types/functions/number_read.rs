@@ -19,7 +19,7 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         }
     }
     let mut reader = Reader {
-        template: &template,
+        template,
         text,
         at: 0,
         sign: ' ',

@@ -219,7 +219,7 @@ pub(crate) fn key_text(value: &Datum, zone: Zone) -> Result<String, SqlError> {
 }
 
 fn even(a: &[Datum]) -> Result<(), SqlError> {
-    if a.len() % 2 == 0 {
+    if a.len().is_multiple_of(2) {
         return Ok(());
     }
     Err(
