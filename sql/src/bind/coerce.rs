@@ -143,9 +143,7 @@ impl Binder<'_> {
         }
         let typed = match comparable(e) {
             Expr::Const(datum, ty) if ty.oid == Oid::UNKNOWN => {
-                let literal = self.literal(datum, target, explicit, position)?;
-                self.note_named_relation(&literal, position);
-                return Ok(literal);
+                return self.literal(datum, target, explicit, position);
             }
             Expr::Param(i, ty) if ty.oid == Oid::UNKNOWN && target.oid != Oid::UNKNOWN => {
                 self.parameter_type(i, target.oid, position)?;
@@ -288,6 +286,9 @@ impl Binder<'_> {
             oid => PgType::new(oid),
         };
         let value = io::input(text, read_as, self.cx.eval).map_err(|e| e.at(position))?;
+        if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value) {
+            self.note_named_relation(*relation, text, position);
+        }
         if target.typmod < 0 {
             return Ok(Expr::Const(value, target));
         }

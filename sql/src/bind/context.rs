@@ -62,8 +62,8 @@ pub struct Binder<'a> {
     pub(crate) queries: u32,
     /// What stored text must say in the place of what was written: start, end, text.
     pub(crate) notes: Option<Vec<(usize, usize, String)>>,
-    /// The `regclass` literals of stored text: position and relation.
-    pub(crate) named_relations: Vec<(usize, Oid)>,
+    /// The `regclass` literals of stored text: relation, literal and position.
+    pub(crate) named_relations: Vec<(Oid, String, usize)>,
     /// Looks whether the statement must end, as long as it is being bound.
     pub(crate) steps: Steps,
     /// A call is left in the statement whose function is long (`Function::is_long`).

@@ -9,7 +9,7 @@ use super::tree::{Column, Expr};
 use crate::catalog::desc::{CatalogSnapshot, Relation};
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::types::{Datum, Oid, PgType};
+use crate::types::{Oid, PgType};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table, which
 /// the caller numbers.
@@ -156,13 +156,16 @@ pub fn storable(ty: PgType) -> Result<(), SqlError> {
 
 impl Binder<'_> {
     /// Remembers a literal of a view's text that names a relation, as in `nextval('s')`.
-    pub(super) fn note_named_relation(&mut self, literal: &Expr, position: usize) {
-        if let (Some(_), Expr::Const(Datum::Oid(oid), ty)) = (&self.notes, literal)
-            && ty.oid == Oid::REGCLASS
-        {
-            self.named_relations.push((position, *oid));
+    pub(super) fn note_named_relation(&mut self, relation: Oid, name: &str, position: usize) {
+        if self.notes.is_some() {
+            self.named_relations
+                .push((relation, literal_of(name), position));
         }
     }
+}
+
+fn literal_of(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// The name with its schema of a permanent table, view or sequence, as a literal.
@@ -173,17 +176,17 @@ fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
     }
     let schema = &catalog.schemas.get(&relation.schema())?.name;
     let name = format!("{}.{}", identifier(schema), identifier(relation.name()));
-    Some(format!("'{}'", name.replace('\'', "''")))
+    Some(literal_of(&name))
 }
 
-/// The position behind the plain string literal at a position.
-fn end_of_literal(text: &[char], position: usize) -> Option<usize> {
-    let mut rest = text.get(position.checked_sub(1)?..)?;
-    rest.strip_prefix(&['\''])?;
-    while let ['\'', inside @ ..] = rest {
-        rest = inside.get(inside.iter().position(|c| *c == '\'')? + 1..)?;
-    }
-    Some(text.len() - rest.len() + 1)
+/// The position behind a literal, if it stands at `position`. The binder has only the position of the whole
+/// for some literals, such as those in later rows of VALUES.
+fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize> {
+    let literal: Vec<char> = literal.chars().collect();
+    let rest = text
+        .get(position.checked_sub(1)?..)?
+        .strip_prefix(literal.as_slice())?;
+    (rest.first() != Some(&'\'')).then_some(position + literal.len())
 }
 
 /// Checks the query of a view. Returns what it needs beside the relations that it reads (the indexes of
@@ -197,10 +200,11 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
     let mut notes = binder.notes.take().unwrap_or_default();
     let mut chars: Vec<char> = sql.chars().collect();
     let mut needed = binder.grouped_keys;
-    for (position, oid) in binder.named_relations {
+    for (oid, written, position) in binder.named_relations {
         if let Some(literal) = qualified_literal(cx.catalog, oid) {
             needed.insert(oid);
-            notes.extend(end_of_literal(&chars, position).map(|end| (position, end, literal)));
+            let end = end_of_literal(&chars, &written, position);
+            notes.extend(end.map(|end| (position, end, literal)));
         }
     }
     notes.sort_by_key(|n| std::cmp::Reverse(n.0));
