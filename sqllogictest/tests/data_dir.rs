@@ -187,6 +187,8 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     assert!(health.contains("writes are refused"), "{health}");
     let health = node.admin_page("/health?scope=read").unwrap();
     assert!(health.starts_with("ok"), "{health}");
+    let health = node.admin_page("/health?scope=write").unwrap();
+    assert!(health.starts_with("writes are refused"), "{health}");
 
     fs::remove_file(ballast).unwrap();
     let room_since = Instant::now();
