@@ -146,7 +146,7 @@ impl<S: Stream> Connection<S> {
         self.io.close().await;
     }
 
-    /// Waits for input, with the time limit of an idle transaction. Ends when the session must.
+    /// Waits for input, within the idle timeout of the session. Ends when the session must.
     async fn wait(&mut self) -> Woken {
         let until = self
             .session

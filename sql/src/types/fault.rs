@@ -26,6 +26,14 @@ pub fn float_overflow() -> SqlError {
     )
 }
 
+/// `22003`: floats other than zero gave zero.
+pub fn float_underflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value out of range: underflow",
+    )
+}
+
 /// `22012`.
 pub fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")

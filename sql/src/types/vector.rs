@@ -12,7 +12,7 @@ use arrow::datatypes::{Date32Type, Float32Type, Float64Type, Int16Type, Int32Typ
 
 use super::body::Vector;
 use super::column_builder::TextBuilder;
-use super::fault::{division_by_zero, out_of_range};
+use super::fault::{division_by_zero, float_overflow, float_underflow, out_of_range};
 use super::numeric::Numeric;
 use super::registry::EvalContext;
 use crate::error::{SqlError, SqlState};
@@ -134,14 +134,10 @@ divisions! {
     div88 rem88 Int64Type, "bigint";
 }
 
-fn range(what: &'static str) -> SqlError {
-    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, what)
-}
-
 /// Infinite only if an operand was.
 fn sound(v: f64, a: f64, b: f64) -> Result<f64, SqlError> {
     if v.is_infinite() && !a.is_infinite() && !b.is_infinite() {
-        Err(range("value out of range: overflow"))
+        Err(float_overflow())
     } else {
         Ok(v)
     }
@@ -165,7 +161,7 @@ fn float_mul(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     float_kernel(c, rows, |a, b| {
         let v = a * b;
         if v == 0.0 && a != 0.0 && b != 0.0 {
-            return Err(range("value out of range: underflow"));
+            return Err(float_underflow());
         }
         sound(v, a, b)
     })
@@ -177,7 +173,7 @@ fn float_div(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
         }
         let v = a / b;
         if v == 0.0 && a != 0.0 && !b.is_infinite() {
-            return Err(range("value out of range: underflow"));
+            return Err(float_underflow());
         }
         sound(v, a, b)
     })

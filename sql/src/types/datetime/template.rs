@@ -239,16 +239,18 @@ fn strip(text: &mut &str, upper: &str, lower: &str) -> Option<bool> {
 
 /// Whether a template has names of days or months that follow `lc_time`.
 pub fn follows_locale(template: &str) -> bool {
-    cut(template).iter().any(|piece| {
-        matches!(
-            piece,
-            Piece::Field(Field {
-                translated: true,
-                key: Key::DayName | Key::ShortDayName | Key::MonthName | Key::ShortMonthName,
-                ..
-            })
-        )
-    })
+    let may_have_modifier = template.contains("TM") || template.contains("tm");
+    may_have_modifier
+        && cut(template).iter().any(|piece| {
+            matches!(
+                piece,
+                Piece::Field(Field {
+                    translated: true,
+                    key: Key::DayName | Key::ShortDayName | Key::MonthName | Key::ShortMonthName,
+                    ..
+                })
+            )
+        })
 }
 
 /// Cuts a template. A modifier in front of what is no keyword is dropped.

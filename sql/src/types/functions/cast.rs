@@ -6,7 +6,7 @@ use crate::types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY, civil,
 };
 use crate::types::datum::{Datum, Interval};
-use crate::types::fault::{out_of_range, wrong_argument};
+use crate::types::fault::{float_overflow, float_underflow, out_of_range, wrong_argument};
 use crate::types::json::{Json, parse_value};
 use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
@@ -73,12 +73,11 @@ fn widen(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn narrow(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.float(0)?;
     let single = v as f32;
-    let error = |what: &'static str| Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, what));
     if single.is_infinite() && !v.is_infinite() {
-        return error("value out of range: overflow");
+        return Err(float_overflow());
     }
     if single == 0.0 && v != 0.0 {
-        return error("value out of range: underflow");
+        return Err(float_underflow());
     }
     Ok(Datum::Float4(single))
 }

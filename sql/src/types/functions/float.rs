@@ -5,15 +5,9 @@ use std::f64::consts::{LN_2, PI};
 use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::{division_by_zero, float_overflow};
+use crate::types::fault::{division_by_zero, float_overflow, float_underflow};
 use crate::types::registry::EvalContext;
 
-fn underflow() -> SqlError {
-    SqlError::new(
-        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-        "value out of range: underflow",
-    )
-}
 fn input_range() -> SqlError {
     SqlError::new(
         SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -27,7 +21,7 @@ fn checked(v: f64, infinite_in: bool, zero_ok: bool) -> Result<f64, SqlError> {
         return Err(float_overflow());
     }
     if v == 0.0 && !zero_ok {
-        return Err(underflow());
+        return Err(float_underflow());
     }
     Ok(v)
 }

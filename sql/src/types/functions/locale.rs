@@ -25,12 +25,12 @@ fn refusal(pattern: &str, setting: &str, locale: &str) -> SqlError {
 
 /// Checks a template of dates and times.
 pub(super) fn check_time(cx: &dyn EvalContext, template: &str) -> Result<(), SqlError> {
-    match other_than(cx, "lc_time", &[PLAIN, ENGLISH]) {
-        Some(locale) if datetime::follows_locale(template) => {
-            Err(refusal("modifier \"TM\"", "lc_time", &locale))
-        }
-        _ => Ok(()),
+    if datetime::follows_locale(template)
+        && let Some(locale) = other_than(cx, "lc_time", &[PLAIN, ENGLISH])
+    {
+        return Err(refusal("modifier \"TM\"", "lc_time", &locale));
     }
+    Ok(())
 }
 
 /// Checks a template of numbers.
