@@ -228,3 +228,32 @@ fn a_statement_whose_syntax_tree_does_not_fit_is_refused() {
     let peak = node.resident_kib_max().unwrap() / 1024;
     assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
 }
+
+#[test]
+fn set_operations_hold_only_the_rows_that_differ() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--query-memory-bytes", "4000000"];
+    let node = PontoonNode::start_with(folder.path(), &flags).unwrap();
+    let mut client = connect(&node);
+    // 400,000 rows of ten different values, which as rows take five times the statement's memory.
+    let many = "(SELECT (n % 10)::numeric FROM a, b)";
+    let tables = "CREATE TABLE a AS SELECT n FROM generate_series(1, 10000) n;
+        CREATE TABLE b AS SELECT k FROM generate_series(1, 40) k";
+    client.query(tables).unwrap();
+    for (query, count) in [
+        ("MANY INTERSECT ALL VALUES (1.0), (1), (11)", "2"),
+        ("VALUES (1.0), (1), (11) INTERSECT MANY", "1"),
+        ("MANY EXCEPT ALL VALUES (1.0), (1), (11)", "399998"),
+        ("MANY EXCEPT VALUES (1.0), (1), (11)", "9"),
+        ("MANY INTERSECT ALL MANY", "400000"),
+        ("MANY UNION VALUES (1.0), (11)", "11"),
+        ("SELECT DISTINCT v FROM MANY m (v)", "10"),
+        ("SELECT DISTINCT ON (v) v, 1 FROM MANY m (v)", "10"),
+    ] {
+        let sql = format!("SELECT count(*) FROM ({query}) q").replace("MANY", many);
+        let answer = client.query(&sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
+        assert_eq!(answer.rows, [[Some(count.to_owned())]], "{sql}");
+    }
+    let sql = format!("SELECT n * 100.0 + k FROM a, b EXCEPT {many}");
+    assert_eq!(client.query(&sql).unwrap_err().code(), Some("53200"));
+}

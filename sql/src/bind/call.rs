@@ -14,7 +14,7 @@ use super::resolve::Meaning;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::{FunctionBody, registry};
-use crate::types::{Datum, Oid, PgType};
+use crate::types::{Datum, OWN_BLANKS, Oid, PgType};
 
 /// A call's parts, all of them consumed or refused.
 pub(crate) struct Parts<'q> {
@@ -510,13 +510,21 @@ impl Binder<'_> {
         let test = self.apply_operator("=", Some(copy), right, [parts.position, pa, pb])?;
         // The result is the left operand as the operator took it.
         let value = match &test {
-            Expr::Call { args, .. } => args.first().cloned().unwrap_or(left),
+            Expr::Call { args, .. } => match args.first() {
+                // Only the comparison is without the blanks.
+                Some(taken) if left_ty.typmod == OWN_BLANKS && taken.ty().oid == left_ty.oid => {
+                    left
+                }
+                Some(taken) => taken.clone(),
+                None => left,
+            },
             // The call was computed already.
             _ => match self
                 .operator("=", left_ty.oid, right_type, parts.position)?
                 .left
             {
                 any if is_polymorphic(any) => self.settle_unknown(left)?,
+                same if same == left_ty.oid => left,
                 taken => self.coerce(left, PgType::new(taken), Context::Implicit, pa)?,
             },
         };

@@ -524,11 +524,6 @@ impl Binder<'_> {
                 true => l.ty.typmod,
                 false => PgType::mixed(common, [l.ty, r.ty].into_iter()).typmod,
             };
-            let typmod = if all || typmod != OWN_BLANKS {
-                typmod
-            } else {
-                -1
-            };
             let target = PgType::with_typmod(common, typmod).of_operands();
             for (side, ty) in [(&mut left, l.ty), (&mut right, r.ty)] {
                 if ty.oid != common || (typmod == OWN_BLANKS) != (ty.typmod == OWN_BLANKS) {

@@ -21,7 +21,7 @@ pub struct PgType {
 }
 
 /// The modifier of `bpchar` values that hold their blanks themselves, since they have different lengths.
-/// Such values are only shown: whatever compares or stores them takes the blanks away first.
+/// Such values are only shown: whatever compares or stores them leaves the blanks out.
 pub const OWN_BLANKS: i32 = -2;
 
 impl PgType {

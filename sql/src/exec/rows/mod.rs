@@ -16,6 +16,7 @@ mod join;
 mod lock;
 mod order;
 mod sets;
+mod sieve;
 mod subquery;
 mod watch;
 mod window;
@@ -25,6 +26,7 @@ pub use deep::Deep;
 pub use env::{Env, Slots};
 pub use executor::{Executor, keys_of};
 pub use order::{group_key, sort_rows};
+pub use sieve::Sieve;
 
 /// One row of values.
 pub type Values = Vec<crate::types::Datum>;

@@ -1,10 +1,9 @@
 //! DISTINCT, LIMIT, UNION and family, recursive CTEs.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
-use crate::bind::tree::{Column, Expr, SetOp, SortKey};
+use crate::bind::tree::{Expr, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
 use crate::plan::node::{Op, Plan};
 use crate::room;
 use crate::types::Datum;
@@ -12,32 +11,7 @@ use crate::types::Datum;
 use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
-use super::order::group_key;
-
-fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlError> {
-    let mut key = Vec::with_capacity(row.len() * 9);
-    for (value, column) in row.iter().zip(columns) {
-        group_key(value, column.ty.oid, &mut key);
-    }
-    room::made(key.len())?;
-    Ok(key)
-}
-
-/// The rows for whose keys `keeps` is true.
-fn kept_by_key(
-    rows: Vec<Values>,
-    columns: &[Column],
-    mut keeps: impl FnMut(Vec<u8>) -> bool,
-) -> Result<Vec<Values>, SqlError> {
-    let (mut kept, mut steps) = (Vec::new(), Steps::default());
-    for row in rows {
-        steps.step()?;
-        if keeps(row_key(&row, columns)?) {
-            room::push_row(&mut kept, row)?;
-        }
-    }
-    Ok(kept)
-}
+use super::sieve::{Sieve, row_key};
 
 fn is_use_of(plan: &Plan, cte: u32) -> bool {
     match &plan.op {
@@ -166,30 +140,15 @@ impl Executor {
         let mut rows = self.run(left, outer, None).await?;
         self.hold(rows.len(), left.columns.len())?;
         let others = self.run(right, outer, None).await?;
-        if op == SetOp::Union {
-            rows.extend(others);
-            if !all {
-                let mut seen = HashSet::with_capacity(rows.len());
-                rows = kept_by_key(rows, &left.columns, |key| seen.insert(key))?;
-            }
+        let mut sieve = Sieve::of(op, all, &left.columns);
+        match op {
+            SetOp::Union => rows.extend(others),
+            SetOp::Intersect | SetOp::Except => sieve.count_right(&others)?,
+        }
+        if op == SetOp::Union && all {
             return Ok(rows);
         }
-        let mut counts: HashMap<Vec<u8>, usize> = HashMap::with_capacity(others.len());
-        for row in &others {
-            *counts.entry(row_key(row, &right.columns)?).or_default() += 1;
-        }
-        let mut emitted = HashSet::new();
-        kept_by_key(rows, &left.columns, |key| {
-            if all {
-                let left = counts.get_mut(&key).filter(|n| **n > 0);
-                let found = left.is_some();
-                if let Some(n) = left {
-                    *n -= 1;
-                }
-                return found == (op == SetOp::Intersect);
-            }
-            counts.contains_key(&key) == (op == SetOp::Intersect) && emitted.insert(key)
-        })
+        sieve.sift(rows)
     }
 
     /// How many rows of a recursive CTE its use can see: a LIMIT directly above it ends recursions
@@ -226,10 +185,10 @@ impl Executor {
         outer: Option<&Env<'_>>,
         enough: usize,
     ) -> Result<Vec<Values>, SqlError> {
-        let mut seen = HashSet::new();
+        let mut seen = Sieve::distinct(&first.columns);
         let mut working = self.run(first, outer, None).await?;
         if !all {
-            working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
+            working = seen.sift(working)?;
         }
         let mut out = Vec::new();
         copy_rows(&working, &mut out)?;
@@ -239,7 +198,7 @@ impl Executor {
             self.set_cte(cte, std::mem::take(&mut working));
             working = self.run(step, outer, None).await?;
             if !all {
-                working = kept_by_key(working, &first.columns, |key| seen.insert(key))?;
+                working = seen.sift(working)?;
             }
             copy_rows(&working, &mut out)?;
         }

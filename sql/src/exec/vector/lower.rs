@@ -2,23 +2,20 @@
 
 use std::sync::Arc;
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as DfColumn;
 use datafusion::physical_expr::projection::ProjectionExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::{BoxFuture, poll_fn};
 use futures::{FutureExt, StreamExt};
 use pontoon_kv::NodeId;
 
-use crate::bind::tree::{Column, Expr, SetOp, SortKey, Subquery};
+use crate::bind::tree::{Column, Expr, SortKey, Subquery};
 use crate::bind::walk::is_volatile_rel;
 use crate::error::SqlError;
-use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
+use crate::exec::error::from_datafusion;
 use crate::exec::query::{is_large, order_of};
 use crate::exec::remote::{self, Away, Distribution, Placed, Placement, Spread, Top, Wanted};
 use crate::exec::rows::{Env, Executor, Slots};
@@ -33,10 +30,11 @@ use super::evaluate::{Evaluator, Results};
 use super::expr::{Form, VectorExpr};
 use super::filter::filter;
 use super::join::join;
-use super::leaf::{OwnExec, schema_of};
+use super::leaf::schema_of;
 use super::pass::pass;
 use super::scan::scan;
-use super::sort::{distinct, sort, sort_of};
+use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
+use super::sort::{sort, sort_of};
 use super::stream::rows_of;
 
 /// An operator of DataFusion and the columns of ours that it produces, in its order.
@@ -143,10 +141,13 @@ fn operator<'a>(
             Op::Aggregate { .. } => aggregate(executor, plan).await,
             Op::Distinct { input, on } => {
                 let below = lower(executor, input).await?;
-                if on.is_empty() && below.columns.iter().all(|c| plain_key(c.ty.oid)) {
-                    return distinct(below);
+                if on.is_empty() {
+                    return distinct_rows(executor, below);
                 }
-                bridge_one(executor, plan, below, false)
+                match key_positions(on, &below.columns) {
+                    Some(positions) => Ok(distinct_on(executor, below, positions)),
+                    None => bridge_one(executor, plan, below, false),
+                }
             }
             Op::Window { input, .. } => {
                 let below = lower(executor, input).await?;
@@ -201,17 +202,15 @@ fn operator<'a>(
                 })
             }
             Op::SetOp {
-                op: SetOp::Union,
+                op,
                 all,
                 left,
                 right,
-            } if *all || plan.columns.iter().all(|c| plain_key(c.ty.oid)) => {
+            } => {
                 let left = lower(executor, left).await?;
                 let right = lower(executor, right).await?;
-                let both = concat(plan, left, right);
-                if *all { Ok(both) } else { distinct(both) }
+                set_operation(executor, &plan.columns, *op, *all, [left, right])
             }
-            Op::SetOp { .. } => set_operation(executor, plan).await,
             Op::With {
                 cte,
                 query,
@@ -541,51 +540,4 @@ pub(super) fn physical(
         return Arc::new(DfColumn::new(field.name(), at));
     }
     VectorExpr::physical(Arc::clone(evaluator), expr, Form::Plain)
-}
-
-fn concat(plan: &Plan, left: Lowered, right: Lowered) -> Lowered {
-    let schema = schema_of(&plan.columns);
-    let own = Arc::clone(&schema);
-    let start = move |streams: Vec<SendableRecordBatchStream>| {
-        let schema = Arc::clone(&own);
-        let batches = futures::stream::iter(streams).flatten().map(move |batch| {
-            let batch = batch?;
-            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-            RecordBatch::try_new_with_options(
-                Arc::clone(&schema),
-                batch.columns().to_vec(),
-                &options,
-            )
-            .map_err(|e| into_datafusion(from_arrow(e)))
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
-    };
-    let exec = OwnExec::plan(
-        "append",
-        schema,
-        vec![left.exec, right.exec],
-        Arc::new(start),
-    );
-    Lowered {
-        exec,
-        columns: plan.columns.clone(),
-    }
-}
-
-async fn set_operation(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowered, SqlError> {
-    let mut copy = plan.clone();
-    let Op::SetOp { left, right, .. } = &mut copy.op else {
-        return Err(unexpected());
-    };
-    let mut inputs = Vec::with_capacity(2);
-    for side in [left, right] {
-        let below = lower(executor, side).await?;
-        side.columns.clone_from(&below.columns);
-        inputs.push(Input {
-            cte: detach(side),
-            exec: below.exec,
-            columns: below.columns,
-        });
-    }
-    Ok(by_rows(executor, copy, inputs, false))
 }

@@ -24,6 +24,7 @@ pub mod lower;
 pub mod pass;
 pub mod places;
 pub mod scan;
+mod sets;
 mod sort;
 pub mod stream;
 pub mod sums;

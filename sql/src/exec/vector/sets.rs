@@ -1,0 +1,203 @@
+//! DISTINCT and the set operations, batch by batch.
+//!
+//! DataFusion removes duplicates where the bytes of all columns compare as PostgreSQL compares. The
+//! rest goes through a [`Sieve`], so memory grows with the different rows alone.
+
+use std::sync::Arc;
+
+use arrow::array::{BooleanArray, RecordBatch, RecordBatchOptions};
+use arrow::compute::filter_record_batch;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::StreamExt;
+use futures::stream::try_unfold;
+
+use crate::bind::tree::{Column, Expr, SetOp};
+use crate::error::SqlError;
+use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
+use crate::exec::rows::{Executor, Sieve, Slots, Values};
+use crate::place;
+use crate::types::OWN_BLANKS;
+
+use super::leaf::{OwnExec, schema_of};
+use super::lower::{Lowered, plain_key};
+use super::sort::distinct;
+use super::stream::rows_of;
+
+/// UNION, INTERSECT or EXCEPT of two sides, with `columns` as its result.
+pub(super) fn set_operation(
+    executor: &Arc<Executor>,
+    columns: &[Column],
+    op: SetOp,
+    all: bool,
+    [left, right]: [Lowered; 2],
+) -> Result<Lowered, SqlError> {
+    match op {
+        SetOp::Union if all => Ok(append(columns, vec![left, right])),
+        SetOp::Union => distinct_rows(executor, append(columns, vec![left, right])),
+        SetOp::Intersect | SetOp::Except => {
+            let sieve = Sieve::of(op, all, columns);
+            let positions = (0..columns.len()).collect();
+            let left = append(columns, vec![left]);
+            Ok(sift(executor, sieve, positions, left, Some(right)))
+        }
+    }
+}
+
+/// One of each set of equal rows.
+pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
+    let is_plain = |column: &Column| plain_key(column.ty.oid) && column.ty.typmod != OWN_BLANKS;
+    if below.columns.iter().all(is_plain) {
+        return distinct(below);
+    }
+    let positions = (0..below.columns.len()).collect();
+    Ok(distinct_on(executor, below, positions))
+}
+
+/// Where the keys of a DISTINCT ON are among `columns`, if all of them are columns.
+pub(super) fn key_positions(on: &[Expr], columns: &[Column]) -> Option<Vec<usize>> {
+    let slots = Slots::new(columns);
+    on.iter()
+        .map(|key| match key {
+            Expr::Column(id, _) => slots.get(*id),
+            _ => None,
+        })
+        .collect()
+}
+
+/// The first of the rows that are equal at `positions`, in the order of the input.
+pub(super) fn distinct_on(
+    executor: &Arc<Executor>,
+    below: Lowered,
+    positions: Vec<usize>,
+) -> Lowered {
+    let keys: Vec<Column> = positions
+        .iter()
+        .filter_map(|&at| below.columns.get(at).cloned())
+        .collect();
+    sift(executor, Sieve::distinct(&keys), positions, below, None)
+}
+
+/// The rows of all `inputs`, one after the other, as `columns`.
+fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
+    let schema = schema_of(columns);
+    let own = Arc::clone(&schema);
+    let start = move |streams: Vec<SendableRecordBatchStream>| {
+        let schema = Arc::clone(&own);
+        let batches = futures::stream::iter(streams).flatten().map(move |batch| {
+            let batch = batch?;
+            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+            RecordBatch::try_new_with_options(
+                Arc::clone(&schema),
+                batch.columns().to_vec(),
+                &options,
+            )
+            .map_err(|e| into_datafusion(from_arrow(e)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+    };
+    let inputs = inputs.into_iter().map(|input| input.exec).collect();
+    Lowered {
+        exec: OwnExec::plan("append", schema, inputs, Arc::new(start)),
+        columns: columns.to_vec(),
+    }
+}
+
+/// The rows of `left` that `sieve` keeps by their values at `positions`, once it has counted `right`.
+fn sift(
+    executor: &Arc<Executor>,
+    sieve: Sieve,
+    positions: Vec<usize>,
+    left: Lowered,
+    right: Option<Lowered>,
+) -> Lowered {
+    let schema = left.exec.schema();
+    let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
+    let start = move |streams: Vec<SendableRecordBatchStream>| {
+        let mut streams = streams.into_iter();
+        let sifting = Sifting {
+            executor: Arc::clone(&executor),
+            sieve: sieve.clone(),
+            positions: positions.clone(),
+            left: streams.next(),
+            right: streams.next(),
+            keys_held: 0,
+        };
+        let batches = try_unfold(sifting, |mut sifting| async move {
+            let batch = sifting.next().await.map_err(into_datafusion)?;
+            Ok(batch.map(|batch| (batch, sifting)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+    };
+    let inputs = [Some(left.exec), right.map(|right| right.exec)];
+    let inputs = inputs.into_iter().flatten().collect();
+    Lowered {
+        exec: OwnExec::plan("sieve", schema, inputs, Arc::new(start)),
+        columns: left.columns,
+    }
+}
+
+struct Sifting {
+    executor: Arc<Executor>,
+    sieve: Sieve,
+    positions: Vec<usize>,
+    /// A side is dropped at its end, and with it what its operators hold.
+    left: Option<SendableRecordBatchStream>,
+    right: Option<SendableRecordBatchStream>,
+    keys_held: usize,
+}
+
+impl Sifting {
+    async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
+        while let Some(batch) = next_batch(&self.executor, &mut self.right).await? {
+            let rows = self.key_values(&batch)?;
+            self.sieve.count_right(&rows)?;
+            self.hold_new_keys()?;
+        }
+        while let Some(batch) = next_batch(&self.executor, &mut self.left).await? {
+            let rows = self.key_values(&batch)?;
+            let mask: Result<Vec<bool>, _> = rows.iter().map(|row| self.sieve.keeps(row)).collect();
+            let mask = BooleanArray::from(mask?);
+            self.hold_new_keys()?;
+            if mask.true_count() > 0 {
+                let kept = filter_record_batch(&batch, &mask).map_err(from_arrow)?;
+                return Ok(Some(kept));
+            }
+        }
+        Ok(None)
+    }
+
+    fn key_values(&self, batch: &RecordBatch) -> Result<Vec<Values>, SqlError> {
+        let keys = batch.project(&self.positions).map_err(from_arrow)?;
+        let mut rows = Vec::with_capacity(batch.num_rows());
+        rows_of(
+            keys.columns(),
+            batch.num_rows(),
+            self.sieve.columns(),
+            &mut rows,
+        )?;
+        Ok(rows)
+    }
+
+    fn hold_new_keys(&mut self) -> Result<(), SqlError> {
+        let before = std::mem::replace(&mut self.keys_held, self.sieve.keys());
+        self.executor
+            .hold(self.keys_held - before, self.positions.len())
+    }
+}
+
+async fn next_batch(
+    executor: &Executor,
+    side: &mut Option<SendableRecordBatchStream>,
+) -> Result<Option<RecordBatch>, SqlError> {
+    place::pause_when_long().await;
+    executor.cx.eval.check_cancelled()?;
+    let Some(stream) = side else {
+        return Ok(None);
+    };
+    let batch = stream.next().await.transpose().map_err(from_datafusion)?;
+    if batch.is_none() {
+        *side = None;
+    }
+    Ok(batch)
+}
