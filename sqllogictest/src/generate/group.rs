@@ -165,7 +165,7 @@ impl Generator<'_> {
         };
         self.floor = floor;
         parts.push(filter);
-        Expression::form(ty, &format!("{form}{{}}"), parts).with_bits(aggregate_bits(ty))
+        Expression::form(ty, &format!("{form}{{}}"), parts).with_bits(aggregate_bits(form, ty))
     }
 
     /// GROUP BY and HAVING; expressions then find the groups' columns.
@@ -292,7 +292,7 @@ impl Generator<'_> {
         let order = Tree::text(format!("ORDER BY {first}{}", key.sql()));
         let frame = Tree::optional("{}", vec![Tree::text(frame)]);
         Expression::form(ty, "{} OVER ({}{}{})", vec![call, partition, order, frame])
-            .with_bits(aggregate_bits(ty))
+            .with_bits(aggregate_bits(form, ty))
     }
 
     /// A function that equal rows share, or an aggregate over a frame of equal rows.
@@ -306,7 +306,7 @@ impl Generator<'_> {
                 &format!("{call} OVER ({{}}{{}})"),
                 vec![partition, Tree::text(order)],
             )
-            .with_bits(aggregate_bits(ty));
+            .with_bits(aggregate_bits(call, ty));
         }
         let (form, ty, arguments) = self.dice.pick(AGGREGATES).copied().unwrap_or(AGGREGATES[0]);
         if form.contains("DISTINCT") {
@@ -319,7 +319,7 @@ impl Generator<'_> {
         let call = Tree::form(Role::Plain, form, arguments);
         let order = self.range();
         Expression::form(ty, "{} OVER ({}{})", vec![call, partition, order])
-            .with_bits(aggregate_bits(ty))
+            .with_bits(aggregate_bits(form, ty))
     }
 
     fn partition(&mut self) -> Tree {
@@ -367,9 +367,10 @@ impl Generator<'_> {
     }
 }
 
-fn aggregate_bits(ty: Type) -> u32 {
+fn aggregate_bits(form: &str, ty: Type) -> u32 {
+    let is_any_value = form.starts_with("min") || form.starts_with("bit_");
     match ty {
-        Int8 => SUM_BITS,
+        Int8 if !is_any_value => SUM_BITS,
         _ => ty.bits() + 1,
     }
 }

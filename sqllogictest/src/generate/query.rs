@@ -332,6 +332,9 @@ impl Generator<'_> {
         let mut fields: Vec<Field> = Vec::new();
         for ty in types {
             let mut value = self.value(ty, depth);
+            if shape.is_named {
+                value.tree = padded_rightly(value.tree);
+            }
             if shape.is_settled {
                 value = value.settled();
             }
@@ -357,6 +360,16 @@ impl Generator<'_> {
             });
         }
         (outputs(items), fields)
+    }
+}
+
+/// PostgreSQL 15 computes a comparison with ANY or ALL of an array after the outer join that pads it,
+/// and gives a truth value for NULL where the array is empty. Within COALESCE it computes it before.
+fn padded_rightly(column: Tree) -> Tree {
+    let sql = column.sql();
+    match sql.contains(" ANY (") || sql.contains("<> ALL (") {
+        true => Tree::form(Role::Plain, "coalesce({}, NULL)", vec![column]),
+        false => column,
     }
 }
 

@@ -170,6 +170,7 @@ impl Run {
         if *count > SHOWN_MAX {
             return Ok(is_script || kind == Kind::Lost);
         }
+        let generated = statement.script();
         let case = Case {
             tables: tables.to_vec(),
             statement,
@@ -179,6 +180,8 @@ impl Run {
         self.pair.build(&case.tables)?.ok();
         let answers = self.pair.ask(&case.statement)?;
         println!("-- Seed {seed}: {kind:?}");
+        // Shrinking can lead to another fault of the same kind.
+        println!("-- As generated:\n{}", comment(&generated));
         println!("SET timezone = '{}';\n{}", self.zone, case.script());
         println!(
             "-- PostgreSQL:\n{}",
