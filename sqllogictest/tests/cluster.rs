@@ -2,6 +2,8 @@
 
 #[path = "cluster/advisory.rs"]
 mod advisory;
+#[path = "cluster/bad_days.rs"]
+mod bad_days;
 #[path = "cluster/batches.rs"]
 mod batches;
 #[path = "cluster/clock.rs"]
@@ -160,6 +162,19 @@ impl Cluster {
     }
 }
 
+/// Waits until a page, a log or a command says something, and returns all that it says.
+fn wait_for(what: &str, read: impl Fn() -> String) -> String {
+    let since = Instant::now();
+    loop {
+        let said = read();
+        if said.contains(what) {
+            return said;
+        }
+        assert!(since.elapsed() < PATIENCE, "{what:?} is not in: {said}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
 fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     let since = Instant::now();
     loop {
@@ -257,7 +272,6 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
             thread::sleep(Duration::from_millis(50));
         }
     }
-    assert!(health(&cluster, "").starts_with("ok"));
     let since = Instant::now();
     while cluster.metric("pontoon_replicas_without_quorum") < 2 {
         assert!(since.elapsed() < PATIENCE, "it does not miss the others");
@@ -318,7 +332,7 @@ fn any_node_answers() {
     let host = cluster.nodes[0].rpc_address();
     let said = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
-    cluster.nodes[1].kill9().unwrap();
+    assert_eq!(cluster.nodes[1].wait_for_end().unwrap(), Some(0));
     assert!(cluster.ranges().iter().all(|range| !range.contains("n2")));
     let mut four = cluster.client(3);
     let left = four.scalar("SELECT count(*) FROM inventory").unwrap();

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{NodeRow, NodeState, Report, View, Watched, Watching};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
+use crate::keys;
 use crate::oracle::Moment;
 use crate::range::{Absorbable, Descriptor, User};
 use crate::routing::{Request, Response};
 use crate::timestamp::Timestamp;
+use crate::txn::Span;
 
 /// A question to a node. New ones are appended at the end: their order is their encoding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -153,6 +155,38 @@ pub struct Overview {
     pub moves: Vec<Move>,
 }
 
+impl Overview {
+    /// The keys of which no leader has reported lately.
+    pub fn gaps(&self) -> Vec<Span> {
+        let mut gaps = Vec::new();
+        let mut from = keys::system_span().start;
+        for range in &self.ranges {
+            let Span { start, end } = &range.descriptor.span;
+            if from < *start {
+                gaps.push(Span {
+                    start: from.clone(),
+                    end: start.clone(),
+                });
+            }
+            from = from.max(end.clone());
+        }
+        let end = keys::user_span().end;
+        if from < end {
+            gaps.push(Span { start: from, end });
+        }
+        gaps
+    }
+
+    /// Of how many of the reported ranges a node is a member.
+    pub fn memberships_of(&self, node: NodeId) -> usize {
+        let is_member = |range: &&RangeReport| {
+            let mut places = range.membership.members.values();
+            places.any(|place| place.node == node)
+        };
+        self.ranges.iter().filter(is_member).count()
+    }
+}
+
 /// A change of the members of a range that is under way.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Move {
@@ -206,6 +240,27 @@ pub enum Alteration {
     Absorb(u64),
     /// Its keys from this one on become a range of their own.
     Split(Bytes),
+}
+
+impl Alteration {
+    /// The change in words, for a range with these members.
+    pub fn describe(&self, membership: &Membership) -> String {
+        let node = |replica: &ReplicaId| {
+            let place = membership.members.get(replica);
+            place.map_or_else(|| "a former member".to_owned(), |of| of.node.to_string())
+        };
+        match self {
+            Self::Add(node) => format!("gets a replica on {node}"),
+            Self::Voters(voters) => {
+                let nodes: Vec<String> = voters.iter().map(node).collect();
+                format!("gets its votes on {}", nodes.join(", "))
+            }
+            Self::Remove(replica) => format!("gives up its replica on {}", node(replica)),
+            Self::Lead(replica) => format!("gets its leader on {}", node(replica)),
+            Self::Absorb(range) => format!("absorbs range {range}"),
+            Self::Split(_) => "is split".to_owned(),
+        }
+    }
 }
 
 /// What an operator wants of a range.
@@ -342,6 +397,8 @@ pub trait Joining: Send + Sync {
 pub enum NotJoined {
     /// It may be later, or by another node.
     Yet(String),
+    /// Nothing at this address will ever let it in; another address may.
+    Here(String),
     /// It makes no sense to ask again.
     Ever(String),
 }

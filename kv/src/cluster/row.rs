@@ -76,6 +76,17 @@ pub struct NodeRow {
     pub state: NodeState,
 }
 
+impl NodeRow {
+    /// The locality as it is given to a node that starts.
+    pub fn locality_text(&self) -> String {
+        let places = self.locality.iter();
+        let places: Vec<String> = places
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        places.join(",")
+    }
+}
+
 const FORMAT: u8 = 1;
 
 /// The encoding of a row of the system range, or of what a node remembers of the cluster: the format

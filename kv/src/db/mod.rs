@@ -33,6 +33,7 @@ mod probe;
 mod replicas;
 mod sizes;
 mod splits;
+mod voters;
 
 pub use active::ActiveTxns;
 pub use config::DbConfig;
@@ -45,6 +46,7 @@ pub(crate) use node::SYSTEM_RANGE;
 pub use node::{DataStats, Founding, Node, NodeParts};
 pub use open::Belonging;
 pub use oracle_service::OracleService;
+pub use voters::RangeVoters;
 
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@
 //! log refuses another one. A store whose log is damaged, missing or behind its data does not
 //! serve: it may have forgotten votes and acknowledgements.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,9 @@ use pontoon_raft::{
     HostEvents, NodeId, Peer, Place, ReplicaId, StorageError, StoreId, Transport, TransportError,
 };
 
-use crate::cluster::{Book, Candidate, Joined, Joining, NodeRow, NotJoined};
+use crate::cluster::{
+    Book, Candidate, Joined, Joining, NodeRow, NotJoined, decode_row, encode_row,
+};
 use crate::db::config::DbConfig;
 use crate::db::node::{Founding, Node, NodeParts};
 use crate::error::Error;
@@ -60,6 +63,8 @@ impl HostEvents for EndProcess {
 pub struct Belonging {
     /// Where and what the node is; its number is filled in.
     pub row: NodeRow,
+    /// The locality in `row` is a default: a node that has had one keeps that.
+    pub keeps_locality: bool,
     /// Nodes that a new store asks to be let in by, `host:port`. None: it founds a cluster.
     pub join: Vec<String>,
     /// A store that has its number asks as well: it cannot prove any more who it is.
@@ -167,7 +172,7 @@ impl Identity {
         }
         (self.cluster, self.place) = (cluster, place);
         book.learn(view);
-        tracing::info!(%node, cluster, "joined the cluster");
+        tracing::info!("this node has joined the cluster as {node}");
         Ok(())
     }
 
@@ -273,15 +278,14 @@ fn has_applied(engine: &dyn Engine) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// Asks to be let into a cluster, again and again, for as long as nobody answers.
+/// Asks to be let into a cluster, again and again, for as long as some address may yet answer.
 ///
 /// # Errors
-/// [`Error::NotAdmitted`] when a node answers that it will not.
+/// [`Error::NotAdmitted`] when a node answers that it will not, or every address is a wrong one.
 async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> Result<(), Error> {
-    let mut turn = 0_usize;
+    let mut addresses: VecDeque<String> = with.join.iter().cloned().collect();
     loop {
-        let address = with.join.get(turn % with.join.len().max(1));
-        let address = address.cloned().unwrap_or_default();
+        let address = addresses.pop_front().unwrap_or_default();
         let candidate = Candidate {
             row: NodeRow {
                 birth: identity.birth,
@@ -292,13 +296,56 @@ async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> R
         let called = with.joining.ask(address.clone(), candidate);
         let reason = match runtime.timeout(JOIN_ANSWER, called).await {
             Some(Ok(joined)) => return identity.accept(joined, &with.book),
-            Some(Err(NotJoined::Ever(message))) => return Err(Error::NotAdmitted { message }),
+            Some(Err(NotJoined::Here(message))) if !addresses.is_empty() => {
+                tracing::warn!("an address is left out: {message}");
+                continue;
+            }
+            Some(Err(NotJoined::Ever(message) | NotJoined::Here(message))) => {
+                return Err(Error::NotAdmitted { message });
+            }
             Some(Err(NotJoined::Yet(reason))) => reason,
-            None => "it does not answer".to_owned(),
+            None => format!("{address} does not answer"),
         };
-        turn += 1;
-        tracing::warn!(address, reason, "cannot join yet, trying again");
+        tracing::warn!(
+            "this node cannot join yet, and keeps trying: {reason}. Check that --join names the \
+             --listen-rpc of a node that runs."
+        );
+        addresses.push_back(address);
         runtime.sleep(JOIN_AGAIN).await;
+    }
+}
+
+/// Compares the node's row with that of its last start, and stores it for the next.
+fn renew_own_row(engine: &dyn Engine, with: &mut Belonging, place: Place) -> Result<(), Error> {
+    let mut rows = with.book.view().nodes.into_iter().map(|status| status.row);
+    let last = match engine.get(Space::Meta, meta::OWN_ROW)? {
+        Some(stored) => Some(decode_row(&stored)?),
+        None => rows.find(|row| row.place == place),
+    };
+    if let Some(last) = last {
+        compare_rows(with, &last);
+    }
+    let mut batch = WriteBatch::default();
+    batch.put(Space::Meta, meta::OWN_ROW, encode_row(&with.row)?);
+    engine.write(batch)
+}
+
+/// Keeps the locality of the last start where none is given, and logs what has changed since then.
+fn compare_rows(with: &mut Belonging, last: &NodeRow) {
+    if with.keeps_locality {
+        with.row.locality.clone_from(&last.locality);
+    }
+    if with.row.locality != last.locality {
+        let (from, to) = (last.locality_text(), with.row.locality_text());
+        tracing::warn!(
+            "the locality of this node changes from \"{from}\" to \"{to}\": replicas may move"
+        );
+    }
+    if with.row.roles != last.roles {
+        let (from, to) = (last.roles, with.row.roles);
+        tracing::warn!(
+            "the roles of this node change from {from} to {to}: give --role {from} to keep them"
+        );
     }
 }
 
@@ -316,7 +363,7 @@ const JOIN_AGAIN: Duration = Duration::from_secs(1);
 pub(super) async fn open(
     path: &Path,
     config: DbConfig,
-    belonging: Option<Belonging>,
+    mut belonging: Option<Belonging>,
 ) -> Result<Arc<Node>, Error> {
     let runtime = Runtime::current()?;
     let path = path.to_path_buf();
@@ -344,7 +391,12 @@ pub(super) async fn open(
             birth: random_id(),
             founder: false,
         },
-        None if with_data(&belonging) => Identity::founding(),
+        None if with_data(&belonging) => {
+            tracing::info!(
+                "this node founds a new cluster: its data directory is empty, and --join is not given"
+            );
+            Identity::founding()
+        }
         None => {
             let message = "no node of it was named (--join HOST:PORT), and a node without the \
                            role data cannot found a cluster of its own";
@@ -353,12 +405,15 @@ pub(super) async fn open(
             });
         }
     };
-    // Before it asks: whoever asks twice is one node.
-    identity.keep(&*engine, None)?;
-    if let Some(with) = &belonging {
+    if let Some(with) = &mut belonging {
         if let Some(stored) = engine.get(Space::Meta, meta::BOOK)? {
             with.book.recall(&stored)?;
         }
+        renew_own_row(&*engine, with, identity.place)?;
+    }
+    // Before it asks: whoever asks twice is one node.
+    identity.keep(&*engine, None)?;
+    if let Some(with) = &belonging {
         with.book.note_seeds(with.join.clone());
         if identity.place == Place::default() || with.rejoin {
             join(&runtime, with, &mut identity).await?;

@@ -248,7 +248,7 @@ impl Node {
         self.sync_engine().await?;
         let beginning = Beginning::Awaits(descriptor.clone());
         if let Some(opened) = open(&self.opening, beginning).await? {
-            tracing::info!(range, %replica, "holds a new replica");
+            tracing::debug!(range, %replica, "holds a new replica");
             self.found_system(&opened);
             self.ranges.insert(opened);
         }
@@ -371,7 +371,7 @@ impl Node {
         self.ranges.remove(range);
         self.destroy_log(range).await?;
         self.clear_store(range).await?;
-        tracing::info!(range, %replica, "holds a replica no more");
+        tracing::debug!(range, %replica, "holds a replica no more");
         Ok(())
     }
 

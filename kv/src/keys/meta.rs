@@ -8,6 +8,7 @@
 //!                       the one that began with the key
 //! s                     identity of the store
 //! n                     the cluster as the node knew it last
+//! o                     the node's own row at its last start
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
@@ -103,6 +104,9 @@ pub const STORE: &[u8] = b"s";
 
 /// The cluster as the node knew it last.
 pub const BOOK: &[u8] = b"n";
+
+/// The node's own row at its last start. Directories of format 1 may lack it.
+pub const OWN_ROW: &[u8] = b"o";
 
 /// Kind of the key of an applied position.
 pub const APPLIED: u8 = b'a';

@@ -165,17 +165,20 @@ fn half_done(range: &RangeReport) -> Option<Step> {
 pub fn stuck(picture: &Picture, wishes: &Wishes, range: &RangeReport) -> Option<String> {
     let plan = Plan::new(picture, wishes);
     let members = Members::of(&plan, range);
-    let needed = members.needed(&plan, range);
-    if needed == 0 {
+    let learners = members.learners.iter();
+    let coming = learners.filter(|learner| !plan.is_bad(range, **learner));
+    let needed = members.needed(&plan, range).saturating_sub(coming.count());
+    if needed == 0 || !range.settled {
         return None;
     }
+    let replicas = if needed == 1 { "replica" } else { "replicas" };
     match plan.candidate(range) {
         Some(_) => None,
         None => {
             let rule = plan.rule(range).and_then(|rule| rule.constraint.as_ref());
             let place = rule.map_or_else(String::new, |place| format!(" of {place}"));
             Some(format!(
-                "range {} needs {needed} more replicas, and no other node{place} can hold one",
+                "range {} needs {needed} more {replicas}, and no other node{place} can hold one",
                 range.descriptor.range
             ))
         }

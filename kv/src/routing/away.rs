@@ -160,6 +160,12 @@ impl AwayRanges {
         by_start.insert(span.start.clone(), Arc::new(AwayRange::new(address)));
     }
 
+    /// All addresses, in key order.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        let by_start = self.by_start.read();
+        by_start.values().map(|away| away.address.clone()).collect()
+    }
+
     /// The range that holds `key`.
     pub(crate) fn at(&self, key: &[u8]) -> Option<Arc<AwayRange>> {
         let by_start = self.by_start.read();

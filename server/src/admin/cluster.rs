@@ -2,21 +2,38 @@
 
 use std::fmt::Write;
 
-use pontoon_kv::Db;
 use pontoon_kv::cluster::{NodeState, NodeStatus, RangeReport, View};
 use pontoon_kv::db::Node;
+use pontoon_kv::keys;
 
+use crate::health::{Diagnosis, Monitor};
 use crate::rpc::{ClassStats, Network};
 
 /// What this node knows of the cluster, and the ranges that it leads.
-pub(crate) fn page(db: &Db) -> String {
-    let node = db.node();
+pub(crate) fn page(monitor: &Monitor) -> String {
+    let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
     format!(
-        "{}\nRanges that {} leads\n\n{}",
-        nodes(&node.view()),
+        "{}\n{}\nRanges that {} leads\n\n{}",
+        diagnosis.lines(),
+        nodes(&diagnosis.view),
         node.id(),
         ranges(&node.report().leads)
     )
+}
+
+/// The reasons for which ranges cannot be mended, a line each: the first few, and the number of the rest.
+pub(crate) fn stuck(reasons: &[(u64, String)]) -> String {
+    const SHOWN: usize = 3;
+    let lines = reasons.iter().take(SHOWN);
+    let mut text: String = lines.map(|(_, why)| format!("stuck: {why}\n")).collect();
+    if reasons.len() > SHOWN {
+        let all = reasons.len();
+        let _ = writeln!(
+            text,
+            "stuck: {all} ranges in all; `pontoon range status N` shows one"
+        );
+    }
+    text
 }
 
 /// The nodes as a table.
@@ -67,7 +84,7 @@ pub(crate) fn ranges(ranges: &[RangeReport]) -> String {
         rows.push(vec![
             range.descriptor.range.to_string(),
             key(&range.descriptor.span.start),
-            key(&range.descriptor.span.end),
+            end(&range.descriptor.span.end),
             range.leader.place.node.to_string(),
             members.collect::<Vec<_>>().join(", "),
             behind.collect::<Vec<_>>().join(", "),
@@ -88,10 +105,6 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
         (NodeState::Active, true, false) if coordinates => "alive, coordinates",
         (NodeState::Active, true, false) => "alive",
     };
-    let locality = row
-        .locality
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"));
     vec![
         row.place.node.to_string(),
         row.rpc.clone(),
@@ -99,10 +112,10 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
         row.roles.to_string(),
         state.to_owned(),
         status.replicas.to_string(),
-        status.leads.to_string(),
+        if status.alive { status.leads } else { 0 }.to_string(),
         format!("{} MiB", usage.data_bytes >> 20),
         format!("{} MiB", usage.free_bytes >> 20),
-        locality.collect::<Vec<_>>().join(","),
+        row.locality_text(),
     ]
 }
 
@@ -181,12 +194,35 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
     ]
 }
 
+/// The same of what this node has found of the cluster's health.
+fn health_figures(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
+    [
+        (
+            "nodes_silent",
+            "Nodes that do not answer this one.",
+            diagnosis.silent.len(),
+        ),
+        (
+            "ranges_unavailable",
+            "Ranges of the cluster in which silent nodes leave no majority.",
+            diagnosis.unavailable.len(),
+        ),
+        (
+            "ranges_underreplicated",
+            "Ranges of the cluster that have a majority, and a vote on a silent node.",
+            diagnosis.degraded,
+        ),
+    ]
+    .map(|(name, help, count)| (name, "gauge", help, count as u64))
+}
+
 /// A figure of one class of messages.
 type Figure = fn(&ClassStats) -> u64;
 
 /// Figures of the cluster in Prometheus' text format.
-pub(crate) fn metrics(db: &Db, network: Option<&Network>, to: &mut String) {
-    for (name, kind, help, value) in figures(db.node()) {
+pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
+    let figures = figures(monitor.db().node()).into_iter();
+    for (name, kind, help, value) in figures.chain(health_figures(&monitor.diagnosis())) {
         let _ = write!(
             to,
             "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} {kind}\npontoon_{name} {value}\n"
@@ -218,6 +254,13 @@ pub(crate) fn metrics(db: &Db, network: Option<&Network>, to: &mut String) {
             let (class, value) = (of.class, value(of));
             let _ = writeln!(to, "pontoon_rpc_{name}_total{{class=\"{class}\"}} {value}");
         }
+    }
+}
+
+fn end(of_range: &[u8]) -> String {
+    match of_range == keys::user_span().end {
+        true => "end".to_owned(),
+        false => key(of_range),
     }
 }
 

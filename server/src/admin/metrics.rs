@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use pontoon_kv::RoomStats;
 use pontoon_sql::room::used_bytes;
@@ -20,6 +20,46 @@ impl Counter {
     /// Its value.
     pub(crate) fn value(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Upper bounds of the buckets of a [`Histogram`], in microseconds.
+const BOUNDS_US: [u64; 12] = [
+    100, 250, 1_000, 2_500, 10_000, 25_000, 100_000, 250_000, 1_000_000, 2_500_000, 10_000_000,
+    60_000_000,
+];
+
+/// How many durations have fallen into each bucket.
+#[derive(Default)]
+pub(crate) struct Histogram {
+    /// The last one has no upper bound.
+    buckets: [Counter; BOUNDS_US.len() + 1],
+    sum_us: AtomicU64,
+}
+
+impl Histogram {
+    /// Counts a duration.
+    pub(crate) fn observe(&self, duration: Duration) {
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let bucket = BOUNDS_US.partition_point(|bound| *bound < micros);
+        self.buckets.get(bucket).inspect(|bucket| bucket.add());
+        self.sum_us.fetch_add(micros, Ordering::Relaxed);
+    }
+
+    fn prometheus(&self, name: &str, help: &str, to: &mut String) {
+        let seconds = |micros: u64| Duration::from_micros(micros).as_secs_f64();
+        let _ = writeln!(
+            to,
+            "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} histogram"
+        );
+        let bounds = BOUNDS_US.iter().map(|bound| seconds(*bound).to_string());
+        let mut count = 0;
+        for (bucket, bound) in self.buckets.iter().zip(bounds.chain(["+Inf".to_owned()])) {
+            count += bucket.value();
+            let _ = writeln!(to, "pontoon_{name}_bucket{{le=\"{bound}\"}} {count}");
+        }
+        let sum = seconds(self.sum_us.load(Ordering::Relaxed));
+        let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {count}");
     }
 }
 
@@ -43,6 +83,8 @@ pub(crate) struct Metrics {
     pub(crate) sessions_started: Counter,
     /// Statements run.
     pub(crate) statements: Counter,
+    /// How long they have taken, up to their last row.
+    pub(crate) statement_times: Histogram,
     /// Errors sent to clients.
     pub(crate) errors: Counter,
 }
@@ -56,6 +98,7 @@ impl Metrics {
             sessions_ended: Counter::default(),
             sessions_started: Counter::default(),
             statements: Counter::default(),
+            statement_times: Histogram::default(),
             errors: Counter::default(),
         }
     }
@@ -147,6 +190,8 @@ impl Metrics {
                 bytes as u64,
             );
         }
+        let (name, help) = ("statement_duration_seconds", "Time that statements take.");
+        self.statement_times.prometheus(name, help, &mut text);
         text
     }
 }
@@ -160,7 +205,21 @@ mod tests {
         let m = Metrics::new();
         m.statements.add();
         m.statements.add();
+        for micros in [1_000, 1_001, 90_000_000] {
+            m.statement_times.observe(Duration::from_micros(micros));
+        }
         let text = m.prometheus(Figures::default());
+        for line in [
+            "bucket{le=\"0.00025\"} 0",
+            "bucket{le=\"0.001\"} 1",
+            "bucket{le=\"60\"} 2",
+            "bucket{le=\"+Inf\"} 3",
+            "sum 90.002001",
+            "count 3",
+        ] {
+            let line = format!("\npontoon_statement_duration_seconds_{line}\n");
+            assert!(text.contains(&line), "{line} in {text}");
+        }
         assert!(text.contains("\npontoon_statements_total 2\n"));
         assert!(text.contains("\npontoon_disk_full 0\n"));
     }

@@ -3,4 +3,5 @@
 pub(crate) mod cluster;
 pub(crate) mod http;
 pub(crate) mod metrics;
+pub(crate) mod pages;
 pub(crate) mod ranges;

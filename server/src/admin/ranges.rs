@@ -6,7 +6,7 @@ use pontoon_kv::cluster::{Overview, RangeReport, ReplicaId};
 use pontoon_kv::{NodeId, Span};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::cluster::{key, table};
+use super::cluster::{key, stuck, table};
 
 /// Characters of a key in a table.
 const KEY_MAX: usize = 40;
@@ -52,8 +52,10 @@ pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -
         let mut ranges = ranges.iter();
         ranges.any(|(range, _)| range.descriptor.range == number)
     };
-    for (_, why) in overview.stuck.iter().filter(|(range, _)| shown(*range)) {
-        let _ = write!(text, "\nstuck: {why}\n");
+    let reasons = overview.stuck.iter().filter(|(range, _)| shown(*range));
+    let reasons: Vec<_> = reasons.cloned().collect();
+    if !reasons.is_empty() {
+        let _ = write!(text, "\n{}", stuck(&reasons));
     }
     text
 }

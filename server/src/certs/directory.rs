@@ -52,7 +52,15 @@ impl CertDir {
     /// # Errors
     /// When files are missing beside it, or do not belong together.
     pub(crate) fn load(&self) -> Result<Option<Held>, String> {
-        if !self.0.join(CERTIFICATE).exists() {
+        let path = self.0.join(CERTIFICATE);
+        let exists = path.try_exists();
+        let hidden = |e| {
+            format!(
+                "cannot read {}: {e}; run as the user that owns it",
+                path.display()
+            )
+        };
+        if !exists.map_err(hidden)? {
             return Ok(None);
         }
         let certificate = self.certificate(CERTIFICATE)?;

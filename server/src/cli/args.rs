@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use pontoon_kv::cluster::Topic;
 
 use super::range_args::RangeCommand;
+use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
 
 /// A PostgreSQL-compatible distributed SQL database.
@@ -111,7 +112,7 @@ pub(crate) struct WatchCommand {
 pub(crate) enum NodeAction {
     /// List the nodes.
     Ls,
-    /// List nodes and ranges, and say what is stuck and why.
+    /// Say how the cluster is and what to do, also without a majority; list nodes and ranges.
     Status,
     /// Print a join token, which lets one new node into the cluster (start it with --join and
     /// --join-token).
@@ -127,29 +128,18 @@ pub(crate) enum NodeAction {
         /// The number of the node, as in `n2`.
         node: String,
     },
-    /// Take back a decommission that is not complete.
+    /// Take back a drain, or a decommission that is not complete.
     Recommission {
         /// The number of the node, as in `n2`.
         node: String,
     },
 }
 
-/// Reads `90s`, `30m`, `1h` or `7d`.
+/// Reads how long a token may be used.
 fn ttl(text: &str) -> Result<Duration, String> {
-    let unit_secs = match text.chars().last() {
-        Some('s') => 1,
-        Some('m') => 60,
-        Some('h') => 3_600,
-        Some('d') => 24 * 3_600,
-        _ => 0,
-    };
-    let number = text.get(..text.len().saturating_sub(1)).unwrap_or_default();
-    let secs = number.parse::<u64>().ok();
-    let secs = secs.and_then(|number| number.checked_mul(unit_secs));
-    match secs {
-        Some(secs) if (1..=TTL_SECS_MAX).contains(&secs) => Ok(Duration::from_secs(secs)),
-        Some(TTL_SECS_MAX..) => Err("no token may be used for more than 30 days".to_owned()),
-        _ => Err("write a number with s, m, h or d, as in 30m or 1h".to_owned()),
+    match duration(text)? {
+        ttl if ttl.as_secs() <= TTL_SECS_MAX => Ok(ttl),
+        _ => Err("no token may be used for more than 30 days".to_owned()),
     }
 }
 
@@ -193,11 +183,11 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise_rpc: Option<String>,
     /// Makes a new node a part of the cluster to which this node belongs (its --listen-rpc); more
-    /// than one may be given. A node that has joined ignores it.
+    /// than one may be given. A node that has joined does not need it.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
     /// What lets a new node into the cluster that it joins: what `pontoon node token` prints there. A
-    /// node that has joined ignores it.
+    /// node that has joined does not need it.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -206,7 +196,7 @@ pub(crate) struct NodeArguments {
     )]
     pub(crate) join_token: Option<String>,
     /// Where the node stands, from the widest place to the narrowest; replicas are spread over
-    /// places.
+    /// places. `none` clears it [default: that of the last start].
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
     pub(crate) locality: Vec<String>,
     /// What the node does: it holds replicas (data), it answers SQL clients (query), or both. A node
@@ -237,22 +227,26 @@ pub(crate) struct NodeArguments {
     pub(crate) max_connections: Option<usize>,
     /// Bytes of the disk that writes leave free [default: 256 MiB or 1 % of the file system, the
     /// larger; at most a quarter of it].
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) disk_reserve_bytes: Option<u64>,
     /// Memory for the columns of tables that were scanned; 0 keeps none [default: 512 MiB].
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) column_cache_bytes: Option<usize>,
     /// Memory for the sorts, joins and groups of all queries; sorts and groups that need more use
     /// the disk [default: 512 MiB].
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
     /// Memory of the whole node from which on statements get no large values any more [default: what
     /// the two above may use and 2 GiB, at most three quarters of the machine].
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) memory_bytes: Option<usize>,
     /// Bytes of the data directory's disk that queries may use at one time [default: 100 GiB].
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) query_disk_bytes: Option<u64>,
+    /// The coordinator removes a node that has been silent for so long and that no range counts on:
+    /// a number with s, m, h or d [default: 7d].
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) forget_dead_after: Option<Duration>,
     /// How log lines look [default: text].
     #[arg(long, value_enum)]
     pub(crate) log_format: Option<LogFormat>,

@@ -1,39 +1,14 @@
 //! Flags over configuration file over defaults.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
-use serde::Deserialize;
 
 use super::args::{LogFormat, NodeArguments, Role};
+use super::config_file::File;
 use crate::certs::JoinToken;
 use crate::node::{FileShares, share_open_files};
-
-/// The configuration file. A name that does not exist is an error, so that a typing mistake is
-/// seen.
-#[derive(Deserialize, Debug, Default)]
-#[serde(deny_unknown_fields)]
-struct File {
-    data_dir: Option<PathBuf>,
-    listen_sql: Option<String>,
-    listen_rpc: Option<String>,
-    listen_admin: Option<String>,
-    advertise_rpc: Option<String>,
-    join: Option<Vec<String>>,
-    join_token: Option<String>,
-    locality: Option<Vec<String>>,
-    role: Option<Vec<Role>>,
-    insecure: Option<bool>,
-    tls_cert: Option<PathBuf>,
-    tls_key: Option<PathBuf>,
-    max_connections: Option<usize>,
-    disk_reserve_bytes: Option<u64>,
-    column_cache_bytes: Option<usize>,
-    query_memory_bytes: Option<usize>,
-    memory_bytes: Option<usize>,
-    query_disk_bytes: Option<u64>,
-    log_format: Option<LogFormat>,
-}
 
 /// How a node stands to others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,8 +36,8 @@ pub(crate) struct NodeConfig {
     pub(crate) advertise_rpc: Option<String>,
     /// Nodes of the cluster that a new node joins.
     pub(crate) join: Vec<String>,
-    /// Where the node stands, from the widest place to the narrowest.
-    pub(crate) locality: Vec<(String, String)>,
+    /// Where the node stands, from the widest place to the narrowest; `None`: as at its last start.
+    pub(crate) locality: Option<Vec<(String, String)>>,
     /// Address of the admin pages, and whether the user chose it.
     pub(crate) listen_admin: (String, bool),
     /// Other machines may connect without a password.
@@ -87,6 +62,8 @@ pub(crate) struct NodeConfig {
     pub(crate) memory_bytes: Option<usize>,
     /// Disk for queries; `None`: the default.
     pub(crate) query_disk_bytes: Option<u64>,
+    /// The coordinator removes a node that has been silent for so long.
+    pub(crate) forget_dead_after: Duration,
     /// How log lines look.
     pub(crate) log_format: LogFormat,
 }
@@ -101,6 +78,7 @@ pub(crate) enum Sessions {
 }
 
 const SESSIONS_MAX_DEFAULT: usize = 20_000;
+const FORGET_DEAD_AFTER_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 impl NodeConfig {
     /// Sessions at one time: what the user wants, within the limit of open files.
@@ -117,13 +95,7 @@ impl NodeConfig {
     pub(crate) fn new(args: &NodeArguments, nodes: usize) -> Result<Self, String> {
         let file = match &args.config {
             None => File::default(),
-            Some(path) => {
-                let shown = path.display();
-                let text = std::fs::read_to_string(path)
-                    .map_err(|e| format!("cannot read the configuration file {shown}: {e}"))?;
-                toml::from_str(&text)
-                    .map_err(|e| format!("the configuration file {shown} is not valid: {e}"))?
-            }
+            Some(path) => File::read(path)?,
         };
         let or = |flag: &Option<String>, file: Option<String>, default: &str| {
             let chosen = flag.clone().or(file);
@@ -167,16 +139,7 @@ impl NodeConfig {
                 "a join token is for nodes without --insecure: leave out one of the two".to_owned(),
             );
         }
-        let locality = or_file(&args.locality, file.locality);
-        let locality = locality.iter().map(|place| match place.split_once('=') {
-            Some((key, value)) if !key.is_empty() && !value.is_empty() => {
-                Ok((key.to_owned(), value.to_owned()))
-            }
-            _ => Err(format!(
-                "the locality {place:?} is not of the form key=value, as in region=eu,zone=a"
-            )),
-        });
-        let locality: Vec<_> = locality.collect::<Result<_, _>>()?;
+        let forget_dead_after = args.forget_dead_after.or(file.forget_dead_after);
         Ok(Self {
             data_dir: args.data_dir.clone().or(file.data_dir),
             roles,
@@ -184,7 +147,7 @@ impl NodeConfig {
             listen_rpc: or(&args.listen_rpc, file.listen_rpc, "127.0.0.1:26257"),
             advertise_rpc: args.advertise_rpc.clone().or(file.advertise_rpc),
             join,
-            locality,
+            locality: locality(&or_file(&args.locality, file.locality))?,
             listen_admin: or(&args.listen_admin, file.listen_admin, "127.0.0.1:8080"),
             insecure,
             peers: if insecure {
@@ -204,8 +167,26 @@ impl NodeConfig {
             query_memory_bytes: args.query_memory_bytes.or(file.query_memory_bytes),
             memory_bytes: args.memory_bytes.or(file.memory_bytes),
             query_disk_bytes: args.query_disk_bytes.or(file.query_disk_bytes),
+            forget_dead_after: forget_dead_after.unwrap_or(FORGET_DEAD_AFTER_DEFAULT),
             log_format: args.log_format.or(file.log_format).unwrap_or_default(),
         })
+    }
+}
+
+/// Reads `key=value` pairs, or `none`.
+fn locality(given: &[String]) -> Result<Option<Vec<(String, String)>>, String> {
+    let pair = |place: &String| match place.split_once('=') {
+        Some((key, value)) if !key.is_empty() && !value.is_empty() => {
+            Ok((key.to_owned(), value.to_owned()))
+        }
+        _ => Err(format!(
+            "the locality {place:?} is not of the form key=value, as in region=eu,zone=a"
+        )),
+    };
+    match given {
+        [] => Ok(None),
+        [only] if only == "none" => Ok(Some(Vec::new())),
+        _ => given.iter().map(pair).collect::<Result<_, _>>().map(Some),
     }
 }
 

@@ -9,15 +9,21 @@ use pontoon_kv::cluster::{Answer, Book, Call, Overview};
 use pontoon_kv::range::Refusal;
 use pontoon_kv::routing::{PeerError, Peers, Whom};
 use pontoon_kv::{Error, NodeId};
+use tokio::time::{sleep, timeout};
 
 use super::args::ContactArguments;
 use crate::certs::{CertDir, Credentials, Held, Keyring};
+use crate::health::Diagnosis;
 use crate::node::Failure;
-use crate::rpc::{Identity, Network, Operated, Operation};
+use crate::rpc::{Identity, Network, Operated, Operation, wrong_address};
 
 /// How long a node may take to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
-/// And a statement.
+/// And to give its diagnosis, which it has in memory.
+const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(3);
+/// The pause before a node without a coordinator is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// How long a statement may take.
 const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
 /// How often the progress of what takes time is looked at.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(1_000);
@@ -91,18 +97,60 @@ impl Contact {
 
     /// Asks the node that was named.
     pub(super) async fn ask(&self, call: Call) -> Result<Answer, Failure> {
-        let failed = |reason: String| {
-            Failure::Usage(format!(
-                "cannot ask the node at {}: {reason}\n\
-                 Give the --listen-rpc of a node that runs: --host HOST:PORT",
-                self.host
-            ))
+        self.ask_at(&self.host, call).await
+    }
+
+    /// Asks the node at an address; again while the cluster elects a coordinator.
+    pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<Answer, Failure> {
+        let asking = async {
+            loop {
+                let whom = Whom::Address(address.to_owned());
+                match self.network.call(whom, call.clone()).await {
+                    Err(PeerError::Refused(Refusal::Elsewhere(_))) => sleep(ASK_AGAIN).await,
+                    answer => return answer,
+                }
+            }
         };
-        let called = self.network.call(Whom::Address(self.host.clone()), call);
-        match tokio::time::timeout(ANSWER_TIME_MAX, called).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(failed(error.to_string())),
-            Err(_) => Err(failed("it does not answer".to_owned())),
+        let answer = self.with_majority(timeout(ANSWER_TIME_MAX, asking)).await?;
+        Err(Failure::Usage(match answer {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => message,
+            Ok(Err(PeerError::Unreachable { reason })) => {
+                let reason = wrong_address(address)
+                    .await
+                    .map_or(reason, |wrong| format!("{address}: {wrong}"));
+                format!(
+                    "cannot reach the node at {reason}\n\
+                     Give the --listen-rpc of a node that runs: --host HOST:PORT"
+                )
+            }
+            Ok(Err(error)) => format!("the node at {address} fails: {error}"),
+            Err(_) => format!("the node at {address} does not answer in time"),
+        }))
+    }
+
+    /// What the named node knows of the cluster's health by itself; `None` if it does not say.
+    pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
+        let asked = self.network.operate(self.host.clone(), Operation::Diagnose);
+        match timeout(DIAGNOSIS_TIME_MAX, asked).await {
+            Ok(Ok(Operated::Diagnosed(diagnosis))) => Some(*diagnosis),
+            _ => None,
+        }
+    }
+
+    /// Waits for `work`, unless the named node finds that the cluster has lost its majority.
+    async fn with_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        let lost = async {
+            loop {
+                sleep(LOOK_EVERY).await;
+                if let Some(found) = self.diagnosis().await.filter(Diagnosis::stops_everything) {
+                    return Failure::NoMajority(Box::new(found));
+                }
+            }
+        };
+        tokio::select! {
+            done = work => Ok(done),
+            failure = lost => Err(failure),
         }
     }
 
@@ -118,7 +166,10 @@ impl Contact {
         let row = rows.find(|row| row.place.node == coordinator);
         let address = row.map_or_else(|| self.host.clone(), |row| row.rpc.clone());
         let called = self.network.call(Whom::Address(address.clone()), call);
-        let reason = match tokio::time::timeout(STATEMENT_TIME_MAX, called).await {
+        let reason = match self
+            .with_majority(timeout(STATEMENT_TIME_MAX, called))
+            .await?
+        {
             Ok(Ok(answer)) => return Ok(Some(answer)),
             Ok(Err(PeerError::Refused(Refusal::Elsewhere(_)))) => return Ok(None),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => {
@@ -139,14 +190,17 @@ impl Contact {
         patience: Duration,
     ) -> Result<Operated, String> {
         let asked = self.network.operate(self.host.clone(), operation);
-        let answer = tokio::time::timeout(patience, asked).await;
+        let answer = timeout(patience, asked).await;
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
     }
 
     /// Has the node that was named run a statement about ranges, and prints what that tells.
     pub(super) async fn reshape(&self, statement: String) -> Result<(), Failure> {
         let operation = Operation::Reshape(statement);
-        match self.operate(operation, STATEMENT_TIME_MAX).await {
+        match self
+            .with_majority(self.operate(operation, STATEMENT_TIME_MAX))
+            .await?
+        {
             Ok(Operated::Reshaped(notices)) => {
                 notices
                     .iter()

@@ -3,12 +3,15 @@
 
 mod args;
 mod config;
+mod config_file;
 mod contact;
 mod demo;
+mod log;
 mod nodes;
 mod range_args;
 mod ranges;
 mod run;
+mod units;
 mod verify;
 mod watch;
 

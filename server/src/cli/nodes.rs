@@ -8,7 +8,6 @@ use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
 use super::contact::{Contact, LOOK_EVERY, block_on, number, say};
-use super::ranges::gaps;
 use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
@@ -21,20 +20,14 @@ pub(super) fn run(command: &NodeCommand) -> Result<(), Failure> {
 async fn execute(command: &NodeCommand) -> Result<(), Failure> {
     let asked = Contact::new(&command.contact)?;
     match &command.what {
-        NodeAction::Ls => {
-            let overview = asked.look().await?;
-            say(&cluster::nodes(&overview.view));
-        }
-        NodeAction::Status => {
-            let overview = asked.look().await?;
-            say(&cluster::nodes(&overview.view));
-            say("\n");
-            say(&cluster::ranges(&overview.ranges));
-            say(&cluster::given_up(&overview.view));
-            for (_, stuck) in &overview.stuck {
-                say(&format!("\nstuck: {stuck}\n"));
+        NodeAction::Ls => match asked.look().await {
+            Err(Failure::NoMajority(found)) => {
+                say(&cluster::nodes(&found.view));
+                return Err(Failure::NoMajority(found));
             }
-        }
+            overview => say(&cluster::nodes(&overview?.view)),
+        },
+        NodeAction::Status => asked.status().await?,
         NodeAction::Token { ttl } => asked.token(*ttl).await?,
         NodeAction::Drain => match asked.ask(Call::Drain).await? {
             Answer::Drained(0) => say("the node leads nothing any more\n"),
@@ -44,17 +37,67 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
             _ => return Err(asked.odd()),
         },
         NodeAction::Decommission { node } => asked.decommission(number(node)?).await?,
-        NodeAction::Recommission { node } => {
-            let node = number(node)?;
-            let state = NodeState::Active;
-            asked.ask(Call::Want { node, state }).await?;
-            say(&format!("{node} takes replicas again\n"));
-        }
+        NodeAction::Recommission { node } => asked.recommission(number(node)?).await?,
     }
     Ok(())
 }
 
 impl Contact {
+    /// Prints the named node's diagnosis, the nodes and, if there is a coordinator, the ranges.
+    async fn status(&self) -> Result<(), Failure> {
+        let overview = match self.look().await {
+            Err(Failure::NoMajority(found)) => {
+                say(&format!(
+                    "{}\n{}",
+                    found.lines(),
+                    cluster::nodes(&found.view)
+                ));
+                let ranges = found.unavailable.iter().map(|(range, _)| range.to_string());
+                let ranges: Vec<String> = ranges.collect();
+                say(&format!(
+                    "\nranges without a majority: {}\n",
+                    ranges.join(", ")
+                ));
+                let message = format!("this is what {} knows without a majority", found.node);
+                return Err(Failure::Usage(message));
+            }
+            overview => overview?,
+        };
+        let mut view = overview.view;
+        if let Some(found) = self.diagnosis().await {
+            say(&format!("{}\n", found.lines()));
+            // A new coordinator takes all nodes for alive at first.
+            for status in &mut view.nodes {
+                status.alive &= !found.silent.contains_key(&status.row.place.node);
+            }
+        }
+        say(&format!(
+            "{}\n{}",
+            cluster::nodes(&view),
+            cluster::ranges(&overview.ranges)
+        ));
+        say(&cluster::given_up(&view));
+        if !overview.stuck.is_empty() {
+            say(&format!("\n{}", cluster::stuck(&overview.stuck)));
+        }
+        Ok(())
+    }
+
+    /// Takes back a decommission and a drain.
+    async fn recommission(&self, node: NodeId) -> Result<(), Failure> {
+        let state = NodeState::Active;
+        self.ask(Call::Want { node, state }).await?;
+        // Only the node itself knows that it was drained.
+        let mut statuses = self.look().await?.view.nodes.into_iter();
+        let drained = statuses.find(|of| of.row.place.node == node && of.alive && of.stopping);
+        if let Some(status) = drained {
+            self.ask_at(&status.row.rpc, Call::Want { node, state })
+                .await?;
+        }
+        say(&format!("{node} takes replicas again\n"));
+        Ok(())
+    }
+
     /// Has the cluster keep a token, and prints it. Its secret is drawn here and goes nowhere else.
     async fn token(&self, ttl: Duration) -> Result<(), Failure> {
         let held = self.held.as_ref().ok_or_else(|| {
@@ -86,7 +129,7 @@ impl Contact {
             let known = |status: &&NodeStatus| status.row.place.node == node;
             // It was there a moment ago. A new coordinator does not know all nodes and ranges at once;
             // before it does, no node is taken for empty.
-            let is_whole = gaps(&overview).is_empty();
+            let is_whole = overview.gaps().is_empty();
             let status = overview.view.nodes.iter().find(known);
             let Some(status) = status.filter(|_| is_whole) else {
                 let now = "not all nodes and ranges have been heard of yet\n";
@@ -97,20 +140,20 @@ impl Contact {
                 tokio::time::sleep(LOOK_EVERY).await;
                 continue;
             };
-            let member = overview.ranges.iter().filter(|range| {
-                let mut places = range.membership.members.values();
-                places.any(|place| place.node == node)
-            });
-            let member = member.count();
-            if status.replicas == 0 && member == 0 {
+            let member = overview.memberships_of(node);
+            // A silent node cannot close its replicas, and no range counts on them.
+            if member == 0 && (status.replicas == 0 || !status.alive) {
                 break;
             }
             let mut now = format!(
                 "{node} holds {} replicas, is a member of {member} ranges and leads {}\n",
                 status.replicas, status.leads
             );
-            for (_, stuck) in &overview.stuck {
-                now.push_str(&format!("stuck: {stuck}\n"));
+            if !overview.stuck.is_empty() {
+                now.push_str(&cluster::stuck(&overview.stuck));
+                now.push_str(&format!(
+                    "Add a node that can hold them, or take this back: pontoon node recommission {node}\n"
+                ));
             }
             if now != said {
                 say(&now);
@@ -121,7 +164,7 @@ impl Contact {
         let state = NodeState::Gone;
         self.ask(Call::Want { node, state }).await?;
         say(&format!(
-            "{node} has left the cluster for good; it can be stopped, and its directory removed\n"
+            "{node} has left the cluster for good; its process ends, and its directory can be removed\n"
         ));
         Ok(())
     }

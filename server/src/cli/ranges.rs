@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use pontoon_kv::cluster::{Answer, Call, Overview, RangeReport, RangeWish, Wanted};
-use pontoon_kv::{NodeId, Span, keys, placement};
+use pontoon_kv::{NodeId, Span, placement};
 use pontoon_sql::pg_catalog::NamedSpan;
 
 use super::contact::{Contact, LOOK_EVERY, block_on, number, say};
@@ -86,27 +86,6 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
     })
 }
 
-/// The keys of which nobody reports a range.
-pub(super) fn gaps(overview: &Overview) -> Vec<Span> {
-    let mut gaps = Vec::new();
-    let mut from = keys::system_span().start;
-    for range in &overview.ranges {
-        let Span { start, end } = &range.descriptor.span;
-        if from < *start {
-            gaps.push(Span {
-                start: from.clone(),
-                end: start.clone(),
-            });
-        }
-        from = from.max(end.clone());
-    }
-    let end = keys::user_span().end;
-    if from < end {
-        gaps.push(Span { start: from, end });
-    }
-    gaps
-}
-
 impl Contact {
     /// How people read spans; without the names of tables where the node cannot say them.
     async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
@@ -123,7 +102,7 @@ impl Contact {
     pub(super) async fn look_at_ranges(&self) -> Result<Overview, Failure> {
         for _ in 1..LOOKS_MAX {
             let overview = self.look().await?;
-            if gaps(&overview).is_empty() {
+            if overview.gaps().is_empty() {
                 return Ok(overview);
             }
             tokio::time::sleep(LOOK_AGAIN).await;
@@ -133,7 +112,7 @@ impl Contact {
 
     async fn list_ranges(&self, table: Option<&str>) -> Result<(), Failure> {
         let overview = self.look_at_ranges().await?;
-        let gaps = gaps(&overview);
+        let gaps = overview.gaps();
         let spans = overview.ranges.iter();
         let spans = spans.map(|range| range.descriptor.span.clone());
         let (mut named, unknown) = self.names(spans.chain(gaps).collect()).await;

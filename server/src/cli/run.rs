@@ -1,17 +1,15 @@
 //! From the command line to a running node, and to the exit code.
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
 use futures::future::try_join_all;
 use pontoon_kv::cluster::Roles;
-use tracing_subscriber::EnvFilter;
 
-use super::args::{Arguments, Command, LogFormat};
+use super::args::{Arguments, Command};
 use super::config::{NodeConfig, PeerMode};
-use super::{demo, nodes, ranges, verify, watch};
+use super::{demo, log, nodes, ranges, verify, watch};
 use crate::allocator;
 use crate::node::{Bound, Failure, Node};
 
@@ -45,7 +43,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         ));
     }
     allocator::prepare();
-    logging(config.log_format, is_demo);
+    log::start(config.log_format, is_demo);
     let data_dir = match (&config.data_dir, is_demo) {
         (Some(dir), _) => dir.clone(),
         (None, true) => demo_dir()?,
@@ -98,6 +96,7 @@ async fn serve(
         demo::greet(&node, &others, data_dir, &config);
     }
     tracing::info!(
+        node = %node.id(),
         sql = node.sql_address().map(tracing::field::display),
         admin = %node.admin_address(),
         data_dir = %data_dir.display(),
@@ -105,29 +104,6 @@ async fn serve(
         "ready"
     );
     node.run_until_signal(others).await
-}
-
-fn logging(format: LogFormat, quiet: bool) {
-    // The libraries tell at their INFO level what is of interest to their developers only, and
-    // openraft warns of each message that did not reach a node which is down.
-    let default = if quiet {
-        "warn,openraft=error"
-    } else {
-        "info,openraft=error,fjall=warn,lsm_tree=warn"
-    };
-    let filter = EnvFilter::try_from_env("PONTOON_LOG").unwrap_or_else(|_| EnvFilter::new(default));
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr);
-    match format {
-        LogFormat::Text => {
-            builder
-                .with_target(false)
-                .with_ansi(std::io::stderr().is_terminal())
-                .init();
-        }
-        LogFormat::Json => builder.json().init(),
-    }
 }
 
 /// The per-user directory of the demo.

@@ -52,7 +52,7 @@ impl Bound {
                     None => String::new(),
                 },
                 admin: address(&admin)?.to_string(),
-                locality: config.locality.clone(),
+                locality: config.locality.clone().unwrap_or_default(),
                 roles: config.roles,
                 version: VERSION.to_owned(),
                 ..NodeRow::default()

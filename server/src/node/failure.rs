@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
+use pontoon_kv::NodeId;
 use pontoon_sql::SqlError;
+
+use crate::health::Diagnosis;
 
 /// A reason to end the process with an error.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +39,28 @@ pub(crate) enum Failure {
     /// The cluster does not let the node in.
     #[error("cannot join the cluster: {0}")]
     Join(String),
+    /// The directory is of another cluster than the one that the node is told to join.
+    #[error(
+        "the data directory {} belongs to another cluster than {other}\n\
+         To join, start with an empty directory; move this one aside if its data matters. To go on \
+         with the cluster of this directory, leave out --join.",
+        path.display()
+    )]
+    Foreign {
+        /// The data directory.
+        path: PathBuf,
+        /// What names the other cluster.
+        other: String,
+    },
+    /// The node was decommissioned.
+    #[error(
+        "{0} has left the cluster for good, and its data directory is of no use any more\n\
+         To add this machine again, start with an empty directory and --join."
+    )]
+    Removed(NodeId),
+    /// A command needs a majority that the cluster does not have.
+    #[error("{}", .0.lines().trim_end())]
+    NoMajority(Box<Diagnosis>),
     /// The store does not open.
     #[error("cannot open the store in {}: {source}", path.display())]
     Store {

@@ -10,7 +10,7 @@ use pontoon_kv::routing::{PeerError, Peers, Whom};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::certs::{CertDir, Credentials, Held, JoinToken, Keyring, Pin, SigningRequest};
-use crate::rpc::{Identity, Network};
+use crate::rpc::{Identity, Network, wrong_address};
 
 /// What a node is told whose token is of no use.
 const GET_ANOTHER: &str =
@@ -25,12 +25,13 @@ impl Joining for Insecurely {
         address: String,
         candidate: Candidate,
     ) -> BoxFuture<'static, Result<Joined, NotJoined>> {
-        let called = self.0.call(Whom::Address(address), Call::Join(candidate));
+        let network = self.0.clone();
         async move {
-            match called.await {
+            let whom = Whom::Address(address.clone());
+            match network.call(whom, Call::Join(candidate)).await {
                 Ok(Answer::Joined(joined)) => Ok(joined),
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Ever(denial.to_string())),
-                other => Err(not_yet(other)),
+                other => Err(not_joined(&network, address, other).await),
             }
         }
         .boxed()
@@ -67,7 +68,7 @@ impl Joining for ByToken {
                 secret: Secret(Bytes::copy_from_slice(token.secret())),
                 request,
             };
-            match network.call(Whom::Address(address), call).await {
+            match network.call(Whom::Address(address.clone()), call).await {
                 Ok(Answer::Certified {
                     joined,
                     certificate,
@@ -89,7 +90,7 @@ impl Joining for ByToken {
                          --join, or {GET_ANOTHER}"
                     )))
                 }
-                other => Err(not_yet(other)),
+                other => Err(not_joined(&network, address, other).await),
             }
         }
         .boxed()
@@ -122,9 +123,24 @@ fn keep(
     Ok(())
 }
 
-fn not_yet(answer: Result<Answer, PeerError>) -> NotJoined {
-    NotJoined::Yet(match answer {
-        Ok(_) => "it gives an odd answer".to_owned(),
-        Err(error) => error.to_string(),
-    })
+/// Why there was no answer at an address, and whether one may yet come.
+async fn not_joined(
+    network: &Network,
+    address: String,
+    answer: Result<Answer, PeerError>,
+) -> NotJoined {
+    let reason = match answer {
+        Ok(_) => return NotJoined::Yet(format!("{address} gives an odd answer")),
+        Err(PeerError::Unreachable { reason }) => reason,
+        Err(error) => return NotJoined::Yet(format!("{address}: {error}")),
+    };
+    if network.obstacle(Whom::Address(address.clone())).is_some() {
+        return NotJoined::Here(reason);
+    }
+    match wrong_address(&address).await {
+        Some(wrong) => NotJoined::Here(format!(
+            "--join {address} does not name the --listen-rpc of a node: {wrong}"
+        )),
+        None => NotJoined::Yet(reason),
+    }
 }

@@ -1,20 +1,20 @@
 //! The node among others: what it says to them, and what it answers.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use pontoon_kv::cluster::{
     Answer, Book, Call, Candidate, Denial, Joined, Joining, NodeRow, NotJoined, Topic, Watched,
 };
 use pontoon_kv::db::Belonging;
 use pontoon_kv::range::Refusal as CallRefusal;
+use pontoon_kv::routing::{Peers as _, Whom};
 use pontoon_kv::{Db, Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
-use pontoon_sql::session::Engine;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -22,7 +22,11 @@ use super::Failure;
 use super::joining::{ByToken, Insecurely};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::cli::{NodeConfig, PeerMode};
-use crate::rpc::{self, Handler, Identity, Network, Operated, Operation};
+use crate::health::{EngineSlot, Monitor};
+use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operated, Operation};
+
+/// How long a node at `--join` may take to show which cluster it belongs to.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// What a node has to do with others, before it knows who it is.
 pub(super) struct Peers {
@@ -31,6 +35,7 @@ pub(super) struct Peers {
     network: Network,
     book: Arc<Book>,
     row: NodeRow,
+    keeps_locality: bool,
     join: Vec<String>,
     certificates: Option<Certificates>,
     joining: Arc<dyn Joining>,
@@ -63,7 +68,7 @@ impl Peers {
         let (book, identity) = (Arc::default(), Arc::new(identity));
         let network = Network::new(Arc::clone(&book), Arc::clone(&identity));
         let (joining, rejoin) = match &certificates {
-            Some(certificates) => certificates.joining(config)?,
+            Some(certificates) => certificates.joining(config, data_dir)?,
             None => (Arc::new(Insecurely(network.clone())) as _, false),
         };
         Ok(Self {
@@ -72,6 +77,7 @@ impl Peers {
             identity,
             book,
             row,
+            keeps_locality: config.locality.is_none(),
             join: config.join.clone(),
             certificates,
             joining,
@@ -89,6 +95,7 @@ impl Peers {
         let identity = Arc::clone(&self.identity);
         Belonging {
             row: self.row.clone(),
+            keeps_locality: self.keeps_locality,
             join: self.join.clone(),
             rejoin: self.rejoin,
             joining: Arc::clone(&self.joining),
@@ -97,6 +104,44 @@ impl Peers {
             book: Arc::clone(&self.book),
             identify: Arc::new(move |cluster, node| identity.set(cluster, node)),
         }
+    }
+
+    /// Refuses a directory of another cluster than the one at `--join`. Addresses of known members are
+    /// not asked, and one that does not answer in time decides nothing.
+    ///
+    /// # Errors
+    /// [`Failure::Foreign`].
+    pub(super) async fn check_cluster(&self, data_dir: &Path) -> Result<(), Failure> {
+        let members = self.book.view().nodes;
+        let is_member = |address: &String| members.iter().any(|known| known.row.rpc == *address);
+        if self.join.is_empty() || self.join.iter().any(is_member) {
+            return Ok(());
+        }
+        let asked = self.join.iter().map(|address| {
+            let call = Call::OpenTxns(Vec::new());
+            let called = self.network.call(Whom::Address(address.clone()), call);
+            tokio::time::timeout(CHECK_TIME_MAX, called)
+        });
+        let answers = join_all(asked).await;
+        if answers.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
+            return Ok(());
+        }
+        let is_foreign = |address: &&String| {
+            self.network.obstacle(Whom::Address((*address).clone())) == Some(Obstacle::Foreign)
+        };
+        if let Some(address) = self.join.iter().find(is_foreign) {
+            return Err(Failure::Foreign {
+                path: data_dir.to_path_buf(),
+                other: format!("the node at {address}"),
+            });
+        }
+        if members.len() <= 1 {
+            tracing::warn!(
+                "--join has no effect: the data directory holds a cluster of its own. To join, start \
+                 with an empty directory."
+            );
+        }
+        Ok(())
     }
 
     /// Sees to it that the node has a certificate to show, now and later.
@@ -127,17 +172,16 @@ impl Peers {
     }
 
     /// Answers other nodes from now on, until shutdown.
-    ///
-    /// The SQL layer is put into what this returns when it is there: it needs other nodes to open.
     pub(super) fn serve(
         self,
-        db: &Db,
+        monitor: &Arc<Monitor>,
+        engine: &EngineSlot,
         shutdown: watch::Receiver<bool>,
-    ) -> Arc<OnceLock<Weak<Engine>>> {
-        let engine = Arc::new(OnceLock::new());
+    ) {
         let handler = Arc::new(Answers {
-            db: db.clone(),
-            engine: Arc::clone(&engine),
+            db: monitor.db().clone(),
+            monitor: Arc::clone(monitor),
+            engine: Arc::clone(engine),
             secure: self.certificates.is_some(),
         });
         let serving = rpc::serve(self.listener, handler, self.network, shutdown);
@@ -146,7 +190,6 @@ impl Peers {
                 tracing::error!(%error, "other nodes cannot be answered");
             }
         });
-        engine
     }
 }
 
@@ -166,8 +209,21 @@ impl Certificates {
 
     /// How the node asks to be let in, and whether it does so though it has a number: its
     /// certificate is lost or has expired, and it was given a token for another.
-    fn joining(&self, config: &NodeConfig) -> Result<(Arc<dyn Joining>, bool), Failure> {
+    fn joining(
+        &self,
+        config: &NodeConfig,
+        data_dir: &Path,
+    ) -> Result<(Arc<dyn Joining>, bool), Failure> {
         let held = self.keyring.held();
+        if let (Some(token), Some(held)) = (&config.join_token, &held)
+            && !config.join.is_empty()
+            && !token.is_of(held.authority())
+        {
+            return Err(Failure::Foreign {
+                path: data_dir.to_path_buf(),
+                other: "the join token".to_owned(),
+            });
+        }
         let valid = held.is_some_and(|held| !held.expires_within(Duration::ZERO));
         match &config.join_token {
             Some(token) if !config.join.is_empty() => {
@@ -209,7 +265,8 @@ impl Joining for Nobody {
 /// Brings what others say to the store.
 struct Answers {
     db: Db,
-    engine: Arc<OnceLock<Weak<Engine>>>,
+    monitor: Arc<Monitor>,
+    engine: EngineSlot,
     /// Nodes have certificates.
     secure: bool,
 }
@@ -271,13 +328,15 @@ impl Handler for Answers {
 
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<Operated, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
+        let engine = engine.ok_or("it does not run statements at this moment");
+        let monitor = Arc::clone(&self.monitor);
         async move {
-            let engine = engine.ok_or("it does not run statements at this moment")?;
             match operation {
-                Operation::Name(spans) => engine.name_spans(&spans).await.map(Operated::Named),
+                Operation::Name(spans) => engine?.name_spans(&spans).await.map(Operated::Named),
                 Operation::Reshape(statement) => {
-                    engine.reshape(&statement).await.map(Operated::Reshaped)
+                    engine?.reshape(&statement).await.map(Operated::Reshaped)
                 }
+                Operation::Diagnose => Ok(Operated::Diagnosed(Box::new(monitor.diagnosis()))),
             }
         }
         .boxed()

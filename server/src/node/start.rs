@@ -1,7 +1,8 @@
 //! Start-up and shutdown of a node, in order.
 //!
 //! Start: data directory, listeners (so that a taken port is known before any recovery), store,
-//! SQL engine; only then are connections served. Shutdown: no new connections, sessions end with
+//! SQL engine; until then pages and clients are told what the node waits for.
+//! Shutdown: no new connections, sessions end with
 //! `57P01`, the store makes its data durable, the directory is released.
 
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use pontoon_kv::storage::FjallConfig;
-use pontoon_kv::{Db, DbConfig};
+use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::session::{Engine, EngineConfig};
 use pontoon_sql::{SqlError, SqlState, room};
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,9 +24,13 @@ use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::memory;
 use super::peers::Peers;
-use crate::admin::http::{self, NodeFacts};
-use crate::admin::metrics::{Figures, Metrics};
+use super::phase::Phase;
+use crate::admin::http;
+use crate::admin::metrics::Metrics;
+use crate::admin::pages::NodeFacts;
 use crate::cli::{NodeConfig, Sessions};
+use crate::health::{EngineSlot, Monitor};
+use crate::pgwire::starting::refuse_all;
 use crate::pgwire::tls;
 
 /// Sessions that have not ended by then are left behind, and so is a store.
@@ -34,7 +39,7 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(10);
 /// A node that serves.
 pub(crate) struct Node {
     engine: Arc<Engine>,
-    db: Db,
+    monitor: Arc<Monitor>,
     /// `None`: it answers none.
     clients: Option<Clients>,
     admin_address: SocketAddr,
@@ -69,63 +74,36 @@ impl Node {
             warn_of_limits(config, address(sql)?);
         }
 
-        let store_fail = |source| match source {
-            pontoon_kv::Error::NotAdmitted { message } => Failure::Join(message),
-            source => Failure::Store {
-                path: data_dir.to_path_buf(),
-                source,
-            },
-        };
         let (shutdown, watched) = watch::channel(false);
         let (shutdown_peers, peers_watched) = watch::channel(false);
+        let (phase, phases) = watch::channel(Phase::Opening(config.join.clone()));
+        tokio::spawn(http::serve(admin, phases.clone(), watched.clone()));
         let network = peers.as_ref().map(Peers::network);
-        let opened = open_store(config, data_dir, peers.as_ref()).await;
-        let db = opened.map_err(store_fail)?;
-        if let Some(peers) = &peers {
-            peers.certify(&db, watched.clone()).await?;
-        }
-        let answering = peers.map(|peers| peers.serve(&db, peers_watched));
-        let defaults = EngineConfig::default();
-        let engine_config = EngineConfig {
-            columns_bytes: config.column_cache_bytes.unwrap_or(defaults.columns_bytes),
-            memory_bytes: config.query_memory_bytes.unwrap_or(defaults.memory_bytes),
-            disk_bytes: config.query_disk_bytes.unwrap_or(defaults.disk_bytes),
+        let opening = open(config, data_dir, peers, &phase, [&watched, &peers_watched]);
+        let (monitor, engine) = match &sql {
+            None => opening.await?,
+            Some(sql) => {
+                let detail = || phases.borrow().detail();
+                tokio::select! {
+                    opened = opening => opened?,
+                    never = refuse_all(sql, tls.as_ref(), config.insecure, detail) => match never {},
+                }
+            }
         };
-        let memory_max = config.memory_bytes;
-        room::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
-        let engine = open_engine(&db, engine_config)
-            .await
-            .map_err(|source| Failure::Catalog {
-                path: data_dir.to_path_buf(),
-                source,
-            })?;
-        if let (Some(network), Some(answering)) = (&network, answering) {
-            engine.meet(Arc::new(network.clone()));
-            // Set once.
-            let _ = answering.set(Arc::downgrade(&engine));
-        }
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, watched.clone());
         let clients = sql.map(serve).transpose()?;
-        let facts = NodeFacts {
+        phase.send_replace(Phase::Serving(Arc::new(NodeFacts {
             sql_address: clients.as_ref().map(Clients::address),
             data_dir: data_dir.display().to_string(),
-            db: db.clone(),
+            monitor: Arc::clone(&monitor),
+            engine: Arc::downgrade(&engine),
+            metrics,
             network,
-        };
-        let gauge = {
-            let (db, engine) = (db.clone(), Arc::downgrade(&engine));
-            move || Figures {
-                room: db.room(),
-                column_cache_bytes: engine
-                    .upgrade()
-                    .map_or(0, |engine| engine.column_cache_bytes()),
-            }
-        };
-        tokio::spawn(http::serve(admin, metrics, Arc::new(gauge), facts, watched));
+        })));
         Ok(Self {
             engine,
-            db,
+            monitor,
             clients,
             admin_address,
             rpc_address,
@@ -133,6 +111,11 @@ impl Node {
             shutdown_peers,
             _data_dir: taken,
         })
+    }
+
+    /// Its number in the cluster.
+    pub(crate) fn id(&self) -> NodeId {
+        self.monitor.db().node().id()
     }
 
     /// For sessions within the process.
@@ -155,16 +138,20 @@ impl Node {
         self.rpc_address
     }
 
-    /// Serves until SIGTERM or SIGINT, then shuts down, together with `others` in this process.
+    /// Serves until SIGTERM, SIGINT or its removal from the cluster, then shuts down, together with
+    /// `others` in this process.
     pub(crate) async fn run_until_signal(self, others: Vec<Self>) -> Result<(), Failure> {
         let no_signals = |e| Failure::Usage(format!("cannot wait for signals: {e}"));
         let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
-        let name = tokio::select! {
-            _ = terminate.recv() => "SIGTERM",
-            _ = interrupt.recv() => "SIGINT",
-        };
-        tracing::info!(signal = name, "shutting down");
+        tokio::select! {
+            _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
+            _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
+            () = self.monitor.removed(), if others.is_empty() => tracing::info!(
+                "shutting down: {} has left the cluster for good, and its data directory can be removed",
+                self.id()
+            ),
+        }
         let stopped = async {
             // When all of them go there is nobody to hand anything over to.
             let drain = others.is_empty();
@@ -189,17 +176,56 @@ impl Node {
             }
         }
         if drain {
-            let left = self.db.node().drain(DRAIN_TIME_MAX).await;
+            let left = self.monitor.db().node().drain(DRAIN_TIME_MAX).await;
             if left > 0 {
                 tracing::warn!(left, "ranges that no other node leads yet");
             }
         }
-        close_store(&self.db).await;
+        close_store(self.monitor.db()).await;
         // Others were answered up to now, so that they could take over.
         let _ = self.shutdown_peers.send(true);
         tracing::info!("stopped");
         Ok(())
     }
+}
+
+/// Opens the store and, once a majority answers, the SQL layer. `shutdown` ends the node's own tasks,
+/// `shutdown_peers` its answers to other nodes.
+async fn open(
+    config: &NodeConfig,
+    data_dir: &Path,
+    peers: Option<Peers>,
+    phase: &watch::Sender<Phase>,
+    [shutdown, shutdown_peers]: [&watch::Receiver<bool>; 2],
+) -> Result<(Arc<Monitor>, Arc<Engine>), Failure> {
+    let path = data_dir.to_path_buf();
+    let db = match open_store(config, data_dir, peers.as_ref()).await {
+        Ok(db) => db,
+        Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
+        Err(source) => return Err(Failure::Store { path, source }),
+    };
+    if let Some(peers) = &peers {
+        peers.certify(&db, shutdown.clone()).await?;
+        peers.check_cluster(data_dir).await?;
+    }
+    let (network, slot) = (peers.as_ref().map(Peers::network), EngineSlot::default());
+    let forget_after = config.forget_dead_after;
+    let monitor = Monitor::start(&db, network.clone(), &slot, forget_after, shutdown.clone());
+    phase.send_replace(Phase::Waiting(Arc::clone(&monitor)));
+    if let Some(peers) = peers {
+        peers.serve(&monitor, &slot, shutdown_peers.clone());
+    }
+    let engine = tokio::select! {
+        opened = open_engine(&db, config) => {
+            opened.map_err(|source| Failure::Catalog { path, source })?
+        }
+        () = monitor.removed() => return Err(Failure::Removed(db.node().id())),
+    };
+    if let Some(network) = network {
+        engine.meet(Arc::new(network));
+    }
+    slot.get_or_init(|| Arc::downgrade(&engine));
+    Ok((monitor, engine))
 }
 
 /// The store has a directory of its own, which it locks and checks by itself.
@@ -224,11 +250,21 @@ async fn open_store(
 }
 
 /// Opens the database, as soon as enough nodes are there.
-async fn open_engine(db: &Db, config: EngineConfig) -> Result<Arc<Engine>, SqlError> {
+async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlError> {
+    let defaults = EngineConfig::default();
+    let engine_config = EngineConfig {
+        columns_bytes: config.column_cache_bytes.unwrap_or(defaults.columns_bytes),
+        memory_bytes: config.query_memory_bytes.unwrap_or(defaults.memory_bytes),
+        disk_bytes: config.query_disk_bytes.unwrap_or(defaults.disk_bytes),
+    };
+    let memory_max = config.memory_bytes;
+    room::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
     loop {
-        match Engine::open(db.clone(), config.clone()).await {
+        match Engine::open(db.clone(), engine_config.clone()).await {
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {
-                tracing::warn!(%error, "waiting for other nodes");
+                tracing::warn!(
+                    "this node waits for a majority of the cluster, and refuses clients"
+                );
             }
             opened => return opened,
         }
@@ -260,6 +296,9 @@ fn warn_of_limits(config: &NodeConfig, sql: SocketAddr) {
         );
     }
     if !config.insecure && !sql.ip().is_loopback() {
-        tracing::warn!("other machines are refused, as there are no passwords yet (--insecure)");
+        tracing::warn!(
+            "clients on other machines are refused, as there are no passwords yet. In a network that \
+             you trust, start all nodes with --insecure to let them in."
+        );
     }
 }

@@ -3,6 +3,8 @@
 //! Answers are only appended to the output buffer here; Sync and Flush write them. A portal whose
 //! row limit was reached keeps its source, and the next Execute goes on with it.
 
+use std::time::Instant;
+
 use pontoon_sql::session::api::{Format, Outcome, RowsTag, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
@@ -100,7 +102,12 @@ impl<S: Stream> Connection<S> {
                     format!("portal \"{name}\" cannot be run"),
                 ))
             }
-            Some(Portal::Bound(formats)) => self.start(name, &formats, rows_max).await,
+            Some(Portal::Bound(formats)) => {
+                let began = Instant::now();
+                let done = self.start(name, &formats, rows_max).await;
+                self.metrics.statement_times.observe(began.elapsed());
+                done
+            }
             // The session knows the right error.
             None => self.start(name, &[], rows_max).await,
         }

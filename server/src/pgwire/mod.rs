@@ -26,6 +26,7 @@ pub(crate) mod out;
 pub(crate) mod rows;
 pub(crate) mod simple;
 pub(crate) mod socket;
+pub(crate) mod starting;
 pub(crate) mod startup;
 #[cfg(test)]
 mod tests;

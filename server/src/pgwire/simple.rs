@@ -3,7 +3,10 @@
 //! The string is one implicit transaction. It ends after the rows of the last statement and before
 //! its CommandComplete, so that a failed commit is never announced as success.
 
+use std::time::Instant;
+
 use pontoon_sql::SqlError;
+use pontoon_sql::session::Parsed;
 use pontoon_sql::session::api::{Outcome, RowsTag};
 
 use super::connection::{Connection, Running};
@@ -40,26 +43,10 @@ impl<S: Stream> Connection<S> {
             if self.io.closed {
                 return Err(gone());
             }
-            self.metrics.statements.add();
-            let outcome = {
-                let Self {
-                    io,
-                    session,
-                    cancel,
-                    ..
-                } = self;
-                io.watched(cancel, session.run(statement, last)).await?
-            };
-            let closing = self.answer(outcome).await?;
-            if last {
-                let Self {
-                    io,
-                    session,
-                    cancel,
-                    ..
-                } = self;
-                io.watched(cancel, session.finish()).await?;
-            }
+            let began = Instant::now();
+            let closing = self.statement(statement, last).await;
+            self.metrics.statement_times.observe(began.elapsed());
+            let closing = closing?;
             self.side_messages();
             match closing {
                 Closing::Tag(tag) => out::complete(&mut self.io.out, &tag),
@@ -67,6 +54,31 @@ impl<S: Stream> Connection<S> {
             }
         }
         Ok(())
+    }
+
+    /// Runs one statement of the string and sends its rows; the last one also commits.
+    async fn statement(&mut self, statement: &Parsed, last: bool) -> Result<Closing, SqlError> {
+        self.metrics.statements.add();
+        let outcome = {
+            let Self {
+                io,
+                session,
+                cancel,
+                ..
+            } = self;
+            io.watched(cancel, session.run(statement, last)).await?
+        };
+        let closing = self.answer(outcome).await?;
+        if last {
+            let Self {
+                io,
+                session,
+                cancel,
+                ..
+            } = self;
+            io.watched(cancel, session.finish()).await?;
+        }
+        Ok(closing)
     }
 
     async fn answer(&mut self, outcome: Outcome) -> Result<Closing, SqlError> {

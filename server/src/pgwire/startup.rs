@@ -14,6 +14,7 @@ use pontoon_sql::session::{Session, SessionStart};
 use pontoon_sql::{SqlError, SqlState};
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::TlsAcceptor;
 
 use super::admission::{SessionPlace, StartingPlace};
 use super::connection::Connection;
@@ -41,7 +42,7 @@ pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &Fron
         line: socket.line(),
     };
     let mut input = BytesMut::with_capacity(1024);
-    let first = first(&mut socket, &mut input, front);
+    let first = first(&mut socket, &mut input, front.tls.is_some());
     match within(&place, first).await {
         None => {}
         Some(First::Packet(packet)) => session(socket, input, packet, client, place, front).await,
@@ -59,6 +60,26 @@ pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &Fron
             if let Some((socket, packet)) = within(&place, secured).await {
                 Box::pin(session(socket, input, packet, client, place, front)).await;
             }
+        }
+    }
+}
+
+/// Reads a connection's start-up packet and answers it with an error.
+pub(super) async fn refuse(
+    mut socket: Socket,
+    tls: Option<&TlsAcceptor>,
+    error: SqlError,
+) -> Option<()> {
+    let (mut input, mut answer) = (BytesMut::new(), Vec::new());
+    out::error(&mut answer, &error);
+    match first(&mut socket, &mut input, tls.is_some()).await? {
+        First::Packet(Packet { code: CANCEL, .. }) => None,
+        First::Packet(_) => socket.write_all(&answer).await.ok(),
+        First::Tls { .. } => {
+            let mut socket = tls?.accept(socket).await.ok()?;
+            packet(&mut socket, &mut input).await?;
+            socket.write_all(&answer).await.ok()?;
+            socket.shutdown().await.ok()
         }
     }
 }
@@ -87,27 +108,27 @@ struct Packet {
 }
 
 /// What the connection begins with: a packet, or a TLS handshake.
-async fn first(socket: &mut Socket, input: &mut BytesMut, front: &Front) -> Option<First> {
+async fn first(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
     let mut byte = [0];
-    if front.tls.is_some() && socket.peek(&mut byte).await.ok()? == 1 && byte == [TLS_HANDSHAKE] {
+    if has_tls && socket.peek(&mut byte).await.ok()? == 1 && byte == [TLS_HANDSHAKE] {
         return Some(First::Tls { is_direct: true });
     }
-    negotiate(socket, input, front).await
+    negotiate(socket, input, has_tls).await
 }
 
 /// The first packets, until one that is not about encryption.
-async fn negotiate(socket: &mut Socket, input: &mut BytesMut, front: &Front) -> Option<First> {
+async fn negotiate(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
     for _ in 0..3 {
         let packet = packet(socket, input).await?;
         match packet.code {
             SSL => {
-                let answer: &[u8] = if front.tls.is_some() { b"S" } else { b"N" };
-                if front.tls.is_some() && !input.is_empty() {
+                let answer: &[u8] = if has_tls { b"S" } else { b"N" };
+                if has_tls && !input.is_empty() {
                     // Unencrypted bytes behind the request would be taken for encrypted ones.
                     return None;
                 }
                 socket.write_all(answer).await.ok()?;
-                if front.tls.is_some() {
+                if has_tls {
                     return Some(First::Tls { is_direct: false });
                 }
             }

@@ -13,6 +13,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::class::Class;
+use super::obstacle::Obstacle;
 use super::socket::Proof;
 use crate::certs::Credentials;
 
@@ -135,10 +136,10 @@ impl Hello {
         // First, for with another version the rest may mean something else.
         let protocol = number(metadata, PROTOCOL_KEY)?;
         if protocol != u64::from(PROTOCOL) {
-            return Err(Status::failed_precondition(format!(
+            return Err(Obstacle::Mismatch.mark(Status::failed_precondition(format!(
                 "this node speaks protocol {PROTOCOL}, the caller {protocol}: \
                  upgrade one of them to the version of the other"
-            )));
+            ))));
         }
         let class = text(metadata, CLASS_KEY)?;
         Ok(Self {
@@ -158,10 +159,10 @@ impl Hello {
     pub(super) fn check(&self, here: &Identity) -> Result<(), Status> {
         let (cluster, node) = (here.cluster(), here.node());
         if self.cluster != 0 && cluster != 0 && self.cluster != cluster {
-            return Err(Status::failed_precondition(format!(
+            return Err(Obstacle::Foreign.mark(Status::failed_precondition(format!(
                 "this node belongs to cluster {cluster}, the caller to cluster {}",
                 self.cluster
-            )));
+            ))));
         }
         if self.to.0 == 0 || self.to == node {
             return Ok(());
@@ -202,11 +203,11 @@ pub(super) fn check_proof(
             )));
         }
         Proof::Plain => {
-            return Err(Status::failed_precondition(
+            return Err(Obstacle::Mismatch.mark(Status::failed_precondition(
                 "this node talks to others by TLS only, and the caller was started with \
                  --insecure: start it without; a new node needs a join token, which \
                  `pontoon node token` prints on the machine of a node that runs",
-            ));
+            )));
         }
     };
     if name.cluster != here.cluster() {
@@ -228,7 +229,8 @@ pub(super) fn check_proof(
 
 /// What a node is told that was decommissioned.
 pub(super) fn gone(node: NodeId) -> Status {
-    Status::permission_denied(format!("{node} has left the cluster for good"))
+    let status = Status::permission_denied(format!("{node} has left the cluster for good"));
+    Obstacle::Removed.mark(status)
 }
 
 /// What a caller may ask.

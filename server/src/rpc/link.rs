@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pontoon_kv::cluster::Book;
+use pontoon_kv::routing::Whom;
 use pontoon_raft::NodeId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -28,6 +29,7 @@ use super::class::{Class, Counters};
 use super::codec::{FRAME_BYTES_MAX, FrameCodec, PATH};
 use super::exchange::{Broken, Exchange, NotTaken, Ticket};
 use super::handshake::{Hello, Identity};
+use super::obstacle::{NotConnected, Obstacle};
 use super::socket;
 
 /// The pause after a first failure; it doubles with each.
@@ -50,6 +52,15 @@ pub(super) enum Target {
     Node(NodeId),
     /// Whoever is there.
     Address(String),
+}
+
+impl From<Whom> for Target {
+    fn from(whom: Whom) -> Self {
+        match whom {
+            Whom::Node(node) => Self::Node(node),
+            Whom::Address(address) => Self::Address(address),
+        }
+    }
 }
 
 impl fmt::Display for Target {
@@ -91,6 +102,8 @@ struct State {
     used: Instant,
     /// Until then nobody is asked to pass something on, as nobody could a moment ago.
     no_way_around_until: Instant,
+    /// Why the last attempt to open a stream failed, if that will last.
+    obstacle: Option<Obstacle>,
 }
 
 enum Stage {
@@ -120,6 +133,7 @@ impl Link {
                 stage: Stage::Idle,
                 used: Instant::now(),
                 no_way_around_until: Instant::now(),
+                obstacle: None,
             }),
         }
     }
@@ -136,6 +150,11 @@ impl Link {
             }),
             Stage::Down { .. } | Stage::Idle => Ok(()),
         }
+    }
+
+    /// Why the last attempt to open a stream failed, if that will last.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        self.state.lock().obstacle
     }
 
     /// Whether another node may be asked to pass something on.
@@ -209,7 +228,7 @@ impl Link {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed);
         let pause = PAUSE_MIN.saturating_mul(1 << failures.min(DOUBLINGS_MAX));
         if failures == 0 {
-            tracing::info!(class = %self.class, %reason, "lost another node");
+            tracing::debug!(class = %self.class, %reason, "a stream has broken");
         }
         let mut state = self.state.lock();
         // Not so if it was closed meanwhile.
@@ -223,9 +242,11 @@ impl Link {
     }
 
     async fn converse(&self, exchange: &Arc<Exchange>) -> End {
-        let mut answers = match self.open_or_doubt(exchange).await {
+        let opened = self.open_or_doubt(exchange).await;
+        self.state.lock().obstacle = opened.as_ref().err().and_then(|failed| failed.obstacle);
+        let mut answers = match opened {
             Ok(answers) => answers,
-            Err(reason) => return End::Broken(reason),
+            Err(failed) => return End::Broken(failed.reason),
         };
         exchange.open();
         let mut idle_check = tokio::time::interval(self.here.idle_after / IDLE_CHECKS);
@@ -266,7 +287,10 @@ impl Link {
 
     /// Opens the stream. A node that has just failed may take as long as any to answer, but nobody
     /// waits for it.
-    async fn open_or_doubt(&self, exchange: &Arc<Exchange>) -> Result<Streaming<Bytes>, String> {
+    async fn open_or_doubt(
+        &self,
+        exchange: &Arc<Exchange>,
+    ) -> Result<Streaming<Bytes>, NotConnected> {
         let mut opening = Box::pin(self.open(exchange));
         if self.failures.load(Ordering::Relaxed) > 0 {
             match tokio::time::timeout(DOUBT_AFTER, &mut opening).await {
@@ -277,7 +301,7 @@ impl Link {
         opening.await
     }
 
-    async fn open(&self, exchange: &Arc<Exchange>) -> Result<Streaming<Bytes>, String> {
+    async fn open(&self, exchange: &Arc<Exchange>) -> Result<Streaming<Bytes>, NotConnected> {
         let (node, address) = match &self.target {
             Target::Node(node) => (*node, self.here.book.address(*node)),
             Target::Address(address) => (NodeId(0), Some(address.clone())),
@@ -292,7 +316,10 @@ impl Link {
             client.ready().await.map_err(|error| chain(&error))?;
             let path = PathAndQuery::from_static(PATH);
             let opened = client.streaming(request, path, FrameCodec).await;
-            opened.map_err(|status| explain(&status))
+            opened.map_err(|status| NotConnected {
+                reason: explain(&status),
+                obstacle: Obstacle::of(&status),
+            })
         };
         match tokio::time::timeout(ACCEPT_TIME_MAX, opening).await {
             Ok(opened) => Ok(opened?.into_inner()),

@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::codec::FRAME_BYTES_MAX;
+use crate::health::Diagnosis;
 
 /// Bytes of the length before a message.
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -54,6 +55,8 @@ pub(crate) enum Operation {
     Name(Vec<Span>),
     /// To run ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
     Reshape(String),
+    /// What the node knows of the cluster's health by itself; it needs no SQL layer for that.
+    Diagnose,
 }
 
 /// The answer to an [`Operation`].
@@ -63,6 +66,8 @@ pub(crate) enum Operated {
     Named(Vec<NamedSpan>),
     /// To [`Operation::Reshape`]: what the statement had to tell.
     Reshaped(Vec<String>),
+    /// To [`Operation::Diagnose`].
+    Diagnosed(Box<Diagnosis>),
 }
 
 /// What is answered.

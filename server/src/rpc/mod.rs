@@ -34,6 +34,7 @@ mod handshake;
 mod link;
 mod message;
 mod network;
+mod obstacle;
 mod outbox;
 mod protobuf;
 #[cfg(test)]
@@ -48,4 +49,5 @@ pub(crate) use class::ClassStats;
 pub(crate) use handshake::Identity;
 pub(crate) use message::{Operated, Operation};
 pub(crate) use network::Network;
+pub(crate) use obstacle::{Obstacle, wrong_address};
 pub(crate) use server::{Handler, serve};

@@ -21,6 +21,7 @@ use super::exchange::Broken;
 use super::handshake::Identity;
 use super::link::{Here, Link, Target};
 use super::message::{Answer, Operated, Operation, Question};
+use super::obstacle::Obstacle;
 
 /// A connection that was not used for so long is closed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(600);
@@ -86,6 +87,11 @@ impl Network {
         };
         self.inner.counters(class).failed();
         Err(reason)
+    }
+
+    /// Why the last call that is no heartbeat has not reached a node, if that will last.
+    pub(crate) fn obstacle(&self, whom: Whom) -> Option<Obstacle> {
+        self.inner.link(whom.into(), Class::Data).obstacle()
     }
 
     /// What was sent and answered since the start, class by class.
@@ -256,11 +262,7 @@ impl Peers for Network {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::of_call(&call);
-            let target = match whom {
-                Whom::Node(node) => Target::Node(node),
-                Whom::Address(address) => Target::Address(address),
-            };
-            let error = match inner.ask(target, class, Question::Call(call)).await {
+            let error = match inner.ask(whom.into(), class, Question::Call(call)).await {
                 Ok(Answer::Call(answer)) => return answer.map_err(PeerError::Refused),
                 Ok(_) | Err(Broken::Lost(_)) => PeerError::Lost,
                 Err(Broken::Unsent(reason)) => PeerError::Unreachable {

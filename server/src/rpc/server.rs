@@ -191,7 +191,8 @@ impl StreamingService<Bytes> for Accept {
             Ok(checked) => checked,
             Err(status) => {
                 let from = caller.and_then(|caller| caller.address);
-                tracing::warn!(?from, reason = status.message(), "refused another node");
+                let from = from.map(|address| tracing::field::display(address.ip()));
+                tracing::warn!(from, "a caller is refused: {}", status.message());
                 return future::ready(Err(status));
             }
         };

@@ -28,6 +28,7 @@ use tonic::transport::server::{Connected, Server};
 use tonic::transport::{Channel, Endpoint};
 
 use super::handshake::Identity;
+use super::obstacle::NotConnected;
 use crate::certs::{Credentials, NodeName, explain};
 
 /// A connection must be made by then.
@@ -69,7 +70,7 @@ pub(super) async fn connect(
     address: &str,
     to: NodeId,
     credentials: &Credentials,
-) -> Result<Channel, String> {
+) -> Result<Channel, NotConnected> {
     // The limit covers the resolution of names, the connection and the handshake.
     let dialling = timeout(2 * CONNECT_TIME_MAX, dial(address, to, credentials));
     let socket = dialling
@@ -84,10 +85,14 @@ pub(super) async fn connect(
         .initial_connection_window_size(WINDOW_BYTES)
         .max_frame_size(HTTP_FRAME_BYTES);
     let connected = endpoint.connect_with_connector(Once(Some(socket))).await;
-    connected.map_err(|error| super::link::chain(error.source().unwrap_or(&error)))
+    Ok(connected.map_err(|error| super::link::chain(error.source().unwrap_or(&error)))?)
 }
 
-async fn dial(address: &str, to: NodeId, credentials: &Credentials) -> Result<Socket, String> {
+async fn dial(
+    address: &str,
+    to: NodeId,
+    credentials: &Credentials,
+) -> Result<Socket, NotConnected> {
     let tls = match credentials {
         Credentials::Insecure => None,
         // Whom it reaches is known by the fingerprint; the name is not looked at.
@@ -119,7 +124,7 @@ async fn dial(address: &str, to: NodeId, credentials: &Credentials) -> Result<So
     let expected = name.expected().ok_or("its name cannot be written")?;
     let connector = TlsConnector::from(config);
     let shaken = connector.connect(expected, socket).await;
-    let stream = shaken.map_err(|error| explain(&error))?;
+    let stream = shaken.map_err(|error| NotConnected::of_handshake(&error))?;
     Ok(Socket::Tls(Box::new(stream.into())))
 }
 
@@ -184,7 +189,10 @@ pub(super) fn accept(
                             Ok(Ok(Some(socket))) => socket,
                             Ok(Ok(None)) | Err(_) => return,
                             Ok(Err(reason)) => {
-                                tracing::warn!(%from, reason, "refused a connection");
+                                tracing::warn!(
+                                    "a connection from {} is refused: {reason}",
+                                    from.ip()
+                                );
                                 return;
                             }
                         };

@@ -75,6 +75,7 @@ impl Handler for Echo {
             match operation {
                 Operation::Name(_) => Ok(Operated::Named(Vec::new())),
                 Operation::Reshape(statement) => Err(statement),
+                Operation::Diagnose => Ok(Operated::Diagnosed(Box::default())),
             }
         }
         .boxed()

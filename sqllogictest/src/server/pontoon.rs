@@ -255,6 +255,15 @@ impl PontoonNode {
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
     pub fn start_again(&mut self) -> Result<(), ServerFailure> {
+        self.spawn_again()?;
+        self.wait()
+    }
+
+    /// [`PontoonNode::start_again`] without waiting until the node serves.
+    ///
+    /// # Errors
+    /// When the binary is missing.
+    pub fn spawn_again(&mut self) -> Result<(), ServerFailure> {
         self.child = spawn(
             &self.home,
             &self.data_dir,
@@ -262,7 +271,7 @@ impl PontoonNode {
             self.ports,
             &self.flags,
         )?;
-        self.wait()
+        Ok(())
     }
 
     /// Uses these flags from the next start on.
@@ -290,6 +299,11 @@ impl PontoonNode {
     /// Where it listens for other nodes, `host:port`.
     pub fn rpc_address(&self) -> String {
         format!("{}:{}", self.home.host, self.ports.rpc)
+    }
+
+    /// Where it serves its pages, `host:port`.
+    pub fn admin_address(&self) -> String {
+        format!("{}:{}", self.home.host, self.ports.admin)
     }
 
     /// The body of one of the admin pages.
@@ -389,9 +403,10 @@ impl PontoonNode {
         let (ports, log) = (self.ports, self.log.clone());
         let (host, address) = (self.home.host.clone(), self.address());
         let holds_data_only = is_data_only(&self.flags);
-        // Its pages are there when others answer clients.
         let is_ready = || match holds_data_only {
-            true => ports.admin_page(&host, "/health").is_ok(),
+            true => ports
+                .admin_page(&host, "/health")
+                .is_ok_and(|page| page.starts_with("ok")),
             false => Client::connect(&address).is_ok(),
         };
         let ready = wait_until(&mut self.child, is_ready, || tail(&log));

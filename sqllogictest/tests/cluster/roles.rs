@@ -6,20 +6,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::Client;
 
-use super::{Cluster, PATIENCE, retry, run};
-
-/// Waits until a page or a log says something.
-fn wait_for(what: &str, read: impl Fn() -> String) {
-    let since = Instant::now();
-    loop {
-        let said = read();
-        if said.contains(what) {
-            return;
-        }
-        assert!(since.elapsed() < PATIENCE, "nobody says {what:?}: {said}");
-        thread::sleep(Duration::from_millis(100));
-    }
-}
+use super::{Cluster, PATIENCE, retry, run, wait_for};
 
 #[test]
 fn a_node_without_data_answers_by_way_of_the_others() {
@@ -74,8 +61,11 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     assert_eq!(counted(&cluster.nodes[1]), "5001");
     let log = cluster.nodes.iter().map(PontoonNode::whole_log);
     let log: String = log.collect();
-    assert!(log.contains("Add(NodeId(5))") && log.contains("Add(NodeId(3))"));
-    assert!(!log.contains("Add(NodeId(4))"), "n4 was to hold something");
+    assert!(log.contains("gets a replica on n5") && log.contains("gets a replica on n3"));
+    assert!(
+        !log.contains("gets a replica on n4"),
+        "n4 was to hold something"
+    );
 }
 
 fn roles_are_shown(cluster: &Cluster) {

@@ -1,5 +1,6 @@
 //! What the leader of range 1 does for the cluster: it keeps the roll and has replicas moved.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ const PLANNED_ANEW: Duration = Duration::from_secs(2);
 const LOOK: Duration = Duration::from_secs(3);
 /// Changes of members that are begun in one round.
 const BEGUN_MAX: usize = 8;
+
+/// A change that has failed so often in a row is logged. Single failures come of reports that are late.
+const FAILURES_LOGGED: u32 = 10;
 
 /// Runs for as long as the node lives.
 pub(in crate::db) async fn coordinate(node: Weak<Node>) {
@@ -115,7 +119,7 @@ impl Node {
         (picture.wanted_splits, picture.rules) = (splits, rules);
         self.heed_operators(&mut picture, now);
         for (node, range, replica) in self.roll.strays(&picture, now) {
-            tracing::info!(%node, range, %replica, "closing a replica that has left its range");
+            tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
             let known = picture
                 .ranges
                 .iter()
@@ -129,13 +133,17 @@ impl Node {
         }
         for (node, opening) in self.roll.missing(&picture, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
-            tracing::info!(%node, range, %replica, "opening a member that is not there");
+            tracing::debug!(%node, range, %replica, "opening a member that is not there");
             self.have_opened(node, opening);
         }
         let steps = placement::plan(&picture, &self.config.placement);
         for Step { node, change, why } in steps.into_iter().take(BEGUN_MAX) {
-            tracing::info!(range = change.range, what = ?change.what, why, "moving replicas");
             let range = change.range;
+            let mut reports = picture.ranges.iter();
+            if let Some(report) = reports.find(|of| of.descriptor.range == range) {
+                let what = change.what.describe(&report.membership);
+                tracing::info!("range {range} {what}: {why}");
+            }
             let begun = Move {
                 range,
                 what: change.what.clone(),
@@ -218,7 +226,12 @@ impl Node {
                 message: format!("there is no {node} in the cluster"),
             });
         };
-        self.write_rows(&[NodeRow { state, ..row }]).await
+        self.write_rows(&[NodeRow { state, ..row }]).await?;
+        if (node, state) == (self.id(), NodeState::Active) {
+            // This also takes back a drain.
+            self.stopping.store(false, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Asks a node to do something, in the background.
@@ -228,9 +241,15 @@ impl Node {
         };
         self.runtime.spawn(async move {
             let done = strong.have_done(node, call).await;
-            if let Err(refusal) = done {
-                let error = plain(refusal);
-                tracing::info!(%node, range, %error, "not done, it will be tried again");
+            let failures = range.map(|range| strong.roll.count_failures(range, done.is_ok()));
+            match (done.map_err(plain), range.zip(failures)) {
+                (Ok(_), _) => {}
+                (Err(error), Some((range, FAILURES_LOGGED..))) => {
+                    tracing::warn!(
+                        "{node} cannot change range {range}, and is asked again: {error}"
+                    );
+                }
+                (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
             }
             if let Some(range) = range {
                 strong.roll.end_change(range);

@@ -123,7 +123,7 @@ impl Node {
                 txn.rollback();
             }
             if is_new {
-                tracing::info!(node = %row.place.node, address = row.rpc, "a new node has joined");
+                tracing::info!("{} at {} has joined the cluster", row.place.node, row.rpc);
             }
             return self.welcome(row).map(Answer::Joined);
         }

@@ -31,6 +31,8 @@ struct Heard {
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// What is being changed about the members of ranges, and since when.
     changing: BTreeMap<u64, (Move, Duration)>,
+    /// How many changes of a range have failed in a row.
+    failures: BTreeMap<u64, u32>,
     /// Replicas that their ranges do not know, and since when.
     strays: BTreeMap<Stray, Duration>,
     /// Replicas that nodes do not hold though they are members, and since when.
@@ -209,6 +211,16 @@ impl Roll {
         begun.chain(wanted).collect()
     }
 
+    /// Notes whether a change of a range has succeeded; returns how many have failed in a row.
+    pub(super) fn count_failures(&self, range: u64, is_done: bool) -> u32 {
+        let failures = &mut self.heard.lock().failures;
+        let before = failures.remove(&range).unwrap_or_default();
+        if is_done {
+            return 0;
+        }
+        *failures.entry(range).or_insert(before.saturating_add(1))
+    }
+
     /// It is over.
     pub(super) fn end_change(&self, range: u64) {
         let mut heard = self.heard.lock();
@@ -228,7 +240,10 @@ impl Roll {
             })
             .collect();
         let mut heard = self.heard.lock();
-        let held = heard.reports.iter().flat_map(|(node, (report, _))| {
+        // A silent node is not asked to close anything; it reports its replicas when it returns.
+        let reports = heard.reports.iter();
+        let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= SILENCE);
+        let held = recent.flat_map(|(node, (report, _))| {
             let held = report.replicas.iter();
             held.map(|(range, replica, placed)| ((*node, *range, *replica), *placed))
         });

@@ -122,7 +122,7 @@ impl Node {
         if let Some(why) = placement::objection(&picture, wishes, range, &wish.what) {
             return Err(refuse(why));
         }
-        tracing::info!(range = number, what = ?wish.what, "an operator wants a range changed");
+        tracing::debug!(range = number, what = ?wish.what, "an operator wants a range changed");
         let what = match wish.what {
             Wanted::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.

@@ -29,7 +29,7 @@ pub(crate) async fn watch(
     request: Request,
 ) -> Result<Streaming<Response>, Status> {
     let connected = socket::connect(address, NodeId(0), credentials).await;
-    let channel = connected.map_err(Status::unavailable)?;
+    let channel = connected.map_err(|failed| Status::unavailable(failed.reason))?;
     let mut client = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
     let opening = async {
         let ready = client.ready().await;

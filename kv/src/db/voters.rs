@@ -1,0 +1,51 @@
+//! [`RangeVoters`]: which nodes vote in which range, as far as one node knows without asking.
+
+use pontoon_raft::NodeId;
+
+use crate::db::node::Node;
+use crate::txn::Span;
+
+/// The voters of one range.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RangeVoters {
+    /// The range.
+    pub range: u64,
+    /// Its keys.
+    pub span: Span,
+    /// One set of voters, or two during an exchange; a write needs a majority of each.
+    pub configs: Vec<Vec<NodeId>>,
+}
+
+impl Node {
+    /// The ranges with a replica here, and the others by their last known addresses, in key order.
+    /// An address does not tell learners from voters.
+    pub fn range_voters(&self) -> Vec<RangeVoters> {
+        let replicas = self.replicas().into_iter();
+        let placed = replicas.filter(|replica| replica.state().is_placed());
+        let mut ranges: Vec<RangeVoters> = placed
+            .map(|replica| {
+                let membership = replica.group().status().membership;
+                let node = |voter| membership.members.get(voter).map(|place| place.node);
+                let configs = membership.configs.iter();
+                RangeVoters {
+                    range: replica.state().range,
+                    span: replica.state().descriptor().span,
+                    configs: configs
+                        .map(|voters| voters.iter().filter_map(node).collect())
+                        .collect(),
+                }
+            })
+            .collect();
+        let away = self.away.addresses().into_iter().filter(|address| {
+            let held = self.ranges.at(&address.descriptor.span.start);
+            held.is_none_or(|replica| !replica.state().is_placed())
+        });
+        ranges.extend(away.map(|address| RangeVoters {
+            range: address.descriptor.range,
+            span: address.descriptor.span,
+            configs: vec![address.members.iter().map(|peer| peer.place.node).collect()],
+        }));
+        ranges.sort_by(|a, b| a.span.start.cmp(&b.span.start));
+        ranges
+    }
+}

@@ -1,0 +1,180 @@
+//! What the pages of a node say.
+//!
+//! `/health` is 200 while the node serves, and 503 while it starts; with `?scope=read` or
+//! `?scope=write` it is 200 only if the node can do that now. `/metrics` is Prometheus' text, `/cluster`
+//! has nodes and ranges as text, and `/` is a page for people.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use pontoon_kv::cluster::Roles;
+use pontoon_kv::db::Node;
+use pontoon_sql::room::used_bytes;
+use pontoon_sql::session::Engine;
+
+use super::cluster;
+use super::metrics::{Figures, Metrics};
+use crate::health::Monitor;
+use crate::node::Phase;
+use crate::rpc::Network;
+
+/// A node that has not read or written by then is not healthy.
+const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
+
+const OK: &str = "200 OK";
+const NOT_NOW: &str = "503 Service Unavailable";
+
+/// What the pages of a node that serves are made from.
+pub(crate) struct NodeFacts {
+    /// Where SQL clients connect, if the node answers them.
+    pub(crate) sql_address: Option<SocketAddr>,
+    /// Where the data lies.
+    pub(crate) data_dir: String,
+    /// The store and its health.
+    pub(crate) monitor: Arc<Monitor>,
+    /// The SQL layer.
+    pub(crate) engine: Weak<Engine>,
+    /// The counters.
+    pub(crate) metrics: Arc<Metrics>,
+    /// What is said to other nodes, if there may be some.
+    pub(crate) network: Option<Network>,
+}
+
+/// An answer of HTTP.
+pub(super) struct Page {
+    pub(super) status: &'static str,
+    pub(super) kind: &'static str,
+    pub(super) body: String,
+}
+
+impl Page {
+    pub(super) fn text(status: &'static str, body: impl Into<String>) -> Self {
+        let (kind, body) = ("text/plain", body.into());
+        Self { status, kind, body }
+    }
+}
+
+/// The page at `target`, a path with its query.
+pub(super) async fn page(target: &str, phase: &Phase) -> Page {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    match (path, phase) {
+        ("/health", Phase::Serving(facts)) => health(query, &facts.monitor).await,
+        ("/metrics", Phase::Serving(facts)) => Page {
+            kind: "text/plain; version=0.0.4",
+            ..Page::text(OK, metrics(facts))
+        },
+        ("/", Phase::Serving(facts)) => Page {
+            kind: "text/html; charset=utf-8",
+            ..Page::text(OK, status_page(facts))
+        },
+        ("/cluster", Phase::Serving(facts)) => Page::text(OK, cluster::page(&facts.monitor)),
+        ("/cluster", Phase::Waiting(monitor)) => Page::text(OK, cluster::page(monitor)),
+        ("/" | "/health" | "/metrics" | "/cluster", _) => {
+            let detail = phase.detail();
+            Page::text(
+                NOT_NOW,
+                format!("the database system is starting up\n{detail}\n"),
+            )
+        }
+        _ => Page::text("404 Not Found", "no such page\n"),
+    }
+}
+
+fn metrics(facts: &NodeFacts) -> String {
+    let engine = facts.engine.upgrade();
+    let mut text = facts.metrics.prometheus(Figures {
+        room: facts.monitor.db().room(),
+        column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
+    });
+    cluster::metrics(&facts.monitor, facts.network.as_ref(), &mut text);
+    text
+}
+
+/// Whether the node serves at all, or whether it can read or write now, which it tries. The first line
+/// is `ok` unless no statement can run.
+async fn health(query: &str, monitor: &Monitor) -> Page {
+    let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
+    let trouble = match diagnosis.is_well() {
+        true => String::new(),
+        false => diagnosis.lines(),
+    };
+    let mut parts = query.split('&');
+    let scope = parts.find_map(|part| part.strip_prefix("scope="));
+    let scope = scope.unwrap_or("node");
+    let probe = match scope {
+        "node" if diagnosis.stops_everything() => return Page::text(OK, trouble + &role(node)),
+        "node" => Ok(Ok(())),
+        "read" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_read()).await,
+        "write" if diagnosis.is_disk_full => return Page::text(NOT_NOW, trouble),
+        "write" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_write()).await,
+        _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
+    };
+    let reason = match probe {
+        Ok(Ok(())) => return Page::text(OK, format!("ok\n{trouble}{}", role(node))),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no answer within {} s", PROBE_TIME_MAX.as_secs()),
+    };
+    Page::text(NOT_NOW, format!("cannot {scope}: {reason}\n{trouble}"))
+}
+
+/// What a node does that has one role only.
+fn role(node: &Node) -> String {
+    let held = node.replicas().len();
+    match node.roles() {
+        Roles { query: false, .. } => "role data: it answers no SQL clients\n".to_owned(),
+        Roles { data: false, .. } if held > 0 => {
+            format!("role query: {held} replicas are to be moved to other nodes\n")
+        }
+        Roles { data: false, .. } => "role query: it holds no replicas\n".to_owned(),
+        _ => String::new(),
+    }
+}
+
+fn status_page(facts: &NodeFacts) -> String {
+    let (metrics, db) = (&facts.metrics, facts.monitor.db());
+    let (room, node) = (db.room(), db.node().id());
+    let escape = |s: &str| {
+        s.replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;")
+    };
+    let memory = used_bytes().map_or_else(|| "unknown".to_owned(), |b| format!("{} MiB", b >> 20));
+    let disk = room.free_bytes.map_or_else(
+        || "unknown".to_owned(),
+        |free| {
+            let refuses = if room.refuses {
+                ": writes are refused"
+            } else {
+                ""
+            };
+            format!("{} MiB free{refuses}", free >> 20)
+        },
+    );
+    let sql_address = facts.sql_address;
+    let sql_address = sql_address.map_or_else(|| "none".to_owned(), |sql| sql.to_string());
+    let rows = [
+        ("Version", crate::cli::VERSION.to_owned()),
+        ("SQL address", sql_address),
+        ("Roles", db.node().roles().to_string()),
+        ("Data directory", facts.data_dir.clone()),
+        ("Up for", format!("{} s", metrics.uptime_s())),
+        ("Sessions", metrics.sessions().to_string()),
+        ("Statements", metrics.statements.value().to_string()),
+        ("Errors sent", metrics.errors.value().to_string()),
+        ("Memory", memory),
+        ("Disk", disk),
+    ];
+    let mut table = String::new();
+    for (name, value) in rows {
+        table.push_str(&format!("<tr><th>{name}<td>{}", escape(&value)));
+    }
+    let health = escape(&facts.monitor.diagnosis().lines()).replace('\n', "<br>");
+    format!(
+        "<!doctype html><html lang=en><meta charset=utf-8><title>Pontoon {node}</title>\
+         <style>body{{font:16px system-ui;margin:3em auto;max-width:40em}}\
+         th{{text-align:left;padding:.2em 2em .2em 0;font-weight:normal;color:#666}}</style>\
+         <h1>Pontoon {node}</h1><p>{health}</p>\
+         <table>{table}</table><p><a href=/cluster>cluster</a> <a href=/metrics>metrics</a>"
+    )
+}

@@ -1,0 +1,158 @@
+//! The configuration file: TOML with the names of the flags, and values as the flags take them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
+use toml::Value;
+
+use super::args::{LogFormat, Role};
+use super::units;
+
+/// A name that does not exist is an error, so that a typing mistake is seen.
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct File {
+    pub(super) data_dir: Option<PathBuf>,
+    pub(super) listen_sql: Option<String>,
+    pub(super) listen_rpc: Option<String>,
+    pub(super) listen_admin: Option<String>,
+    pub(super) advertise_rpc: Option<String>,
+    #[serde(deserialize_with = "list")]
+    pub(super) join: Option<Vec<String>>,
+    pub(super) join_token: Option<String>,
+    #[serde(deserialize_with = "list")]
+    pub(super) locality: Option<Vec<String>>,
+    #[serde(deserialize_with = "list")]
+    pub(super) role: Option<Vec<Role>>,
+    pub(super) insecure: Option<bool>,
+    pub(super) tls_cert: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
+    pub(super) max_connections: Option<usize>,
+    #[serde(deserialize_with = "size")]
+    pub(super) disk_reserve_bytes: Option<u64>,
+    #[serde(deserialize_with = "size")]
+    pub(super) column_cache_bytes: Option<usize>,
+    #[serde(deserialize_with = "size")]
+    pub(super) query_memory_bytes: Option<usize>,
+    #[serde(deserialize_with = "size")]
+    pub(super) memory_bytes: Option<usize>,
+    #[serde(deserialize_with = "size")]
+    pub(super) query_disk_bytes: Option<u64>,
+    #[serde(deserialize_with = "time")]
+    pub(super) forget_dead_after: Option<Duration>,
+    pub(super) log_format: Option<LogFormat>,
+}
+
+impl File {
+    /// Reads a file in UTF-8 or, with a byte order mark, UTF-16. The error is a sentence for the user.
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let bytes = std::fs::read(path)
+            .map_err(|e| format!("cannot read the configuration file {shown}: {e}"))?;
+        let text = decoded(&bytes).ok_or_else(|| {
+            format!("the configuration file {shown} is neither UTF-8 nor UTF-16: save it as UTF-8")
+        })?;
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        toml::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|e| format!("the configuration file {shown} is not valid: {e}"))
+    }
+}
+
+fn decoded(bytes: &[u8]) -> Option<String> {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ if bytes.contains(&0) => return None,
+        _ => return String::from_utf8(bytes.to_vec()).ok(),
+    };
+    let (pairs, []) = bytes.as_chunks() else {
+        return None;
+    };
+    String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
+}
+
+/// An array, or one string with commas.
+fn list<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    from: D,
+) -> Result<Option<Vec<T>>, D::Error> {
+    let items = match Value::deserialize(from)? {
+        Value::String(text) => {
+            Value::Array(text.split(',').map(|item| item.trim().into()).collect())
+        }
+        other => other,
+    };
+    items.try_into().map(Some).map_err(D::Error::custom)
+}
+
+fn size<'de, D: Deserializer<'de>, T: TryFrom<u64>>(from: D) -> Result<Option<T>, D::Error> {
+    units::bytes(&text(from)?)
+        .map(Some)
+        .map_err(D::Error::custom)
+}
+
+fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    units::duration(&text(from)?)
+        .map(Some)
+        .map_err(D::Error::custom)
+}
+
+fn text<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    Ok(match Value::deserialize(from)? {
+        Value::String(text) => text,
+        other => other
+            .as_integer()
+            .map(|number| number.to_string())
+            .unwrap_or_default(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "locality = \"region=zürich, zone=a\"\nrole = \"data\"\njoin = [\"a:1\"]\n\
+                        memory_bytes = \"2GB\"\nquery_disk_bytes = 1000\nforget_dead_after = \"2h\"\n";
+
+    fn read(bytes: &[u8]) -> Result<File, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), bytes).unwrap();
+        File::read(file.path())
+    }
+
+    #[test]
+    fn a_file_is_read_as_people_save_it() {
+        let marked = format!("\u{feff}{}", TEXT.replace('\n', "\r\n"));
+        let wide = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+        let variants: [Vec<u8>; 5] = [
+            TEXT.into(),
+            TEXT.replace('\n', "\r").into(),
+            marked.clone().into(),
+            wide(u16::to_le_bytes),
+            wide(u16::to_be_bytes),
+        ];
+        for bytes in variants {
+            let file = read(&bytes).unwrap();
+            assert_eq!(file.locality.unwrap(), ["region=zürich", "zone=a"]);
+            assert_eq!(file.role.unwrap(), [Role::Data]);
+            assert_eq!(file.join.unwrap(), ["a:1"]);
+            assert_eq!(file.memory_bytes, Some(2 << 30));
+            assert_eq!(file.query_disk_bytes, Some(1000));
+            assert_eq!(file.forget_dead_after, Some(Duration::from_secs(7_200)));
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_named() {
+        for (bytes, named) in [
+            (&b"locality = \"region=z\xfcrich\""[..], "save it as UTF-8"),
+            (b"\nmemory_bytes = \"much\"", "line 2"),
+            (b"memory_bytes = -1", "as in 512MB"),
+            (b"role = \"all\"", "`data` or `query`"),
+        ] {
+            let error = read(bytes).unwrap_err();
+            assert!(error.contains(named), "{error}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The log of a node: its levels, its two formats, and the rule that no line comes twice in a minute.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
+
+use super::args::LogFormat;
+
+/// A line is left out if the same one was written within so long.
+const REPEATED_AFTER: Duration = Duration::from_secs(60);
+/// Lines that are remembered for that; more are all written.
+const REMEMBERED_MAX: usize = 4_096;
+/// Its lines tell changes of state, so that the last one has to be written.
+const HEALTH: &str = "pontoon::health";
+
+/// The component that a line names, by the module that writes it. The first match counts.
+const COMPONENTS: [(&str, &str); 15] = [
+    (HEALTH, "cluster"),
+    ("pontoon::rpc", "network"),
+    ("pontoon::certs", "certificates"),
+    ("pontoon::pgwire", "sql"),
+    ("pontoon::admin", "admin"),
+    ("pontoon::", "node"),
+    ("pontoon_sql", "sql"),
+    ("pontoon_kv::db::cluster", "cluster"),
+    ("pontoon_kv::db::open", "cluster"),
+    ("pontoon_kv::storage", "storage"),
+    ("pontoon_kv::shell", "storage"),
+    ("pontoon_kv::db::disk", "storage"),
+    ("pontoon_kv", "ranges"),
+    ("pontoon_raft::log_store", "storage"),
+    ("pontoon_raft", "raft"),
+];
+
+/// Sends the log to standard error; with `is_quiet` only warnings and errors.
+pub(super) fn start(format: LogFormat, is_quiet: bool) {
+    // The libraries write for their own developers. What stops a Raft group is logged by its host.
+    let default = match is_quiet {
+        true => "warn,openraft=off",
+        false => "info,openraft=off,fjall=warn,lsm_tree=warn",
+    };
+    let filter = EnvFilter::try_from_env("PONTOON_LOG").unwrap_or_else(|_| EnvFilter::new(default));
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr);
+    match format {
+        LogFormat::Text => {
+            let builder = builder.with_ansi(std::io::stderr().is_terminal());
+            let lines = builder.event_format(Text).finish();
+            lines.with(Repeats::default()).init();
+        }
+        LogFormat::Json => builder.json().finish().with(Repeats::default()).init(),
+    }
+}
+
+/// `time LEVEL component: message fields`
+struct Text;
+
+impl<S, N> FormatEvent<S, N> for Text
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut line: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let (level, target) = (event.metadata().level(), event.metadata().target());
+        let known = COMPONENTS.iter().find(|(of, _)| target.starts_with(of));
+        let component = known.map_or(target, |(_, component)| component);
+        SystemTime.format_time(&mut line)?;
+        write!(line, " {level:>5} {component}: ")?;
+        context.format_fields(line.by_ref(), event)?;
+        writeln!(line)
+    }
+}
+
+/// Leaves out a line that repeats a recent one in its text and all of its fields.
+#[derive(Default)]
+struct Repeats {
+    written: Mutex<HashMap<u64, Instant>>,
+}
+
+impl Repeats {
+    fn is_new(&self, line: u64, now: Instant) -> bool {
+        let is_recent = |at: &Instant| now.duration_since(*at) < REPEATED_AFTER;
+        let mut written = self.written.lock();
+        if written.get(&line).is_some_and(is_recent) {
+            return false;
+        }
+        if written.len() >= REMEMBERED_MAX {
+            written.retain(|_, at| is_recent(at));
+        }
+        if written.len() < REMEMBERED_MAX {
+            written.insert(line, now);
+        }
+        true
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Repeats {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        if *metadata.level() > Level::INFO || metadata.target().starts_with(HEALTH) {
+            return true;
+        }
+        let mut line = DefaultHasher::new();
+        event.record(&mut |_: &Field, value: &dyn fmt::Debug| format!("{value:?}").hash(&mut line));
+        self.is_new(line.finish(), Instant::now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_comes_once_a_minute() {
+        let (repeats, start) = (Repeats::default(), Instant::now());
+        let is_new = |line, seconds| repeats.is_new(line, start + Duration::from_secs(seconds));
+        assert!(is_new(1, 0) && is_new(2, 1));
+        assert!(!is_new(1, 30) && !is_new(1, 59));
+        assert!(is_new(1, 60) && !is_new(2, 60));
+    }
+}

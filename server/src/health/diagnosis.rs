@@ -1,0 +1,238 @@
+//! What silent nodes mean for the ranges, and the words for it.
+
+use std::collections::BTreeMap;
+
+use pontoon_kv::cluster::{NodeState, View};
+use pontoon_kv::db::RangeVoters;
+use pontoon_kv::{NodeId, Span, keys};
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+/// Tables that are named; the rest is counted.
+const TABLES_SHOWN: usize = 10;
+
+/// The cluster as one node sees it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Diagnosis {
+    /// The node that sees it so.
+    pub(crate) node: NodeId,
+    /// The last view of the coordinator; who is alive is what this node has found.
+    pub(crate) view: View,
+    /// The silent nodes, each with the Unix time of its last sign of life.
+    pub(crate) silent: BTreeMap<NodeId, i64>,
+    /// The ranges without a majority of voters that answer.
+    pub(crate) unavailable: Vec<(u64, Span)>,
+    /// The tables with keys in them, as far as the node can name them.
+    pub(crate) tables: Vec<String>,
+    /// Number of the other ranges that have a voter on a silent node.
+    pub(crate) degraded: usize,
+    /// Views of a coordinator arrive.
+    pub(crate) has_coordinator: bool,
+    /// This node refuses writes for want of disk.
+    pub(crate) is_disk_full: bool,
+}
+
+impl Diagnosis {
+    /// Marks the silent nodes in the view, and finds which of `ranges` miss them.
+    pub(super) fn conclude(&mut self, ranges: &[RangeVoters]) {
+        for status in &mut self.view.nodes {
+            let is_silent = self.silent.contains_key(&status.row.place.node);
+            status.alive = !is_silent && status.row.state != NodeState::Gone;
+        }
+        if !self.has_coordinator {
+            self.view.coordinator = NodeId::default();
+        }
+        let missing = |voters: &Vec<NodeId>| {
+            let silent = voters.iter().filter(|node| self.silent.contains_key(node));
+            silent.count()
+        };
+        for range in ranges {
+            let mut configs = range.configs.iter();
+            if configs
+                .clone()
+                .any(|all| missing(all) * 2 >= all.len().max(1))
+            {
+                self.unavailable.push((range.range, range.span.clone()));
+            } else if configs.any(|all| missing(all) > 0) {
+                self.degraded += 1;
+            }
+        }
+    }
+
+    /// Whether there is nothing to report.
+    pub(crate) fn is_well(&self) -> bool {
+        self.silent.is_empty() && !self.is_disk_full
+    }
+
+    /// Whether timestamps or the catalog are unavailable, which every statement needs.
+    pub(crate) fn stops_everything(&self) -> bool {
+        let needed = [keys::system_span().start, keys::catalog_prefix().into()];
+        let mut spans = self.unavailable.iter().map(|(_, span)| span);
+        spans.any(|span| needed.iter().any(|key| span.contains(key)))
+    }
+
+    /// The state of the cluster in one sentence, without a full stop.
+    pub(crate) fn sentence(&self) -> String {
+        let mut parts = Vec::new();
+        if self.is_disk_full {
+            parts.push(format!(
+                "writes are refused: the disk of {} is full",
+                self.node
+            ));
+        }
+        if let Some(since) = self.silent.values().max() {
+            let verb = if self.silent.len() == 1 {
+                "has"
+            } else {
+                "have"
+            };
+            let (nodes, since) = (self.silent_nodes(), clock(*since));
+            parts.push(format!("{nodes} {verb} not answered since {since}"));
+            parts.push(self.consequence());
+        }
+        if !parts.is_empty() {
+            return parts.join("; ");
+        }
+        let nodes = self.view.nodes.iter();
+        match nodes.filter(|status| status.alive).count() {
+            0 | 1 => format!("{} is the only node, and it serves", self.node),
+            2 => "both nodes answer".to_owned(),
+            count => format!("all {count} nodes answer"),
+        }
+    }
+
+    fn consequence(&self) -> String {
+        let ranges = |count: usize| match count {
+            1 => "1 range has".to_owned(),
+            _ => format!("{count} ranges have"),
+        };
+        let unavailable = ranges(self.unavailable.len());
+        match (self.unavailable.len(), self.degraded) {
+            (0, 0) => "no range has a vote there".to_owned(),
+            (0, count) => format!("{} a majority but too few replicas", ranges(count)),
+            _ if self.stops_everything() => {
+                format!("{unavailable} no majority, so no table can be read or written")
+            }
+            _ if self.tables.is_empty() => format!("{unavailable} no majority"),
+            _ => {
+                let shown = self.tables.iter().take(TABLES_SHOWN).cloned();
+                let more = self.tables.len().checked_sub(TABLES_SHOWN);
+                let more = more.filter(|more| *more > 0);
+                let tables = shown.chain(more.map(|more| format!("{more} more tables")));
+                let tables = listed(tables.collect());
+                format!("{unavailable} no majority, so rows of {tables} are unavailable")
+            }
+        }
+    }
+
+    /// What the operator can do, in whole sentences; `None` when all is well.
+    pub(crate) fn advice(&self) -> Option<String> {
+        let Some(first) = self.silent.keys().next() else {
+            let advice = "Make room on the disk of the data directory, or enlarge it.";
+            return self.is_disk_full.then(|| advice.to_owned());
+        };
+        let nodes = self.silent_nodes();
+        Some(match (self.unavailable.len(), self.degraded) {
+            (0, 0) => format!(
+                "Start {nodes} again, or remove a node that is lost: pontoon node decommission {first}"
+            ),
+            (0, _) => format!(
+                "Start {nodes} again, or add a node: after a minute of silence, replicas are made \
+                 anew on nodes that can hold them."
+            ),
+            _ => format!(
+                "Start {nodes} again on the same data, or mend the network. A new node cannot \
+                 restore a majority."
+            ),
+        })
+    }
+
+    /// The sentence and the advice, a line each.
+    pub(crate) fn lines(&self) -> String {
+        let lines = [Some(self.sentence()), self.advice()];
+        lines
+            .into_iter()
+            .flatten()
+            .map(|line| line + "\n")
+            .collect()
+    }
+
+    fn silent_nodes(&self) -> String {
+        listed(self.silent.keys().map(NodeId::to_string).collect())
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`.
+fn listed(mut items: Vec<String>) -> String {
+    let last = items.pop().unwrap_or_default();
+    match items.is_empty() {
+        true => last,
+        false => format!("{} and {last}", items.join(", ")),
+    }
+}
+
+fn clock(unix_time: i64) -> String {
+    let at = OffsetDateTime::from_unix_timestamp(unix_time).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second) = at.to_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::silence::tests::view;
+
+    /// Of five nodes these are silent; range 1 is on the first three, range 7 on `configs`.
+    fn sentence(silent: &[u64], configs: &[&[u64]]) -> String {
+        let nodes = |numbers: &[u64]| numbers.iter().map(|number| NodeId(*number)).collect();
+        let table = Span {
+            start: vec![0x20, 9].into(),
+            end: keys::user_span().end,
+        };
+        let ranges = [
+            (1, keys::system_span(), vec![nodes(&[1, 2, 3])]),
+            (7, table, configs.iter().map(|all| nodes(all)).collect()),
+        ];
+        let ranges = ranges.map(|(range, span, configs)| RangeVoters {
+            range,
+            span,
+            configs,
+        });
+        let mut diagnosis = Diagnosis {
+            view: view((1, 1), &[true; 5]),
+            silent: silent.iter().map(|node| (NodeId(*node), 61)).collect(),
+            tables: vec!["orders".to_owned()],
+            ..Diagnosis::default()
+        };
+        diagnosis.conclude(&ranges);
+        let since = " not answered since 1970-01-01 00:01:01 UTC";
+        diagnosis.sentence().replace(since, "")
+    }
+
+    #[test]
+    fn the_sentence_says_what_silent_nodes_mean() {
+        assert_eq!(sentence(&[], &[&[1, 2, 3]]), "all 5 nodes answer");
+        assert_eq!(
+            sentence(&[5], &[&[1, 2, 3]]),
+            "n5 has; no range has a vote there"
+        );
+        assert_eq!(
+            sentence(&[3], &[&[3, 4, 5]]),
+            "n3 has; 2 ranges have a majority but too few replicas"
+        );
+        assert_eq!(
+            sentence(&[4, 5], &[&[3, 4, 5]]),
+            "n4 and n5 have; 1 range has no majority, so rows of orders are unavailable"
+        );
+        assert_eq!(
+            sentence(&[2, 3, 4], &[&[1, 4, 5]]),
+            "n2, n3 and n4 have; 1 range has no majority, so no table can be read or written"
+        );
+    }
+
+    #[test]
+    fn an_exchange_of_voters_needs_both_majorities() {
+        let said = sentence(&[4, 5], &[&[1, 2, 4], &[1, 4, 5]]);
+        assert!(said.contains("1 range has no majority"), "{said}");
+    }
+}

@@ -1,0 +1,12 @@
+//! What a node knows of the cluster's health by itself, without a majority or a coordinator.
+//!
+//! [`silence`] decides which nodes do not answer, [`diagnosis`] says what follows for the ranges and
+//! puts it into words, and [`monitor`] does both once a second. The commands, the pages, the metrics
+//! and the log all show the monitor's diagnosis. Nothing here decides about leases or replicas.
+
+mod diagnosis;
+mod monitor;
+mod silence;
+
+pub(crate) use diagnosis::Diagnosis;
+pub(crate) use monitor::{EngineSlot, Monitor};

@@ -1,0 +1,243 @@
+//! [`Monitor`]: renews the node's diagnosis once a second, and logs what changes.
+//!
+//! It also notices that the node has been removed from the cluster and, on the coordinator, removes
+//! nodes that have been silent for long and hold nothing that a range counts on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use pontoon_kv::cluster::{Answer, Call, NodeState};
+use pontoon_kv::routing::{Peers, Whom};
+use pontoon_kv::{Db, NodeId};
+use pontoon_sql::session::Engine;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::diagnosis::Diagnosis;
+use super::silence::Silences;
+use crate::rpc::{Network, Obstacle};
+
+/// How often the diagnosis is renewed.
+const EVERY: Duration = Duration::from_secs(1);
+/// How long a suspect may take to answer. Regions may be 400 ms apart.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
+
+/// Holds the SQL layer once it is open; it needs other nodes for that.
+pub(crate) type EngineSlot = Arc<OnceLock<Weak<Engine>>>;
+
+/// The health of the cluster as this node sees it.
+pub(crate) struct Monitor {
+    db: Db,
+    found: Mutex<Diagnosis>,
+    removed: watch::Sender<bool>,
+}
+
+impl Monitor {
+    /// Watches the other nodes, if there is a network, until shutdown.
+    pub(crate) fn start(
+        db: &Db,
+        network: Option<Network>,
+        engine: &EngineSlot,
+        forget_after: Duration,
+        mut shutdown: watch::Receiver<bool>,
+    ) -> Arc<Self> {
+        let monitor = Arc::new(Self {
+            db: db.clone(),
+            found: Mutex::new(Diagnosis {
+                has_coordinator: network.is_none(),
+                ..Diagnosis::default()
+            }),
+            removed: watch::Sender::new(false),
+        });
+        let Some(network) = network else {
+            return monitor;
+        };
+        let rounds = Rounds {
+            monitor: Arc::clone(&monitor),
+            network,
+            engine: Arc::clone(engine),
+            forget_after,
+            began: Instant::now(),
+            silences: Silences::default(),
+            coordinator: None,
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = rounds.run() => {}
+                _ = shutdown.wait_for(|down| *down) => {}
+            }
+        });
+        monitor
+    }
+
+    /// The store that it watches.
+    pub(crate) fn db(&self) -> &Db {
+        &self.db
+    }
+
+    /// The last round's findings, with the view and the disk of this moment.
+    pub(crate) fn diagnosis(&self) -> Diagnosis {
+        let mut diagnosis = self.found.lock().clone();
+        diagnosis.node = self.db.node().id();
+        diagnosis.view = self.db.node().view();
+        diagnosis.is_disk_full = self.db.room().refuses;
+        diagnosis.conclude(&[]);
+        diagnosis
+    }
+
+    /// Waits until the node learns that it has left the cluster for good.
+    pub(crate) async fn removed(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.removed.subscribe().wait_for(|is_so| *is_so).await;
+    }
+}
+
+struct Rounds {
+    monitor: Arc<Monitor>,
+    network: Network,
+    engine: EngineSlot,
+    forget_after: Duration,
+    began: Instant,
+    silences: Silences,
+    /// The coordinator of the last round that had one.
+    coordinator: Option<NodeId>,
+}
+
+impl Rounds {
+    async fn run(mut self) {
+        loop {
+            if !self.ask_suspects().await {
+                self.monitor.removed.send_replace(true);
+                return;
+            }
+            let silent = self.silences.silent(self.began.elapsed());
+            let before = self.monitor.found.lock().clone();
+            let found = self.diagnose(&silent, &before).await;
+            self.log_changes(&before, &found);
+            *self.monitor.found.lock() = found;
+            self.forget(&silent);
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+
+    /// False when this node has been removed.
+    async fn ask_suspects(&mut self) -> bool {
+        let node = self.monitor.db.node();
+        let (me, view) = (node.id(), node.view());
+        let mut rows = view.nodes.iter().map(|status| &status.row);
+        if rows.any(|row| row.place.node == me && row.state == NodeState::Gone) {
+            return false;
+        }
+        let suspects = self.silences.suspects(me, &view, self.began.elapsed());
+        let asked = suspects.iter().map(|suspect| {
+            // A node answers this from its memory.
+            let call = Call::OpenTxns(Vec::new());
+            tokio::time::timeout(
+                ANSWER_TIME_MAX,
+                self.network.call(Whom::Node(*suspect), call),
+            )
+        });
+        for (suspect, answer) in suspects.iter().zip(join_all(asked).await) {
+            if let Ok(Ok(_)) = answer {
+                self.silences.note_answer(*suspect, self.began.elapsed());
+            } else if self.network.obstacle(Whom::Node(*suspect)) == Some(Obstacle::Removed) {
+                return false;
+            }
+        }
+        // The view may have been renewed while the suspects were asked.
+        self.silences.note_view(&node.view(), self.began.elapsed());
+        true
+    }
+
+    async fn diagnose(&self, silent: &BTreeMap<NodeId, Duration>, before: &Diagnosis) -> Diagnosis {
+        let node = self.monitor.db.node();
+        let since = |(node, time): (&NodeId, &Duration)| {
+            let computed = (OffsetDateTime::now_utc() - *time).unix_timestamp();
+            (*node, before.silent.get(node).copied().unwrap_or(computed))
+        };
+        let mut found = Diagnosis {
+            node: node.id(),
+            view: node.view(),
+            silent: silent.iter().map(since).collect(),
+            has_coordinator: self.silences.has_coordinator(self.began.elapsed()),
+            ..Diagnosis::default()
+        };
+        match silent.is_empty() {
+            true => found.conclude(&[]),
+            false => found.conclude(&node.range_voters()),
+        }
+        found.tables = match found.unavailable == before.unavailable {
+            true => before.tables.clone(),
+            false => self.tables(&found).await,
+        };
+        found
+    }
+
+    async fn tables(&self, found: &Diagnosis) -> Vec<String> {
+        let engine = self.engine.get().and_then(Weak::upgrade);
+        let is_worth_it = !found.unavailable.is_empty() && !found.stops_everything();
+        let Some(engine) = engine.filter(|_| is_worth_it) else {
+            return Vec::new();
+        };
+        let spans: Vec<_> = found.unavailable.iter().map(|(_, of)| of.clone()).collect();
+        let named = engine.name_spans(&spans).await.unwrap_or_default();
+        let tables: BTreeSet<String> = named.into_iter().flat_map(|span| span.tables).collect();
+        tables.into_iter().collect()
+    }
+
+    fn log_changes(&mut self, before: &Diagnosis, found: &Diagnosis) {
+        let kind = |of: &Diagnosis| {
+            let nodes: Vec<NodeId> = of.silent.keys().copied().collect();
+            (nodes, of.unavailable.is_empty(), of.degraded == 0)
+        };
+        if kind(before) != kind(found) {
+            match found.advice() {
+                Some(advice) => tracing::warn!("{}. {advice}", found.sentence()),
+                None => tracing::info!("{}", found.sentence()),
+            }
+        }
+        let coordinator = found.view.coordinator;
+        if found.has_coordinator
+            && let Some(before) = self.coordinator.replace(coordinator)
+            && before != coordinator
+        {
+            tracing::info!("{coordinator} coordinates the cluster now");
+        }
+    }
+
+    /// On the coordinator, removes the nodes that have been silent for too long.
+    fn forget(&self, silent: &BTreeMap<NodeId, Duration>) {
+        let db = &self.monitor.db;
+        if self.coordinator != Some(db.node().id()) {
+            return;
+        }
+        for (node, _) in silent
+            .iter()
+            .filter(|(_, time)| **time >= self.forget_after)
+        {
+            let (db, node) = (db.clone(), *node);
+            tokio::spawn(tokio::time::timeout(EVERY, forget(db, node)));
+        }
+    }
+}
+
+/// Removes a silent node, unless a range counts on it or some ranges are not reported.
+async fn forget(db: Db, node: NodeId) {
+    let Ok(overview) = db.node().overview().await else {
+        return;
+    };
+    if !overview.gaps().is_empty() || overview.memberships_of(node) > 0 {
+        return;
+    }
+    let state = NodeState::Gone;
+    if let Ok(Answer::Done) = db.node().answer(Call::Want { node, state }).await {
+        tracing::info!(
+            "{node} is removed from the cluster: it has been silent for longer than \
+             --forget-dead-after, and no range has a replica there"
+        );
+    }
+}

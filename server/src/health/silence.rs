@@ -1,0 +1,154 @@
+//! Which nodes do not answer this one, and since when.
+//!
+//! While the coordinator's view arrives and calls a node alive, that node costs no message. Every other
+//! node is a suspect and is asked directly. A new coordinator takes all nodes for alive at first, so
+//! only an answer ends a suspicion. This module takes time as an argument and does no IO.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pontoon_kv::NodeId;
+use pontoon_kv::cluster::{NodeState, View};
+
+/// A node that has not answered for so long is silent. The coordinator waits as long.
+const SILENT_AFTER: Duration = Duration::from_secs(4);
+/// A view that has not been renewed for so long says nothing about the present.
+const STALE_AFTER: Duration = Duration::from_millis(1_500);
+
+/// The suspects of one node. Times count from the start of its monitor.
+#[derive(Debug, Default)]
+pub(super) struct Silences {
+    /// The revision of the last view, and when it was first seen.
+    renewed: Option<((u64, u64), Duration)>,
+    /// The coordinator's term when suspects were chosen last.
+    term: Option<u64>,
+    /// When each suspect gave its last sign of life.
+    suspects: BTreeMap<NodeId, Duration>,
+    /// When each node answered last.
+    answered: BTreeMap<NodeId, Duration>,
+}
+
+impl Silences {
+    /// Takes the newest view, and returns the nodes to ask.
+    pub(super) fn suspects(&mut self, me: NodeId, view: &View, now: Duration) -> Vec<NodeId> {
+        let renewed = self.note_view(view, now);
+        let term = view.revision.0;
+        let is_new_term = self.term.replace(term).is_some_and(|before| before != term);
+        let is_doubtful = is_new_term || !self.has_coordinator(now);
+        let others = view
+            .nodes
+            .iter()
+            .filter(|status| status.row.place.node != me && status.row.state != NodeState::Gone);
+        let suspects = others.filter_map(|status| {
+            let node = status.row.place.node;
+            let assumed = match status.alive {
+                false => Some(renewed.saturating_sub(SILENT_AFTER)),
+                true => is_doubtful.then_some(renewed),
+            };
+            let answered = self.answered.get(&node).copied().unwrap_or_default();
+            let known = self.suspects.get(&node).copied();
+            Some((node, known.or(assumed.map(|at| at.max(answered)))?))
+        });
+        self.suspects = suspects.collect();
+        self.suspects.keys().copied().collect()
+    }
+
+    /// Returns when this view was first seen.
+    pub(super) fn note_view(&mut self, view: &View, now: Duration) -> Duration {
+        let renewed = match self.renewed {
+            Some((revision, at)) if revision == view.revision => at,
+            _ => now,
+        };
+        self.renewed = Some((view.revision, renewed));
+        renewed
+    }
+
+    /// Notes that a suspect has answered.
+    pub(super) fn note_answer(&mut self, node: NodeId, now: Duration) {
+        self.suspects.remove(&node);
+        self.answered.insert(node, now);
+    }
+
+    /// The silent nodes, each with how long it has been so.
+    pub(super) fn silent(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
+        let suspects = self.suspects.iter();
+        let silences = suspects.map(|(node, since)| (*node, now.saturating_sub(*since)));
+        silences.filter(|(_, time)| *time >= SILENT_AFTER).collect()
+    }
+
+    /// Whether views arrive. The one that a node has kept over a restart has term 0.
+    pub(super) fn has_coordinator(&self, now: Duration) -> bool {
+        self.renewed
+            .is_some_and(|((term, _), at)| term > 0 && now.saturating_sub(at) < STALE_AFTER)
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use pontoon_kv::cluster::{NodeRow, NodeStatus};
+
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+
+    pub(in crate::health) fn view(revision: (u64, u64), alive: &[bool]) -> View {
+        let status = |(number, alive): (u64, &bool)| {
+            let mut row = NodeRow::default();
+            row.place.node = NodeId(number);
+            NodeStatus {
+                row,
+                alive: *alive,
+                stopping: false,
+                usage: Default::default(),
+                replicas: 0,
+                leads: 0,
+            }
+        };
+        View {
+            revision,
+            nodes: (1..).zip(alive).map(status).collect(),
+            ..View::default()
+        }
+    }
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_healthy_cluster_costs_no_messages() {
+        let mut silences = Silences::default();
+        for second in 0..10 {
+            let view = view((1, second), &[true; 3]);
+            assert_eq!(silences.suspects(ME, &view, at(second)), []);
+        }
+    }
+
+    #[test]
+    fn a_new_coordinator_does_not_end_a_silence() {
+        let mut silences = Silences::default();
+        let asked = silences.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
+        assert_eq!(asked, [NodeId(2)]);
+        assert_eq!(silences.silent(at(10)), [(NodeId(2), at(4))].into());
+        silences.suspects(ME, &view((2, 1), &[true; 3]), at(11));
+        silences.note_answer(NodeId(3), at(11));
+        silences.suspects(ME, &view((2, 2), &[true; 3]), at(12));
+        assert_eq!(silences.silent(at(12)), [(NodeId(2), at(6))].into());
+        silences.note_answer(NodeId(2), at(12));
+        assert!(silences.silent(at(12)).is_empty());
+    }
+
+    #[test]
+    fn without_views_a_node_is_silent_since_its_last_answer() {
+        let (mut silences, view) = (Silences::default(), view((1, 1), &[true; 3]));
+        for second in 10..30 {
+            let asked = silences.suspects(ME, &view, at(second));
+            if asked.contains(&NodeId(3)) && second <= 20 {
+                silences.note_answer(NodeId(3), at(second));
+            }
+        }
+        assert!(!silences.has_coordinator(at(29)));
+        let silent = [(NodeId(2), at(19)), (NodeId(3), at(9))];
+        assert_eq!(silences.silent(at(29)), silent.into());
+    }
+}

@@ -1,0 +1,50 @@
+//! Answers clients with `57P03` while the node starts or waits for other nodes.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use pontoon_sql::error::Severity;
+use pontoon_sql::{SqlError, SqlState};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+
+use super::socket::Socket;
+use super::startup;
+
+/// For so long clients wait in the system's queue instead: most starts are over by then.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+/// How long a client may take to send its start-up packet.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Clients that are answered at one time.
+const ANSWERED_MAX: usize = 32;
+
+/// Refuses every client until it is dropped. Clients that could get a session also get `detail`.
+pub(crate) async fn refuse_all(
+    listener: &TcpListener,
+    tls: Option<&TlsAcceptor>,
+    insecure: bool,
+    detail: impl Fn() -> String,
+) -> Infallible {
+    tokio::time::sleep(QUIET_TIME).await;
+    let mut answers = FuturesUnordered::new();
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept(), if answers.len() < ANSWERED_MAX => accepted,
+            Some(_) = answers.next() => continue,
+        };
+        let Ok((socket, peer)) = accepted else {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        let message = "the database system is starting up";
+        let mut error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, message);
+        if insecure || peer.ip().to_canonical().is_loopback() {
+            error = error.with_detail(detail());
+        }
+        error.0.severity = Severity::Fatal;
+        let refusal = startup::refuse(Socket::new(socket), tls, error);
+        answers.push(tokio::time::timeout(ANSWER_TIME_MAX, refusal));
+    }
+}

@@ -1,0 +1,124 @@
+//! Why a connection to another node fails, where another attempt would fail too.
+//!
+//! A refusal carries its [`Obstacle`] in the metadata of its status, beside the sentence for people.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
+use tonic::Status;
+use tonic::metadata::MetadataValue;
+
+use crate::certs::explain;
+
+const KEY: &str = "pontoon-obstacle";
+/// How long a port may take to show what it is.
+const PORT_TIME_MAX: Duration = Duration::from_millis(500);
+/// PostgreSQL's request for TLS, which a server answers with one letter.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+
+/// A lasting reason for which the other side does not hear this one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Obstacle {
+    /// It belongs to another cluster.
+    Foreign,
+    /// It speaks another protocol, or only one of the two runs with `--insecure`.
+    Mismatch,
+    /// This node has left the cluster.
+    Removed,
+}
+
+impl Obstacle {
+    const ALL: [Self; 3] = [Self::Foreign, Self::Mismatch, Self::Removed];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Foreign => "foreign",
+            Self::Mismatch => "mismatch",
+            Self::Removed => "removed",
+        }
+    }
+
+    /// The refusal, marked with this obstacle.
+    pub(super) fn mark(self, mut status: Status) -> Status {
+        let name = MetadataValue::from_static(self.name());
+        status.metadata_mut().insert(KEY, name);
+        status
+    }
+
+    /// The obstacle that a refusal is marked with.
+    pub(super) fn of(status: &Status) -> Option<Self> {
+        let name = status.metadata().get(KEY)?;
+        Self::ALL.into_iter().find(|known| name == known.name())
+    }
+}
+
+/// A failure to open a stream.
+#[derive(Debug)]
+pub(super) struct NotConnected {
+    /// A sentence about the other side.
+    pub(super) reason: String,
+    /// `None` where another attempt may succeed.
+    pub(super) obstacle: Option<Obstacle>,
+}
+
+impl NotConnected {
+    /// The failure of a TLS handshake.
+    pub(super) fn of_handshake(error: &io::Error) -> Self {
+        let obstacle = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(
+                Error::AlertReceived(AlertDescription::UnknownCA)
+                | Error::InvalidCertificate(
+                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
+                ),
+            ) => Some(Obstacle::Foreign),
+            Some(Error::AlertReceived(AlertDescription::InsufficientSecurity)) => {
+                Some(Obstacle::Mismatch)
+            }
+            _ => None,
+        };
+        let reason = explain(error);
+        Self { reason, obstacle }
+    }
+}
+
+impl From<String> for NotConnected {
+    fn from(reason: String) -> Self {
+        let obstacle = None;
+        Self { reason, obstacle }
+    }
+}
+
+impl From<&str> for NotConnected {
+    fn from(reason: &str) -> Self {
+        reason.to_owned().into()
+    }
+}
+
+/// Why an address at which no node answers cannot be a `--listen-rpc`; `None` if it may be one.
+pub(crate) async fn wrong_address(address: &str) -> Option<&'static str> {
+    let port = address.rsplit_once(':').map(|(_, port)| port.parse());
+    if !matches!(port, Some(Ok(1_u16..))) || address.contains('/') {
+        return Some("it is not of the form HOST:PORT, as in 10.0.0.1:26257");
+    }
+    if matches!(&first_answer(address, &SSL_REQUEST).await?[..], b"S" | b"N") {
+        return Some("it is a port for SQL clients");
+    }
+    let page = first_answer(address, b"GET /health HTTP/1.1\r\n\r\n").await?;
+    let is_health =
+        page.starts_with(b"HTTP/1.1 200") && page.windows(6).any(|w| w == b"\r\n\r\nok");
+    is_health.then_some("it is the port of the status pages")
+}
+
+/// The first bytes that a port answers in time; `None` if it takes no connection.
+async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
+    let connecting = tokio::time::timeout(PORT_TIME_MAX, TcpStream::connect(address));
+    let mut socket = connecting.await.ok()?.ok()?;
+    socket.write_all(request).await.ok()?;
+    let mut answer = Vec::with_capacity(512);
+    // A port that stays silent or hangs up has answered nothing.
+    let _ = tokio::time::timeout(PORT_TIME_MAX, socket.read_buf(&mut answer)).await;
+    Some(answer)
+}

@@ -1,0 +1,291 @@
+//! Bad days on real processes: what the operator reads, and the way out. With `--nocapture` each test
+//! prints what was said and how long it took.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary};
+use pontoon_sqllogictest::wire::Client;
+
+use super::{Cluster, retry, wait_for};
+
+/// What a command prints to both of its outputs, whether it succeeds or not.
+fn command(asked: &PontoonNode, words: &[&str], access: &[&str]) -> String {
+    let mut command = Command::new(pontoon_binary());
+    command.args(words).args(access);
+    let done = command
+        .args(["--host", &asked.rpc_address()])
+        .output()
+        .unwrap();
+    String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
+}
+
+fn ask(asked: &PontoonNode, words: &[&str]) -> String {
+    command(asked, words, &["--insecure"])
+}
+
+/// Waits until `node status` says something.
+fn status_says(asked: &PontoonNode, what: &str) -> String {
+    let since = Instant::now();
+    let said = wait_for(what, || ask(asked, &["node", "status"]));
+    println!("after {:.1?}:\n{said}", since.elapsed());
+    said
+}
+
+/// What a start says that ends with an error.
+fn refusal(data_dir: &Path, flags: &[&str]) -> String {
+    // The log of an earlier refusal would be read too.
+    let _ = std::fs::remove_file(data_dir.with_extension("refusal.log"));
+    let (code, said) = PontoonNode::expect_refusal_with(data_dir, flags).unwrap();
+    println!("{said}");
+    assert_eq!(code, Some(1), "{said}");
+    said
+}
+
+/// No line is an error or shows the program's insides, and no warning is repeated.
+fn assert_plain(log: &str) {
+    println!("{log}");
+    for word in ["ERROR", "Id(", "Some(", "docs.rs", "b\""] {
+        assert!(!log.contains(word), "{word} in {log}");
+    }
+    let warnings = log.lines().filter_map(|line| line.split_once("WARN"));
+    let mut warnings: Vec<&str> = warnings.map(|(_, text)| text).collect();
+    warnings.sort_unstable();
+    let repeated = warnings.windows(3).find(|same| same[0] == same[2]);
+    assert_eq!(repeated, None, "{log}");
+}
+
+#[test]
+fn a_living_node_names_the_dead_ones() {
+    let mut cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    cluster
+        .client(0)
+        .query("CREATE TABLE t AS SELECT 7 AS n")
+        .unwrap();
+    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
+
+    // The first node coordinates.
+    cluster.nodes[0].kill9().unwrap();
+    for node in &cluster.nodes[1..] {
+        let said = status_says(node, "have a majority but too few replicas");
+        assert!(said.starts_with("n1 has not answered since 20"), "{said}");
+        assert!(
+            node.admin_page("/health")
+                .unwrap()
+                .starts_with("ok\nn1 has not")
+        );
+    }
+    assert_eq!(cluster.metric_of(2, "pontoon_nodes_silent"), 1);
+    assert!(cluster.metric_of(2, "pontoon_ranges_underreplicated") >= 2);
+
+    cluster.nodes[1].kill9().unwrap();
+    let last = &cluster.nodes[2];
+    let said = status_says(last, "no majority, so no table can be read or written");
+    let sentence = said.lines().next().unwrap();
+    assert!(
+        sentence.starts_with("n1 and n2 have not answered"),
+        "{said}"
+    );
+    assert_eq!(said.matches(" silent ").count(), 2, "{said}");
+    for page in ["/health", "/cluster"] {
+        assert_eq!(
+            last.admin_page(page).unwrap().lines().next(),
+            Some(sentence)
+        );
+    }
+    let page = last.admin_page("/").unwrap();
+    assert!(
+        page.contains(&format!("<h1>Pontoon n3</h1><p>{sentence}")),
+        "{page}"
+    );
+    assert!(
+        last.whole_log()
+            .contains(&format!("WARN cluster: {sentence}"))
+    );
+    assert!(cluster.metric_of(2, "pontoon_ranges_unavailable") >= 2);
+    for words in [
+        &["node", "ls"][..],
+        &["node", "decommission", "n1"],
+        &["range", "ls"],
+        &["range", "status", "1"],
+        &["range", "split", "--table", "t", "--at", "1"],
+    ] {
+        let said = ask(last, words);
+        assert!(
+            said.contains(sentence) && !said.contains("--host"),
+            "{said}"
+        );
+    }
+
+    // A node that starts alone says whom it waits for.
+    cluster.nodes[2].kill9().unwrap();
+    cluster.nodes[2].spawn_again().unwrap();
+    let last = &cluster.nodes[2];
+    let health = wait_for("n1 and n2 have not answered", || {
+        last.admin_page("/health").unwrap_or_default()
+    });
+    assert!(health.starts_with("the database system is starting up\n"));
+    let refused = Client::connect(&last.address()).map(drop).unwrap_err();
+    assert_eq!(refused.code(), Some("57P03"), "{refused}");
+    status_says(last, "n1 and n2 have not answered");
+
+    cluster.nodes[0].start_again().unwrap();
+    cluster.nodes[1].start_again().unwrap();
+    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
+    let kept = retry(|| Client::connect(&cluster.nodes[2].address())?.scalar("SELECT n FROM t"));
+    assert_eq!(kept.as_deref(), Some("7"));
+    for node in &cluster.nodes {
+        assert_plain(&node.whole_log());
+    }
+}
+
+#[test]
+fn a_table_whose_only_replica_is_silent_is_named() {
+    let mut cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    let mut client = cluster.client(0);
+    client
+        .query("CREATE TABLE audit (n int PRIMARY KEY) WITH (replicas = 1)")
+        .unwrap();
+    let holders = "SELECT string_agg(p.node_id::text, ',') FROM pontoon_internal.replicas p \
+                   GROUP BY p.range_id HAVING count(*) = 1";
+    let holder = wait_for("n", || {
+        let node = cluster.client(0).scalar(holders).ok().flatten();
+        node.map(|node| format!("n{node}")).unwrap_or_default()
+    });
+    let holder = holder[1..].parse::<usize>().unwrap() - 1;
+    let other = (holder + 1) % 3;
+    // The other node has heard of the table and of the range's address.
+    let count = retry(|| cluster.client(other).scalar("SELECT count(*) FROM audit"));
+    assert_eq!(count.as_deref(), Some("0"));
+    status_says(&cluster.nodes[other], "all 3 nodes answer");
+    cluster.nodes[holder].kill9().unwrap();
+    status_says(&cluster.nodes[other], "so rows of audit are unavailable");
+}
+
+#[test]
+fn a_dead_node_is_removed_by_hand_and_stays_out() {
+    let mut cluster = Cluster::start(4);
+    cluster.wait_for_replicas();
+    cluster.nodes[1].kill9().unwrap();
+    let since = Instant::now();
+    let said = ask(&cluster.nodes[0], &["node", "decommission", "n2"]);
+    println!("after {:.1?}:\n{said}", since.elapsed());
+    assert!(said.contains("n2 has left the cluster for good"), "{said}");
+    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
+    let said = ask(&cluster.nodes[0], &["node", "decommission", "n9"]);
+    assert_eq!(said, "pontoon: there is no n9 in the cluster\n");
+
+    cluster.nodes[1].spawn_again().unwrap();
+    cluster.nodes[1].wait_for_end().unwrap();
+    let log = cluster.nodes[1].whole_log();
+    assert!(log.contains("n2 has left the cluster for good"), "{log}");
+    assert_plain(&cluster.nodes[0].whole_log());
+}
+
+#[test]
+fn a_dead_node_is_forgotten_once_no_range_counts_on_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--forget-dead-after", "5s"];
+    let first = PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap();
+    let nodes = vec![first];
+    let mut cluster = Cluster { nodes, folder };
+    (2..=3).for_each(|number| cluster.join_as(number, &flags));
+    cluster.wait_for_replicas();
+    cluster.join_as(4, &[&flags[..], &["--role", "query"]].concat());
+    cluster.nodes[2].kill9().unwrap();
+    status_says(&cluster.nodes[0], "n3 has not answered");
+    cluster.nodes[3].kill9().unwrap();
+    wait_for("n4 is removed from the cluster", || {
+        cluster.nodes[0].whole_log() + &cluster.nodes[1].whole_log()
+    });
+    // It has been silent for longer, and has votes that no other node can take.
+    status_says(&cluster.nodes[0], "n3 has not answered");
+    cluster.nodes[2].start_again().unwrap();
+    status_says(&cluster.nodes[0], "all 3 nodes answer\n");
+}
+
+#[test]
+fn a_directory_of_another_cluster_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let first = PontoonNode::start_in(&path("n1")).unwrap();
+    let forgetful = PontoonNode::start_in(&path("n2")).unwrap();
+    assert!(forgetful.whole_log().contains("founds a new cluster"));
+    drop(forgetful);
+    let said = refusal(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
+    assert!(said.contains("another cluster than the node at"), "{said}");
+
+    let first = PontoonNode::start_secure(&path("s1"), &[]).unwrap();
+    drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
+    let access = ["--data-dir", first.data_dir().to_str().unwrap()];
+    let token = command(&first, &["node", "token"], &access);
+    let flags = ["--join", &first.rpc_address(), "--join-token", token.trim()];
+    let said = refusal(&path("s2"), &flags);
+    assert!(
+        said.contains("another cluster than the join token"),
+        "{said}"
+    );
+    let said = refusal(&path("s2"), &flags[..2]);
+    assert!(said.contains("another cluster than the node at"), "{said}");
+    // The directory is as it was, and the token is unused.
+    drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
+    let mut joined = PontoonNode::start_secure(&path("s3"), &flags).unwrap();
+
+    // With certificates, too, a node learns that it has left.
+    joined.kill9().unwrap();
+    let said = command(&first, &["node", "decommission", "n2"], &access);
+    assert!(said.contains("n2 has left the cluster for good"), "{said}");
+    let said = refusal(&path("s3"), &[]);
+    assert!(said.contains("start with an empty directory"), "{said}");
+}
+
+#[test]
+fn a_join_that_can_never_work_ends_the_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let first = PontoonNode::start_in(&folder.path().join("n1")).unwrap();
+    let secure = PontoonNode::start_secure(&folder.path().join("s1"), &[]).unwrap();
+    let sql = format!("127.0.0.1:{}", first.address().port);
+    let path = folder.path().join("n2");
+    for (address, named) in [
+        ("127.0.0.1", "not of the form HOST:PORT"),
+        (&sql, "a port for SQL clients"),
+        (&first.admin_address(), "the port of the status pages"),
+        (&secure.rpc_address(), "by TLS only"),
+    ] {
+        let said = refusal(&path, &["--insecure", "--join", address]);
+        assert!(said.contains(named), "{said}");
+    }
+    let both = format!("{sql},{}", first.rpc_address());
+    drop(PontoonNode::start_with(&path, &["--join", &both]).unwrap());
+}
+
+#[test]
+fn a_node_keeps_its_locality_and_comes_back_from_a_drain() {
+    let mut cluster = Cluster::start(1);
+    cluster.join_as(2, &["--locality", "region=eu,zone=a"]);
+    let restart = |cluster: &mut Cluster, flags: &[&str]| {
+        cluster.nodes[1].kill9().unwrap();
+        cluster.nodes[1].set_flags(&[&["--insecure"], flags].concat());
+        // The new address shows that the row is the one of this start.
+        cluster.nodes[1].start_elsewhere().unwrap();
+        status_says(&cluster.nodes[0], &cluster.nodes[1].rpc_address())
+    };
+    assert!(restart(&mut cluster, &[]).contains("region=eu,zone=a"));
+    assert!(!restart(&mut cluster, &["--locality", "none"]).contains("region=eu"));
+    let log = cluster.nodes[1].whole_log();
+    assert!(
+        log.contains("changes from \"region=eu,zone=a\" to \"\""),
+        "{log}"
+    );
+
+    ask(&cluster.nodes[1], &["node", "drain"]);
+    status_says(&cluster.nodes[0], "stopping");
+    ask(&cluster.nodes[0], &["node", "recommission", "n2"]);
+    wait_for("false", || {
+        let nodes = ask(&cluster.nodes[0], &["node", "ls"]);
+        nodes.contains("stopping").to_string()
+    });
+}
