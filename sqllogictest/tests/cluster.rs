@@ -28,6 +28,8 @@ mod restart;
 mod roles;
 #[path = "cluster/runaways.rs"]
 mod runaways;
+#[path = "cluster/sessions.rs"]
+mod sessions;
 #[path = "cluster/verify.rs"]
 mod verify;
 

@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use pontoon_sql::session::STATEMENT_LOG;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -49,7 +50,7 @@ const COMPONENTS: [(&str, &str); 15] = [
 pub(super) fn start(format: LogFormat, is_quiet: bool) {
     // The libraries write for their own developers. What stops a Raft group is logged by its host.
     let default = match is_quiet {
-        true => "warn,openraft=off",
+        true => "warn,openraft=off,pontoon_sql::statements=info",
         false => "info,openraft=off,fjall=warn,lsm_tree=warn",
     };
     let filter = EnvFilter::try_from_env("PONTOON_LOG").unwrap_or_else(|_| EnvFilter::new(default));
@@ -116,7 +117,9 @@ impl Repeats {
 impl<S: Subscriber> Layer<S> for Repeats {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        if *metadata.level() > Level::INFO || metadata.target().starts_with(HEALTH) {
+        let target = metadata.target();
+        if *metadata.level() > Level::INFO || target.starts_with(HEALTH) || target == STATEMENT_LOG
+        {
             return true;
         }
         let mut line = DefaultHasher::new();

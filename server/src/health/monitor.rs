@@ -230,7 +230,9 @@ async fn forget(db: Db, node: NodeId) {
     let Ok(overview) = db.node().overview().await else {
         return;
     };
-    if !overview.gaps().is_empty() || overview.memberships_of(node) > 0 {
+    let mut statuses = overview.view.nodes.iter();
+    let sends_heartbeats = statuses.any(|status| status.row.place.node == node && status.alive);
+    if sends_heartbeats || !overview.gaps().is_empty() || overview.memberships_of(node) > 0 {
         return;
     }
     let state = NodeState::Gone;

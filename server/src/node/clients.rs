@@ -14,6 +14,7 @@ use super::bound::address;
 use crate::admin::metrics::Metrics;
 use crate::cli::NodeConfig;
 use crate::pgwire::admission::Admission;
+use crate::pgwire::cancel::{CancelRegistry, PIDS_A_NODE};
 use crate::pgwire::homes::Homes;
 use crate::pgwire::listener::{self, Front};
 
@@ -44,11 +45,11 @@ impl Clients {
             .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
         let front = Arc::new(Front {
             engine: Arc::clone(engine),
-            cancels: Default::default(),
+            cancels: CancelRegistry::of(engine.node()),
             homes,
             metrics: Arc::clone(metrics),
             admission: Arc::new(Admission::new(
-                config.sessions_max(),
+                config.sessions_max().min(PIDS_A_NODE as usize / 2),
                 config.files.connecting,
             )),
             insecure: config.insecure,

@@ -1,15 +1,21 @@
 //! Which session a cancel request means: backend number and secret to cancel handle.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
+use pontoon_kv::NodeId;
 use pontoon_sql::session::CancelHandle;
 
+/// Backend numbers of a node. Those of n3 are 3,000,001 and up, so that no two nodes share one.
+pub(crate) const PIDS_A_NODE: u32 = 1_000_000;
+/// Numbers of nodes begin again after so many, to fit into an `int4`.
+const NODES_MAX: u64 = 2_000;
+
 /// All sessions of the node that can be cancelled.
-#[derive(Default)]
 pub(crate) struct CancelRegistry {
-    last_pid: AtomicI32,
+    node: NodeId,
+    started: AtomicU32,
     sessions: Mutex<HashMap<i32, Entry>>,
 }
 
@@ -25,16 +31,22 @@ pub(crate) struct Registration<'a> {
 }
 
 impl CancelRegistry {
-    /// A backend number that no living session has.
+    /// The registry of a node.
+    pub(crate) fn of(node: NodeId) -> Self {
+        Self {
+            node,
+            started: AtomicU32::new(0),
+            sessions: Mutex::default(),
+        }
+    }
+
+    /// A backend number that no living session of the cluster has.
     pub(crate) fn next_pid(&self) -> i32 {
+        let first = self.node.0 % NODES_MAX * u64::from(PIDS_A_NODE) + 1;
         loop {
-            let pid = self
-                .last_pid
-                .fetch_add(1, Ordering::Relaxed)
-                .wrapping_add(1);
-            if pid <= 0 {
-                self.last_pid.store(0, Ordering::Relaxed);
-            } else if !self.sessions.lock().contains_key(&pid) {
+            let number = self.started.fetch_add(1, Ordering::Relaxed) % (PIDS_A_NODE - 1);
+            let pid = i32::try_from(first + u64::from(number)).unwrap_or(i32::MAX);
+            if !self.sessions.lock().contains_key(&pid) {
                 return pid;
             }
         }

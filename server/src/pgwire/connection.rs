@@ -77,7 +77,7 @@ pub(crate) struct Connection<S> {
     pub(crate) portals: HashMap<String, Portal>,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
-    /// The node shuts down and has ended the statement: the farewell is all that is left to say.
+    /// Shutdown or termination has ended the statement: the farewell is all that is left to say.
     ending: bool,
 }
 
@@ -92,12 +92,13 @@ fn is_long(frame: &Frame) -> bool {
 impl<S: Stream> Connection<S> {
     /// Takes over after start-up; ReadyForQuery was not sent yet.
     pub(crate) fn new(
-        io: Io<S>,
+        mut io: Io<S>,
         session: Session,
         place: SessionPlace,
         metrics: Arc<Metrics>,
     ) -> Self {
         let cancel = session.cancel_handle();
+        io.termination = session.termination();
         Self {
             io,
             session,
@@ -113,6 +114,7 @@ impl<S: Stream> Connection<S> {
 
     /// Serves the client to the end of the session.
     pub(crate) async fn serve(mut self) {
+        self.session.show_idle();
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;
         loop {
@@ -206,7 +208,7 @@ impl<S: Stream> Connection<S> {
             if self.io.closed {
                 return Next::Close;
             }
-            if *self.io.shutdown.borrow() {
+            if self.io.must_end() {
                 return Next::Continue;
             }
             // A long pipeline of short statements.
@@ -288,11 +290,22 @@ impl<S: Stream> Connection<S> {
         Next::Continue
     }
 
+    /// Counts the time of the statement that has just ended, and logs it if it was long.
+    pub(crate) fn note_duration(&mut self, began: Instant) {
+        let duration = began.elapsed();
+        self.metrics.statement_times.observe(duration);
+        self.session.log_end(duration);
+    }
+
     /// Sends an error and lets the session take note of it.
     pub(crate) fn report(&mut self, error: SqlError) {
         self.metrics.errors.add();
         // As PostgreSQL: the statement's error is that the connection ends.
-        self.ending |= error.state == SqlState::QUERY_CANCELED && *self.io.shutdown.borrow();
+        let is_interrupted = matches!(
+            error.state,
+            SqlState::QUERY_CANCELED | SqlState::CONNECTION_FAILURE
+        );
+        self.ending |= is_interrupted && self.io.must_end();
         if !self.ending {
             self.side_messages();
             out::error(&mut self.io.out, &error);
@@ -325,6 +338,7 @@ impl<S: Stream> Connection<S> {
             self.drop_portals();
         }
         self.side_messages();
+        self.session.show_idle();
         out::ready(&mut self.io.out, status);
         self.io.flush().await;
     }

@@ -105,7 +105,7 @@ impl<S: Stream> Connection<S> {
             Some(Portal::Bound(formats)) => {
                 let began = Instant::now();
                 let done = self.start(name, &formats, rows_max).await;
-                self.metrics.statement_times.observe(began.elapsed());
+                self.note_duration(began);
                 done
             }
             // The session knows the right error.

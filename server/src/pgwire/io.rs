@@ -7,7 +7,7 @@ use std::future::Future;
 use std::pin::pin;
 
 use bytes::BytesMut;
-use pontoon_sql::session::CancelHandle;
+use pontoon_sql::session::{CancelHandle, Termination};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -33,7 +33,7 @@ pub(crate) enum Woken {
     Input,
     /// The client closed the connection, or it broke.
     Closed,
-    /// The node is shutting down.
+    /// The node is shutting down, or the session is terminated.
     Shutdown,
 }
 
@@ -46,6 +46,8 @@ pub(crate) struct Io<S> {
     pub(crate) out: Vec<u8>,
     /// True when the node shuts down.
     pub(crate) shutdown: watch::Receiver<bool>,
+    /// Says when another session ends this one.
+    pub(crate) termination: Termination,
     /// The client is gone; nothing more is read or written.
     pub(crate) closed: bool,
 }
@@ -58,8 +60,14 @@ impl<S: Stream> Io<S> {
             input,
             out: Vec::new(),
             shutdown,
+            termination: Termination::default(),
             closed: false,
         }
+    }
+
+    /// Whether the node shuts down or the session is terminated.
+    pub(crate) fn must_end(&self) -> bool {
+        *self.shutdown.borrow() || self.termination.is_requested()
     }
 
     /// Waits for more input.
@@ -67,7 +75,7 @@ impl<S: Stream> Io<S> {
         if self.closed {
             return Woken::Closed;
         }
-        if *self.shutdown.borrow() {
+        if self.must_end() {
             return Woken::Shutdown;
         }
         self.input.reserve(READ_BYTES);
@@ -81,6 +89,7 @@ impl<S: Stream> Io<S> {
                 }
             },
             _ = self.shutdown.wait_for(|down| *down) => Woken::Shutdown,
+            () = self.termination.requested() => Woken::Shutdown,
         }
     }
 
@@ -102,9 +111,12 @@ impl<S: Stream> Io<S> {
                     self.socket.write_all(&self.out).await?;
                     self.socket.flush().await
                 };
-                if sent.await.is_err() {
-                    self.closed = true;
-                }
+                // A client that does not read cannot keep a terminated session alive.
+                self.closed = tokio::select! {
+                    biased;
+                    sent = sent => sent.is_err(),
+                    () = self.termination.requested() => true,
+                };
             }
             self.out.clear();
             if self.out.capacity() > OUT_BYTES_KEPT {
@@ -154,6 +166,10 @@ impl<S: Stream> Io<S> {
     pub(crate) async fn close(&mut self) {
         self.flush().await;
         // The client may be gone already: nothing is left to do then.
-        let _ = self.socket.shutdown().await;
+        tokio::select! {
+            biased;
+            _ = self.socket.shutdown() => {}
+            () = self.termination.requested() => {}
+        }
     }
 }

@@ -45,7 +45,7 @@ impl<S: Stream> Connection<S> {
             }
             let began = Instant::now();
             let closing = self.statement(statement, last).await;
-            self.metrics.statement_times.observe(began.elapsed());
+            self.note_duration(began);
             let closing = closing?;
             self.side_messages();
             match closing {

@@ -6,7 +6,7 @@
 //! stay where they are.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -48,8 +48,8 @@ impl Socket {
     }
 
     /// The address of the client.
-    pub(crate) fn peer(&self) -> io::Result<IpAddr> {
-        self.reader.peer_addr().map(|address| address.ip())
+    pub(crate) fn peer(&self) -> io::Result<SocketAddr> {
+        self.reader.peer_addr()
     }
 }
 

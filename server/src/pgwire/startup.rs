@@ -5,7 +5,7 @@
 //! socket, as PostgreSQL does: a scanner learns nothing. Everything else gets a FATAL error.
 
 use std::future::Future;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
 use pontoon_sql::error::Severity;
@@ -166,7 +166,7 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
 
 /// The other end of a connection.
 struct Client {
-    peer: IpAddr,
+    peer: SocketAddr,
     line: Line,
 }
 
@@ -233,7 +233,7 @@ async fn session<S: Stream>(
 async fn open(
     startup: Startup,
     pid: i32,
-    peer: IpAddr,
+    peer: SocketAddr,
     front: &Front,
     answer: &mut Vec<u8>,
 ) -> Result<(Session, Vec<u8>, SessionPlace), SqlError> {
@@ -245,10 +245,11 @@ async fn open(
         database,
         settings,
     } = startup;
-    if !front.insecure && !peer.to_canonical().is_loopback() {
+    let host = peer.ip();
+    if !front.insecure && !host.to_canonical().is_loopback() {
         return Err(SqlError::new(
             SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-            format!("connections from other machines are not allowed (host \"{peer}\")"),
+            format!("connections from other machines are not allowed (host \"{host}\")"),
         )
         .with_hint("Start the node with --insecure to allow them without a password."));
     }
@@ -268,6 +269,7 @@ async fn open(
         database,
         settings,
         pid,
+        client: Some(peer),
     };
     let session = Box::pin(front.engine.session(start)).await?;
     answer.extend_from_slice(out::AUTHENTICATION_OK);

@@ -9,6 +9,7 @@
 //!
 //! Nothing here knows which statement asks, and nothing here looks at user data.
 
+mod activity;
 mod cluster;
 mod constraints;
 mod definitions;

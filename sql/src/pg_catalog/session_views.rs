@@ -86,34 +86,6 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
     Some((number.checked_mul(factor)? / scale(v.unit)?).to_string())
 }
 
-/// The session that asks; of other sessions nothing is shown yet.
-pub(super) fn pg_stat_activity(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    Ok(vec![vec![
-        o(s.database),
-        t(cx.current_database()),
-        i4(cx.backend_pid()),
-        NULL,
-        n(10),
-        t(cx.current_user()),
-        t(cx.setting("application_name").unwrap_or_default()),
-        NULL,
-        NULL,
-        NULL,
-        NULL,
-        Datum::Timestamptz(cx.transaction_time()),
-        Datum::Timestamptz(cx.statement_time()),
-        Datum::Timestamptz(cx.statement_time()),
-        NULL,
-        NULL,
-        t("active"),
-        NULL,
-        NULL,
-        NULL,
-        NULL,
-        t("client backend"),
-    ]])
-}
-
 /// Nothing is counted yet: NULL, not zero.
 pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.databases.0.values().map(|database| {

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use super::row::Row;
 use super::{
-    cluster, constraints, extension, information_schema, locks, objects, registered, relations,
-    roles, session_views,
+    activity, cluster, constraints, extension, information_schema, locks, objects, registered,
+    relations, roles, session_views,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::virtual_tables::{OfCatalog as RowsFn, Rows, VirtualTable};
@@ -57,6 +57,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         rows: match schema {
             "pontoon_internal" => Rows::Cluster(cluster::rows(name)?),
             "pg_catalog" if name == "pg_locks" => Rows::Locks(locks::pg_locks),
+            "pg_catalog" if name == "pg_stat_activity" => Rows::Locks(activity::pg_stat_activity),
             _ => Rows::Catalog(rows(schema, name)),
         },
     })
@@ -149,7 +150,6 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_cast" => registered::pg_cast,
         "pg_aggregate" => registered::pg_aggregate,
         "pg_settings" => session_views::pg_settings,
-        "pg_stat_activity" => session_views::pg_stat_activity,
         "pg_stat_database" => session_views::pg_stat_database,
         "pg_timezone_names" => session_views::pg_timezone_names,
         _ => empty,

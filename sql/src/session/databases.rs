@@ -4,92 +4,30 @@
 //! session that connects meanwhile, or whose node does not answer, cannot commit to tables that are
 //! dropped, and ends with its next statement.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
-use parking_lot::Mutex;
 use pontoon_kv::Txn;
 use tokio::time::{sleep, timeout};
 
 use super::engine::Engine;
 use super::eval::Shared;
 use super::state::Session;
+use super::termination::Cause;
 use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::template_name;
 use crate::error::{SqlError, SqlState};
 use crate::exec::remote::SessionsOf;
 use crate::parse::statement::DatabaseCommand;
-use crate::types::Oid;
 
 /// How long other sessions get to end, as in PostgreSQL.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How often they are counted meanwhile.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
-/// How long another node gets to count its sessions.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a new session waits for the newest list of databases when the node knows its database. So a
 /// node that is cut off still accepts sessions.
 const KNOWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
-
-/// The sessions of a node, by database and a number of their own.
-#[derive(Default)]
-pub(super) struct OpenSessions {
-    next: AtomicU64,
-    by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
-}
-
-/// Lists a session as long as it lives.
-pub(super) struct Listing {
-    engine: Arc<Engine>,
-    key: (Oid, u64),
-}
-
-impl Listing {
-    pub(super) fn of(shared: &Arc<Shared>) -> Self {
-        let engine = Arc::clone(&shared.engine);
-        let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
-        let key = (shared.catalog.database, number);
-        engine
-            .sessions
-            .by_database
-            .lock()
-            .insert(key, Arc::downgrade(shared));
-        Self { engine, key }
-    }
-}
-
-impl Drop for Listing {
-    fn drop(&mut self) {
-        self.engine.sessions.by_database.lock().remove(&self.key);
-    }
-}
-
-impl OpenSessions {
-    /// Counts the sessions of a database that are not terminated; terminates them first if asked.
-    pub(super) fn count(&self, asked: SessionsOf) -> usize {
-        let sessions = self.by_database.lock();
-        let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
-        let mut count = 0;
-        for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
-            if asked.terminates {
-                shared.is_terminated.store(true, Ordering::Relaxed);
-                shared.cancel.cancel();
-            }
-            count += usize::from(!shared.is_terminated.load(Ordering::Relaxed));
-        }
-        count
-    }
-}
-
-/// The error with which a session of a dropped database ends.
-pub(super) fn terminated() -> SqlError {
-    let message = "terminating connection due to administrator command";
-    SqlError::new(SqlState::ADMIN_SHUTDOWN, message).with_detail("The database was dropped.")
-}
 
 impl Shared {
     /// The catalog that a transaction of this session sees.
@@ -102,8 +40,8 @@ impl Shared {
             let message = "the database did not exist at that time";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        self.is_terminated.store(true, Ordering::Relaxed);
-        Err(terminated())
+        self.termination.request(Cause::DatabaseDropped);
+        Err(Cause::DatabaseDropped.error())
     }
 }
 
@@ -126,30 +64,6 @@ impl Engine {
             ));
         }
         Ok(database)
-    }
-
-    /// [`OpenSessions::count`] of all nodes that answer.
-    async fn count_everywhere(&self, asked: SessionsOf) -> usize {
-        let mut count = self.sessions.count(asked);
-        if let Some(fellows) = self.runtime.fellows() {
-            let view = self.db.node().view();
-            let nodes = view
-                .nodes
-                .iter()
-                .filter(|node| node.alive)
-                .map(|node| node.row.place.node);
-            let others = nodes.filter(|node| *node != fellows.me);
-            let asks: Vec<_> = others
-                .map(|node| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)))
-                .collect();
-            count += join_all(asks)
-                .await
-                .into_iter()
-                .flatten()
-                .flatten()
-                .sum::<usize>();
-        }
-        count
     }
 }
 

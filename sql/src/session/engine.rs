@@ -1,13 +1,14 @@
 //! What all sessions of a node share: the store, the catalog cache, sequences and DataFusion's
 //! runtime.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use pontoon_kv::{Db, Txn, TxnOptions};
+use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
-use super::databases::OpenSessions;
-use super::eval::{DATABASE_OWNER, Shared};
+use super::eval::{DATABASE_OWNER, Shared, now_micros};
+use super::registry::OpenSessions;
 use super::sequences::Sequences;
 use super::settings::Settings;
 use super::state::Session;
@@ -53,6 +54,8 @@ pub struct SessionStart {
     pub settings: Vec<(String, String)>,
     /// Number of the backend.
     pub pid: i32,
+    /// Where its client is; `None` for a session within the process.
+    pub client: Option<SocketAddr>,
 }
 
 /// The SQL layer of a node.
@@ -98,6 +101,11 @@ impl Engine {
         Ok(engine)
     }
 
+    /// The node that it runs on.
+    pub fn node(&self) -> NodeId {
+        self.db.node().id()
+    }
+
     /// Memory of tables that are kept by columns.
     pub fn column_cache_bytes(&self) -> u64 {
         self.runtime.columns().memory() as u64
@@ -128,13 +136,15 @@ impl Engine {
         }
         let database = self.connectable(&start.database).await?;
         let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
-        Ok(Session::new(Shared::new(
+        let mut shared = Shared::new(
             Arc::clone(self),
             database.oid,
             start.user,
             start.pid,
             settings,
-        )))
+        );
+        shared.connection = start.client.map(|client| (client, now_micros()));
+        Ok(Session::new(shared))
     }
 
     /// Wakes the removal of dropped storages; called after a commit that dropped some.

@@ -1,10 +1,11 @@
 //! What functions may know: the statement's view of its session, transaction and catalog.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::concurrency::blocking_sessions;
 use pontoon_kv::{IsolationLevel, Timestamp};
@@ -19,12 +20,15 @@ use super::past;
 use super::sequences::{Position, Sequences};
 use super::settings::{SavedSettings, Settings, Values, isolation_name};
 use super::temporary::TemporaryObjects;
+use super::termination::Termination;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME};
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
+use crate::exec::remote::BackendsOf;
 use crate::types::advisory::AdvisoryCall;
+use crate::types::backend::{Activity, Backend, BackendState, Signal};
 use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::{Datum, Oid};
@@ -37,8 +41,10 @@ pub(crate) struct Shared {
     pub(crate) engine: Arc<Engine>,
     /// The catalog of its database.
     pub(crate) catalog: Arc<CatalogCache>,
-    /// Its database is dropped.
-    pub(super) is_terminated: AtomicBool,
+    pub(super) termination: Termination,
+    /// Where its client is, and when that connected; `None` within the process.
+    pub(super) connection: Option<(SocketAddr, i64)>,
+    pub(super) activity: Mutex<Activity>,
     pub(crate) user: String,
     pub(crate) pid: i32,
     pub(crate) settings: Mutex<Settings>,
@@ -90,7 +96,9 @@ impl Shared {
     ) -> Self {
         Self {
             catalog: engine.catalogs.of(database),
-            is_terminated: AtomicBool::new(false),
+            termination: Termination::default(),
+            connection: None,
+            activity: Mutex::default(),
             engine,
             user,
             pid,
@@ -390,6 +398,18 @@ impl EvalContext for StatementContext {
         Ok(blocking_sessions(&locks, backend))
     }
 
+    fn backends(&self) -> Result<Vec<Backend>, SqlError> {
+        let all = self.shared.backends(BackendsOf::default());
+        wait(self.bounds.run(all.map(Ok)))
+    }
+
+    fn signal(&self, backend: i32, signal: Signal, patience: Duration) -> Result<bool, SqlError> {
+        let signalled = self.shared.signal(backend, signal, patience);
+        let is_done = wait(self.bounds.run(signalled.map(Ok)))?;
+        // The session may have signalled itself.
+        self.bounds.check().map(|()| is_done)
+    }
+
     fn export_snapshot(&self) -> Result<String, SqlError> {
         Ok(past::snapshot_name(self.read_at))
     }
@@ -408,10 +428,13 @@ impl EvalContext for StatementContext {
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {
         let span = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
-        wait(self.bounds.run(async {
+        self.shared.activity.lock().state = BackendState::Sleeping;
+        let slept = wait(self.bounds.run(async {
             tokio::time::sleep(span).await;
             Ok(())
-        }))
+        }));
+        self.shared.activity.lock().state = BackendState::Active;
+        slept
     }
 }
 

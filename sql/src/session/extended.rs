@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::ahead::Next;
 use super::api::{Format, Outcome, StatementDescription, WireValue};
+use super::eval::now_micros;
 use super::prepared::{Prepared, inner_with_parameters, is_bindable};
 use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
@@ -51,6 +52,7 @@ impl Session {
     /// Parse.
     pub async fn prepare(&mut self, name: &str, sql: &str, types: &[Oid]) -> Result<(), SqlError> {
         self.begin_bounds();
+        self.show_active(sql, now_micros());
         let bounds = self.bounds();
         let result = bounds
             .watched(Box::pin(self.try_prepare(name, sql, types)))
@@ -282,6 +284,8 @@ impl Session {
         self.pass(&prepared);
         self.beside_others = self.reads_yet(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
+        self.show_active(&parsed.text, self.statement_time);
+        self.log_start(&parsed);
         if parsed.as_of.is_some() {
             Box::pin(self.heed_past(&parsed, &params, &prepared.params)).await?;
         }

@@ -1,6 +1,7 @@
 //! What the server speaks to: one [`Session`] for each connection, with its transaction,
 //! variables, prepared statements and portals. The vocabulary between the two is [`api`].
 
+mod activity;
 pub(crate) mod advisory;
 mod ahead;
 pub mod api;
@@ -18,6 +19,7 @@ mod parts;
 mod past;
 mod prepared;
 mod ranges;
+mod registry;
 mod removal;
 pub(crate) mod run;
 pub(crate) mod sequences;
@@ -25,16 +27,19 @@ pub(crate) mod settings;
 mod state;
 mod statement;
 mod temporary;
+mod termination;
 mod transaction;
 pub mod variables;
 pub(crate) mod zone;
 
 pub use crate::interrupt::CancelHandle;
 pub use crate::parse::Parsed;
+pub use activity::STATEMENT_LOG;
 pub use engine::{Engine, EngineConfig, SessionStart};
 pub use state::Session;
 pub(crate) use state::{Work, read_only};
 pub(crate) use statement::set_text;
+pub use termination::Termination;
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pontoon_kv::IsolationLevel;
 
@@ -28,6 +29,10 @@ pub(crate) struct Values {
     pub(crate) idle_in_transaction_timeout_ms: u64,
     /// `idle_session_timeout`, 0 for none.
     pub(crate) idle_session_timeout_ms: u64,
+    /// `log_statement`.
+    pub(crate) logged: LoggedStatements,
+    /// `log_min_duration_statement`.
+    pub(crate) logged_from: Option<Duration>,
     /// `default_transaction_isolation`.
     pub(crate) isolation: IsolationLevel,
     /// `default_transaction_read_only`.
@@ -48,6 +53,15 @@ pub(crate) struct Values {
     pub(crate) warnings: bool,
 }
 
+/// The values of `log_statement`; each logs what the ones before it do.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum LoggedStatements {
+    None,
+    Ddl,
+    Mod,
+    All,
+}
+
 impl Default for Values {
     fn default() -> Self {
         let mut values = Self {
@@ -57,6 +71,8 @@ impl Default for Values {
             lock_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
+            logged: LoggedStatements::None,
+            logged_from: None,
             isolation: IsolationLevel::Serializable,
             read_only: false,
             is_replica: false,
@@ -120,6 +136,17 @@ impl Values {
             "lock_timeout" => self.lock_timeout_ms = number(),
             "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = number(),
             "idle_session_timeout" => self.idle_session_timeout_ms = number(),
+            "log_statement" => {
+                self.logged = match canonical {
+                    "ddl" => LoggedStatements::Ddl,
+                    "mod" => LoggedStatements::Mod,
+                    "all" => LoggedStatements::All,
+                    _ => LoggedStatements::None,
+                };
+            }
+            "log_min_duration_statement" => {
+                self.logged_from = canonical.parse().ok().map(Duration::from_millis);
+            }
             "default_transaction_isolation" => self.isolation = isolation(canonical),
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",

@@ -8,7 +8,6 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -18,13 +17,14 @@ use super::ahead::Next;
 use super::api::{Outcome, SideMessage, TransactionStatus};
 use super::cancel::{Bounds, CancelHandle};
 use super::cursor::Cursor;
-use super::databases::{Listing, terminated};
 use super::eval::{Shared, now_micros};
 use super::extended::Portal;
 use super::log::is_conflict;
 use super::prepared::Prepared;
+use super::registry::Listing;
 use super::run::{Bound, BoundedRows, Runner};
 use super::settings::Values;
+use super::termination::Termination;
 use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
 use crate::catalog::desc::CatalogSnapshot;
@@ -90,6 +90,8 @@ pub struct Session {
     /// As of when the query of a schema change reads, if not with it.
     pub(super) source_at: Option<Timestamp>,
     deadline: Option<Instant>,
+    /// The statement that runs, and the duration from which it is logged, if there is one.
+    pub(super) timed: Option<(Arc<str>, Duration)>,
     /// What the client has sent already: the statement that is run next, if there are more, and those.
     pub(super) ahead: VecDeque<Next>,
     _listing: Listing,
@@ -111,6 +113,7 @@ impl Session {
             statement_time: now_micros(),
             source_at: None,
             deadline: None,
+            timed: None,
             ahead: VecDeque::new(),
         }
     }
@@ -118,6 +121,7 @@ impl Session {
     /// Parses a whole query string.
     pub fn split(&mut self, sql: &str) -> Result<Vec<Parsed>, SqlError> {
         self.begin_bounds();
+        self.show_active(sql, now_micros());
         let statements = self.bounds().watch(|| parse::split(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
@@ -128,6 +132,7 @@ impl Session {
     /// Runs one statement of a query string; `last` says that it is the only or last one.
     pub async fn run(&mut self, statement: &Parsed, last: bool) -> Result<Outcome, SqlError> {
         self.begin_command();
+        self.log_start(statement);
         self.text = Arc::clone(&statement.text);
         self.beside_others = self.reads_yet(None);
         let alone = last
@@ -193,6 +198,11 @@ impl Session {
     /// A handle by which another task cancels the statement that runs.
     pub fn cancel_handle(&self) -> CancelHandle {
         self.shared.cancel.clone()
+    }
+
+    /// A handle that says when another session has terminated this one.
+    pub fn termination(&self) -> Termination {
+        self.shared.termination.clone()
     }
 
     /// The reported variables, for the start of the connection.
@@ -263,6 +273,9 @@ impl Session {
     /// Cancels that came before are void, and `statement_timeout` runs from now on.
     pub(crate) fn begin_bounds(&mut self) {
         self.shared.cancel.clear();
+        if self.shared.termination.is_requested() {
+            self.shared.cancel.cancel();
+        }
         let ms = self.shared.values().statement_timeout_ms;
         self.deadline = (ms > 0).then(|| Instant::now() + Duration::from_millis(ms));
     }
@@ -334,11 +347,11 @@ impl Session {
         is_conflict(error) && !(is_deadlock && self.shared.advisory.is_any())
     }
 
-    /// Why the session must end: its database is dropped, or its node was cut off from the cluster and
+    /// Why the session must end: it is terminated, or its node was cut off from the cluster and
     /// other sessions may have its advisory locks.
     pub fn reason_to_end(&self) -> Option<SqlError> {
-        if self.shared.is_terminated.load(Ordering::Relaxed) {
-            return Some(terminated());
+        if let Some(error) = self.shared.termination.error() {
+            return Some(error);
         }
         self.shared.advisory.is_one_lost().then(|| {
             let message = "terminating connection because its advisory locks were lost";

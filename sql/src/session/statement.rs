@@ -34,7 +34,7 @@ pub(crate) fn done(tag: impl Into<String>) -> Result<Outcome, SqlError> {
 }
 
 /// What a schema change is called in messages; `None` for other statements.
-fn ddl_name(statement: &Statement) -> Option<&'static str> {
+pub(super) fn ddl_name(statement: &Statement) -> Option<&'static str> {
     use crate::parse::statement::ObjectKind as K;
     Some(match statement {
         Statement::CreateTable(_) => "CREATE TABLE",

@@ -27,6 +27,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         database: "postgres".into(),
         settings: Vec::new(),
         pid: 1,
+        client: None,
     };
     Client(super::cancel::wait(engine.session(start)).unwrap())
 }

@@ -11,6 +11,7 @@ pub mod aggregate;
 pub mod array;
 mod array_io;
 pub mod arrow;
+pub mod backend;
 pub mod binary;
 mod body;
 mod call;

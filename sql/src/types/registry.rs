@@ -1,10 +1,13 @@
 //! The one registry of types, operators, functions and casts: what the binder resolves names in,
 //! what both executors call, and what pg_type, pg_proc, pg_operator and pg_cast show.
 
+use std::time::Duration;
+
 use arrow::array::ArrayRef;
 use serde::{Deserialize, Serialize};
 
 use super::advisory::AdvisoryCall;
+use super::backend::{Backend, Signal};
 use super::datum::Datum;
 use super::oid::{OWN_BLANKS, Oid, PgType};
 use crate::error::SqlError;
@@ -95,6 +98,19 @@ pub trait EvalContext: Send + Sync {
     /// The backends that keep another one waiting for a row lock.
     fn blocking_pids(&self, _backend: i32) -> Result<Vec<i32>, SqlError> {
         Ok(Vec::new())
+    }
+    /// The sessions of all nodes.
+    fn backends(&self) -> Result<Vec<Backend>, SqlError> {
+        Ok(Vec::new())
+    }
+    /// Signals a session and waits up to `patience` for its end; false if there is none, or it stays.
+    fn signal(
+        &self,
+        _backend: i32,
+        _signal: Signal,
+        _patience: Duration,
+    ) -> Result<bool, SqlError> {
+        Err(SqlError::unsupported("a signal to a session here"))
     }
     /// The name by which other transactions read what this one does.
     fn export_snapshot(&self) -> Result<String, SqlError> {

@@ -23,7 +23,7 @@ use crate::threads::LongThreads;
 
 use super::part::Part;
 use super::produce::{Piece, Progress, produce};
-use super::sessions::SessionsOf;
+use super::sessions::{BackendsOf, LocalSessions, SessionsOf};
 use super::wire::{Page, Reply, decode, encode};
 
 /// Parts that a node runs for others at one time; more are refused, and run where they came from.
@@ -55,6 +55,8 @@ pub(super) enum Question {
     Few(Number),
     /// For the sessions of a database.
     Sessions(SessionsOf),
+    /// For what sessions do, or to signal one.
+    Backends(BackendsOf),
 }
 
 /// Names a part that is run, among all nodes.
@@ -131,7 +133,7 @@ impl Cursors {
         &self,
         question: &[u8],
         context: impl FnOnce(&Part) -> Result<(ExecContext, Bounds), SqlError>,
-        sessions: impl FnOnce(SessionsOf) -> usize,
+        sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(question)? {
             Question::Open(number, part) => match context(&part) {
@@ -142,7 +144,8 @@ impl Cursors {
                 },
                 Err(error) => Reply::Failed(error.into()),
             },
-            Question::Sessions(asked) => Reply::Sessions(sessions(asked)),
+            Question::Sessions(asked) => Reply::Sessions(sessions.count(asked)),
+            Question::Backends(asked) => Reply::Backends(sessions.backends(asked)),
             Question::Next(number) => self.next(number, 0).await,
             Question::Take(number, partition) => self.next(number, partition).await,
             Question::Close(number) => {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Fields, Severity, SqlError, SqlState};
 use crate::exec::error::from_arrow;
+use crate::types::backend::Backend;
 
 /// A reply.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +31,8 @@ pub(super) enum Reply {
     Few(bool),
     /// How many sessions use a database.
     Sessions(usize),
+    /// The sessions that were asked for.
+    Backends(Vec<Backend>),
 }
 
 /// What became of a part whose rows were shuffled.

@@ -2,8 +2,11 @@
 //! name of the SQL function.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::error::{SqlError, SqlState};
 use crate::types::ArrayValue;
+use crate::types::backend::Signal;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
@@ -60,8 +63,6 @@ described! {
     postmaster_start "pg_postmaster_start_time";
     xact_id "txid_current";
     xact_id_assigned "txid_current_if_assigned";
-    cancel "pg_cancel_backend";
-    terminate "pg_terminate_backend";
     notify "pg_notify";
     current_query "current_query";
     collation_for "pg_collation_for";
@@ -86,6 +87,26 @@ fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let pids = cx.blocking_pids(a.int4(0)?)?;
     let pids = pids.into_iter().map(Datum::Int4).collect();
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, pids))))
+}
+
+fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    cx.signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
+        .map(Datum::Bool)
+}
+
+fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    let patience_ms = u64::try_from(a.datum(1).as_i64().unwrap_or(0)).map_err(|_| {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "\"timeout\" must not be negative",
+        )
+    })?;
+    cx.signal(
+        a.int4(0)?,
+        Signal::Terminate,
+        Duration::from_millis(patience_ms),
+    )
+    .map(Datum::Bool)
 }
 
 fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -1,0 +1,73 @@
+//! pg_stat_activity: the sessions of all nodes.
+
+use pontoon_kv::concurrency::LockInfo;
+
+use super::row::*;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::error::SqlError;
+use crate::session::advisory::named;
+use crate::types::Datum;
+use crate::types::backend::{Backend, BackendState};
+use crate::types::registry::EvalContext;
+
+pub(super) fn pg_stat_activity(
+    locks: &[LockInfo],
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamptz);
+    let row = |backend: Backend| {
+        let (state, wait) = state_and_wait(&backend, locks);
+        let database = catalog.databases.0.get(&backend.database);
+        let ((address, port), activity) = (backend.client, backend.activity);
+        vec![
+            o(backend.database),
+            database.map_or(NULL, |database| t(database.name.as_str())),
+            i4(backend.pid),
+            NULL,
+            n(10),
+            t(backend.user),
+            t(backend.application),
+            t(address),
+            NULL,
+            i4(i32::from(port)),
+            time(Some(backend.started)),
+            time(activity.transaction_started),
+            time(activity.query_started),
+            time(Some(activity.state_changed)),
+            t_or_null(wait.map(|(kind, _)| kind)),
+            t_or_null(wait.map(|(_, event)| event)),
+            t(state),
+            NULL,
+            NULL,
+            NULL,
+            t(activity.query),
+            t("client backend"),
+        ]
+    };
+    Ok(cx.backends()?.into_iter().map(row).collect())
+}
+
+/// The type and the name of a wait event.
+type Wait = (&'static str, &'static str);
+
+fn state_and_wait(backend: &Backend, locks: &[LockInfo]) -> (&'static str, Option<Wait>) {
+    let client = Some(("Client", "ClientRead"));
+    match backend.activity.state {
+        BackendState::Idle => ("idle", client),
+        BackendState::IdleInTransaction => ("idle in transaction", client),
+        BackendState::IdleInFailedTransaction => ("idle in transaction (aborted)", client),
+        BackendState::Sleeping => ("active", Some(("Timeout", "PgSleep"))),
+        BackendState::Active => {
+            let is_awaited = |lock: &&LockInfo| !lock.granted && lock.owner.session == backend.pid;
+            let event = locks
+                .iter()
+                .find(is_awaited)
+                .map(|lock| match named(&lock.key) {
+                    Some(_) => "advisory",
+                    None => "transactionid",
+                });
+            ("active", event.map(|event| ("Lock", event)))
+        }
+    }
+}

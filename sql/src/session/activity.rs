@@ -1,0 +1,125 @@
+//! What a session tells of its statements: to `pg_stat_activity`, and to the node's log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::api::TransactionStatus;
+use super::eval::{Shared, now_micros};
+use super::settings::LoggedStatements;
+use super::state::Session;
+use super::statement::ddl_name;
+use crate::parse::{Parsed, Statement};
+use crate::types::backend::{Backend, BackendState};
+
+/// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
+const SHOWN_BYTES_MAX: usize = 1_023;
+/// Bytes of a statement that the log shows.
+const LOGGED_BYTES_MAX: usize = 64 << 10;
+/// The target of the lines that a user has asked for.
+pub const STATEMENT_LOG: &str = "pontoon_sql::statements";
+
+/// The whole characters within the first `bytes` of a text.
+fn beginning(text: &str, bytes: usize) -> &str {
+    let end = text.floor_char_boundary(bytes);
+    text.get(..end).unwrap_or_default()
+}
+
+impl Shared {
+    /// The session as others see it; `None` for one within the process.
+    pub(super) fn backend(&self) -> Option<Backend> {
+        let (client, started) = self.connection?;
+        Some(Backend {
+            pid: self.pid,
+            database: self.catalog.database,
+            user: self.user.clone(),
+            application: self.values().show("application_name").unwrap_or_default(),
+            client: (client.ip().to_canonical().to_string(), client.port()),
+            started,
+            activity: self.activity.lock().clone(),
+        })
+    }
+}
+
+impl Session {
+    /// Shows that the session works on this text from `now` on.
+    pub(super) fn show_active(&self, text: &str, now: i64) {
+        let mut activity = self.shared.activity.lock();
+        activity.state = BackendState::Active;
+        activity.state_changed = now;
+        activity.query_started = Some(now);
+        activity.transaction_started.get_or_insert(now);
+        activity.query.clear();
+        activity.query.push_str(beginning(text, SHOWN_BYTES_MAX));
+    }
+
+    /// Shows that the session waits for its client. The server calls it with each ReadyForQuery.
+    pub fn show_idle(&self) {
+        let mut activity = self.shared.activity.lock();
+        activity.state_changed = now_micros();
+        activity.state = match self.status() {
+            TransactionStatus::Idle => BackendState::Idle,
+            TransactionStatus::InBlock => BackendState::IdleInTransaction,
+            TransactionStatus::Failed => BackendState::IdleInFailedTransaction,
+        };
+        if activity.state != BackendState::IdleInTransaction {
+            activity.transaction_started = None;
+        }
+    }
+
+    /// Logs a statement that begins, if `log_statement` asks for its kind.
+    pub(super) fn log_start(&mut self, parsed: &Parsed) {
+        let values = self.shared.values();
+        let is_logged = values.logged != LoggedStatements::None
+            && values.logged >= self.kind_of(&parsed.statement);
+        if is_logged {
+            let text = beginning(&parsed.text, LOGGED_BYTES_MAX);
+            tracing::info!(target: STATEMENT_LOG, pid = self.shared.pid, "statement: {text:?}");
+        }
+        self.timed = values
+            .logged_from
+            .map(|limit| (Arc::clone(&parsed.text), limit));
+    }
+
+    /// Logs the statement that has just ended, if it has taken `log_min_duration_statement`.
+    pub fn log_end(&mut self, duration: Duration) {
+        if let Some((text, limit)) = self.timed.take()
+            && duration >= limit
+        {
+            let (ms, text) = (
+                duration.as_secs_f64() * 1e3,
+                beginning(&text, LOGGED_BYTES_MAX),
+            );
+            let pid = self.shared.pid;
+            tracing::info!(target: STATEMENT_LOG, pid, "duration: {ms:.3} ms  statement: {text:?}");
+        }
+    }
+
+    /// The lowest value of `log_statement` that logs a statement.
+    fn kind_of(&self, statement: &Statement) -> LoggedStatements {
+        match statement {
+            Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::Truncate(_) => LoggedStatements::Mod,
+            Statement::Copy(copy) if copy.from => LoggedStatements::Mod,
+            Statement::Explain(explain)
+                if explain.options.iter().any(|(name, _)| name == "analyze") =>
+            {
+                self.kind_of(&explain.statement)
+            }
+            Statement::Execute(execute) => match self.statements.get(&execute.name) {
+                Some(prepared)
+                    if !matches!(
+                        prepared.parsed.statement,
+                        Statement::Execute(_) | Statement::Explain(_)
+                    ) =>
+                {
+                    self.kind_of(&prepared.parsed.statement)
+                }
+                _ => LoggedStatements::All,
+            },
+            _ if ddl_name(statement).is_some() => LoggedStatements::Ddl,
+            _ => LoggedStatements::All,
+        }
+    }
+}

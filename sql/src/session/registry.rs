@@ -1,0 +1,174 @@
+//! The sessions of a node, and questions to those of the whole cluster.
+//!
+//! Every node is asked directly, at the same time. A node that does not answer is named in a warning, and
+//! its sessions are left out.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use pontoon_kv::NodeId;
+use tokio::time::{sleep, timeout};
+
+use super::engine::Engine;
+use super::eval::Shared;
+use super::termination::Cause;
+use crate::error::{Severity, SqlError, SqlState};
+use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf};
+use crate::types::Oid;
+use crate::types::backend::{Backend, Signal};
+
+/// How long another node gets to answer.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// How often a session that was terminated is looked for.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// The sessions of a node, by database and a number of their own.
+#[derive(Default)]
+pub(super) struct OpenSessions {
+    next: AtomicU64,
+    by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
+}
+
+/// Lists a session as long as it lives.
+pub(super) struct Listing {
+    engine: Arc<Engine>,
+    key: (Oid, u64),
+}
+
+impl Listing {
+    pub(super) fn of(shared: &Arc<Shared>) -> Self {
+        let engine = Arc::clone(&shared.engine);
+        let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
+        let key = (shared.catalog.database, number);
+        engine
+            .sessions
+            .by_database
+            .lock()
+            .insert(key, Arc::downgrade(shared));
+        Self { engine, key }
+    }
+}
+
+impl Drop for Listing {
+    fn drop(&mut self) {
+        self.engine.sessions.by_database.lock().remove(&self.key);
+    }
+}
+
+impl LocalSessions for OpenSessions {
+    fn count(&self, asked: SessionsOf) -> usize {
+        let sessions = self.by_database.lock();
+        let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
+        let mut count = 0;
+        for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
+            if asked.terminates {
+                shared.terminate(Cause::DatabaseDropped);
+            }
+            count += usize::from(!shared.termination.is_requested());
+        }
+        count
+    }
+
+    fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
+        let all: Vec<_> = self.by_database.lock().values().cloned().collect();
+        let all = all.iter().filter_map(Weak::upgrade);
+        let wanted = all.filter(|shared| asked.pid.is_none_or(|pid| pid == shared.pid));
+        let backend = |shared: Arc<Shared>| {
+            let backend = shared.backend()?;
+            match asked.signal {
+                Some(Signal::Cancel) => shared.cancel.cancel(),
+                Some(Signal::Terminate) => shared.terminate(Cause::Command),
+                None => {}
+            }
+            Some(backend)
+        };
+        wanted.filter_map(backend).collect()
+    }
+}
+
+impl Engine {
+    /// The other nodes that answer clients and count as alive.
+    fn other_nodes(&self) -> Vec<NodeId> {
+        let (me, nodes) = (self.db.node().id(), self.db.node().view().nodes);
+        let nodes = nodes.iter().filter(|of| of.alive && of.row.roles.query);
+        let nodes = nodes.map(|of| of.row.place.node);
+        nodes.filter(|node| *node != me).collect()
+    }
+
+    /// [`LocalSessions::count`] of all nodes that answer.
+    pub(super) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
+        let here = self.sessions.count(asked);
+        let Some(fellows) = self.runtime.fellows() else {
+            return here;
+        };
+        let others = self.other_nodes().into_iter();
+        let asks = others.map(|node| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)));
+        let counts = join_all(asks).await.into_iter().flatten().flatten();
+        here + counts.sum::<usize>()
+    }
+}
+
+impl Shared {
+    /// Ends the session, and with it its statement.
+    fn terminate(&self, cause: Cause) {
+        self.termination.request(cause);
+        self.cancel.cancel();
+    }
+
+    fn warn(&self, message: String) {
+        self.notice(SqlError::notice(
+            Severity::Warning,
+            SqlState::WARNING,
+            message,
+        ));
+    }
+
+    /// [`LocalSessions::backends`] of all nodes that answer, in the order of their numbers.
+    pub(super) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
+        let mut found = self.engine.sessions.backends(asked);
+        let is_found = asked.pid.is_some() && !found.is_empty();
+        if let Some(fellows) = self.engine.runtime.fellows().filter(|_| !is_found) {
+            let others = self.engine.other_nodes();
+            let ask = |node: &NodeId| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, *node));
+            for (node, answer) in others.iter().zip(join_all(others.iter().map(ask)).await) {
+                match answer {
+                    Ok(Some(backends)) => found.extend(backends),
+                    _ => self.warn(format!(
+                        "node {node} does not answer: its sessions are left out"
+                    )),
+                }
+            }
+        }
+        found.sort_by_key(|backend| backend.pid);
+        found
+    }
+
+    /// Signals a session on any node, and waits up to `patience` for its end. False, with PostgreSQL's
+    /// warning, if there is none or it outlasts that time.
+    pub(super) async fn signal(&self, pid: i32, signal: Signal, patience: Duration) -> bool {
+        let asked = |signal| BackendsOf {
+            pid: Some(pid),
+            signal,
+        };
+        if self.backends(asked(Some(signal))).await.is_empty() {
+            self.warn(format!("PID {pid} is not a PostgreSQL backend process"));
+            return false;
+        }
+        let began = Instant::now();
+        while !patience.is_zero() && !self.backends(asked(None)).await.is_empty() {
+            if began.elapsed() >= patience {
+                let ms = patience.as_millis();
+                self.warn(format!(
+                    "backend with PID {pid} did not terminate within {ms} milliseconds"
+                ));
+                return false;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        true
+    }
+}

@@ -1,0 +1,69 @@
+//! [`Termination`]: the end of a session that another one has asked for.
+
+use std::future::poll_fn;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use futures::task::AtomicWaker;
+
+use crate::error::{SqlError, SqlState};
+
+/// Why a session is ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    /// By `pg_terminate_backend`.
+    Command,
+    /// Its database is dropped.
+    DatabaseDropped,
+}
+
+/// Says whether a session must end, and wakes its connection then. Clones are the same.
+#[derive(Clone, Default)]
+pub struct Termination(Arc<State>);
+
+#[derive(Default)]
+struct State {
+    cause: OnceLock<Cause>,
+    connection: AtomicWaker,
+}
+
+impl Termination {
+    /// The first cause counts.
+    pub(super) fn request(&self, cause: Cause) {
+        self.0.cause.get_or_init(|| cause);
+        self.0.connection.wake();
+    }
+
+    /// Whether the session must end.
+    pub fn is_requested(&self) -> bool {
+        self.0.cause.get().is_some()
+    }
+
+    /// Waits until the session must end. Only one task may wait.
+    pub async fn requested(&self) {
+        poll_fn(|cx| {
+            self.0.connection.register(cx.waker());
+            match self.is_requested() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
+    }
+
+    /// The error with which the session ends, if it must.
+    pub(super) fn error(&self) -> Option<SqlError> {
+        self.0.cause.get().map(|cause| cause.error())
+    }
+}
+
+impl Cause {
+    pub(super) fn error(self) -> SqlError {
+        let message = "terminating connection due to administrator command";
+        let error = SqlError::new(SqlState::ADMIN_SHUTDOWN, message);
+        match self {
+            Self::Command => error,
+            Self::DatabaseDropped => error.with_detail("The database was dropped."),
+        }
+    }
+}
