@@ -1,6 +1,7 @@
 //! What those rely on who run a node: TLS, shutdown, limits, memory of idle sessions, the log, where
 //! tables are.
 
+use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -457,4 +458,38 @@ fn tables_are_where_their_placement_rules_want_them() {
         .query("ALTER TABLE led RESET (replicas, leaders)")
         .unwrap();
     wait_for(&mut client, rules, "");
+}
+
+/// The names of metrics in a text, those of a histogram's parts as the histogram's.
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|letter: char| !letter.is_ascii_lowercase() && letter != '_');
+    let names = words.filter(|word| word.starts_with("pontoon_"));
+    let parts = ["_bucket", "_sum", "_count"];
+    names
+        .map(|name| {
+            parts
+                .iter()
+                .find_map(|part| name.strip_suffix(part))
+                .unwrap_or(name)
+        })
+        .collect()
+}
+
+#[test]
+fn the_manual_has_every_metric_and_alerts_use_no_other() {
+    let node = PontoonNode::start_fresh().unwrap();
+    let page = node.admin_page("/metrics").unwrap();
+    let served = metric_names(&page);
+    let manual = include_str!("../../docs/OPERATIONS.md");
+    assert_eq!(
+        metric_names(manual.split_once("## Metrics").unwrap().1),
+        served
+    );
+    for file in [
+        include_str!("../../docs/monitoring/alerts.yml"),
+        include_str!("../../docs/monitoring/dashboard.json"),
+    ] {
+        let used = metric_names(file);
+        assert!(!used.is_empty() && used.is_subset(&served), "{used:?}");
+    }
 }

@@ -1,0 +1,51 @@
+# Prometheus alert rules for nodes that are scraped as job "pontoon".
+groups:
+  - name: pontoon
+    rules:
+      - alert: PontoonRangesUnavailable
+        expr: max by (job) (pontoon_ranges_unavailable) > 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} ranges have no majority. `pontoon node status` names the nodes and tables."
+      - alert: PontoonDiskFull
+        expr: pontoon_disk_full == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes. Enlarge its disk."
+      - alert: PontoonNodeDown
+        expr: up{job="pontoon"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is down, or waits for other nodes. Its /health says which."
+      - alert: PontoonNodeSilent
+        expr: max by (job) (pontoon_nodes_silent) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes do not answer the others. `pontoon node status` names them."
+      - alert: PontoonRangesUnderreplicated
+        expr: max by (job) (pontoon_ranges_underreplicated) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} ranges lack a replica. Start the silent node, or add one."
+      - alert: PontoonDiskFillsUp
+        expr: predict_linear(pontoon_disk_free_bytes[1h], 6 * 3600) < pontoon_disk_floor_bytes
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will refuse writes within six hours. Enlarge its disk."
+      - alert: PontoonReplicasBehind
+        expr: pontoon_replicas_behind > 0 and pontoon_nodes_silent == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} replicas lag behind {{ $labels.instance }}. `pontoon node status` shows by how much."
+      - alert: PontoonStatementsSlow
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(pontoon_statement_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One statement in a hundred takes over a second. pg_stat_activity shows those that run."
