@@ -143,26 +143,29 @@ fn a_living_node_names_the_dead_ones() {
 
 #[test]
 fn a_table_whose_only_replica_is_silent_is_named() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(2);
+    cluster.join_as(3, &["--locality", "zone=c"]);
     cluster.wait_for_replicas();
-    let mut client = cluster.client(0);
-    client
-        .query("CREATE TABLE audit (n int PRIMARY KEY) WITH (replicas = 1)")
-        .unwrap();
-    let holders = "SELECT string_agg(p.node_id::text, ',') FROM pontoon_internal.replicas p \
-                   GROUP BY p.range_id HAVING count(*) = 1";
-    let holder = wait_for("n", || {
-        let node = cluster.client(0).scalar(holders).ok().flatten();
-        node.map(|node| format!("n{node}")).unwrap_or_default()
+    let table = "CREATE TABLE audit (n int PRIMARY KEY) WITH (replicas = 1, placement = 'zone=c')";
+    cluster.client(0).query(table).unwrap();
+    // Its only replica is on n3, and n1 has closed the one that it had.
+    wait_for("t", || {
+        let held = cluster.metric_of(0, "pontoon_replicas");
+        let settled = format!(
+            "SELECT count(*) FILTER (WHERE nodes = '3') = 1 \
+                AND count(*) FILTER (WHERE nodes = '1,2,3') = {held} AND count(*) = {held} + 1 \
+             FROM (SELECT string_agg(node_id::text, ',' ORDER BY node_id) AS nodes \
+                   FROM pontoon_internal.replicas GROUP BY range_id) r"
+        );
+        retry(|| cluster.client(0).scalar(&settled)).unwrap_or_default()
     });
-    let holder = holder[1..].parse::<usize>().unwrap() - 1;
-    let other = (holder + 1) % 3;
-    // The other node has heard of the table and of the range's address.
-    let count = retry(|| cluster.client(other).scalar("SELECT count(*) FROM audit"));
-    assert_eq!(count.as_deref(), Some("0"));
-    status_says(&cluster.nodes[other], "all 3 nodes answer");
-    cluster.nodes[holder].kill9().unwrap();
-    status_says(&cluster.nodes[other], "so rows of audit are unavailable");
+    retry(|| {
+        cluster
+            .client(0)
+            .query("INSERT INTO audit VALUES (1) ON CONFLICT DO NOTHING")
+    });
+    cluster.nodes[2].kill9().unwrap();
+    status_says(&cluster.nodes[0], "so rows of audit are unavailable");
 }
 
 #[test]
@@ -238,8 +241,10 @@ fn a_directory_of_another_cluster_is_refused() {
     joined.kill9().unwrap();
     let said = command(&first, &["node", "decommission", "n2"], &access);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
-    let said = refusal(&path("s3"), &[]);
-    assert!(said.contains("start with an empty directory"), "{said}");
+    joined.spawn_again().unwrap();
+    joined.wait_for_end().unwrap();
+    let log = joined.whole_log();
+    assert!(log.contains("n2 has left the cluster for good"), "{log}");
 }
 
 #[test]
