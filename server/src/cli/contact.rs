@@ -129,7 +129,7 @@ impl Contact {
         }))
     }
 
-    /// What the named node knows of the cluster's health by itself; `None` if it does not say.
+    /// The local diagnosis of the named node; `None` if it does not answer.
     pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
         let asked = self.network.operate(self.host.clone(), Operation::Diagnose);
         match timeout(DIAGNOSIS_TIME_MAX, asked).await {

@@ -16,7 +16,7 @@ const TABLES_SHOWN: usize = 10;
 pub(crate) struct Diagnosis {
     /// The node that sees it so.
     pub(crate) node: NodeId,
-    /// The last view of the coordinator; who is alive is what this node has found.
+    /// The last view of the coordinator, with liveness as this node has measured it.
     pub(crate) view: View,
     /// The silent nodes, each with the Unix time of its last sign of life.
     pub(crate) silent: BTreeMap<NodeId, i64>,

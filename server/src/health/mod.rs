@@ -1,4 +1,4 @@
-//! What a node knows of the cluster's health by itself, without a majority or a coordinator.
+//! A node's local diagnosis of the cluster, made without a majority or a coordinator.
 //!
 //! [`silence`] decides which nodes do not answer, [`diagnosis`] says what follows for the ranges and
 //! puts it into words, and [`monitor`] does both once a second. The commands, the pages, the metrics

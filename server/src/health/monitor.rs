@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pontoon_kv::cluster::{Answer, Call, NodeState};
-use pontoon_kv::routing::{Peers, Whom};
+use pontoon_kv::routing::Whom;
 use pontoon_kv::{Db, NodeId};
 use pontoon_sql::session::Engine;
 use time::OffsetDateTime;
@@ -133,16 +133,10 @@ impl Rounds {
             return false;
         }
         let suspects = self.silences.suspects(me, &view, self.began.elapsed());
-        let asked = suspects.iter().map(|suspect| {
-            // A node answers this from its memory.
-            let call = Call::OpenTxns(Vec::new());
-            tokio::time::timeout(
-                ANSWER_TIME_MAX,
-                self.network.call(Whom::Node(*suspect), call),
-            )
-        });
-        for (suspect, answer) in suspects.iter().zip(join_all(asked).await) {
-            if let Ok(Ok(_)) = answer {
+        let ping = |suspect: &NodeId| self.network.ping(Whom::Node(*suspect), ANSWER_TIME_MAX);
+        let answers = join_all(suspects.iter().map(ping)).await;
+        for (suspect, has_answered) in suspects.iter().zip(answers) {
+            if has_answered {
                 self.silences.note_answer(*suspect, self.began.elapsed());
             } else if self.network.obstacle(Whom::Node(*suspect)) == Some(Obstacle::Removed) {
                 return false;

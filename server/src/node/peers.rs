@@ -12,7 +12,7 @@ use pontoon_kv::cluster::{
 };
 use pontoon_kv::db::Belonging;
 use pontoon_kv::range::Refusal as CallRefusal;
-use pontoon_kv::routing::{Peers as _, Whom};
+use pontoon_kv::routing::Whom;
 use pontoon_kv::{Db, Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
 use tokio::net::TcpListener;
@@ -117,13 +117,11 @@ impl Peers {
         if self.join.is_empty() || self.join.iter().any(is_member) {
             return Ok(());
         }
-        let asked = self.join.iter().map(|address| {
-            let call = Call::OpenTxns(Vec::new());
-            let called = self.network.call(Whom::Address(address.clone()), call);
-            tokio::time::timeout(CHECK_TIME_MAX, called)
-        });
-        let answers = join_all(asked).await;
-        if answers.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
+        let ping = |address: &String| {
+            self.network
+                .ping(Whom::Address(address.clone()), CHECK_TIME_MAX)
+        };
+        if join_all(self.join.iter().map(ping)).await.contains(&true) {
             return Ok(());
         }
         let is_foreign = |address: &&String| {

@@ -55,7 +55,7 @@ pub(crate) enum Operation {
     Name(Vec<Span>),
     /// To run ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
     Reshape(String),
-    /// What the node knows of the cluster's health by itself; it needs no SQL layer for that.
+    /// The node's local diagnosis, which needs no SQL layer.
     Diagnose,
 }
 

@@ -89,6 +89,12 @@ impl Network {
         Err(reason)
     }
 
+    /// Whether a node answers in time. The call needs no majority, and every release knows it.
+    pub(crate) async fn ping(&self, whom: Whom, patience: Duration) -> bool {
+        let called = self.call(whom, Call::OpenTxns(Vec::new()));
+        matches!(tokio::time::timeout(patience, called).await, Ok(Ok(_)))
+    }
+
     /// Why the last call that is no heartbeat has not reached a node, if that will last.
     pub(crate) fn obstacle(&self, whom: Whom) -> Option<Obstacle> {
         self.inner.link(whom.into(), Class::Data).obstacle()
