@@ -6,6 +6,7 @@
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -17,18 +18,30 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The interval between two purges; a statement waits several times as long for memory.
 const PURGE_EVERY: Duration = Duration::from_millis(200);
 
+/// A process below this size is small for [`HugePages`]. It holds the caches and memtables of a busy node.
+static SMALL_BYTES: AtomicUsize = AtomicUsize::new(768 << 20);
+
+/// Sets what the process may use. Huge pages fill holes only up to a third of it.
+pub(crate) fn limit(bytes: usize) {
+    room::limit(bytes);
+    SMALL_BYTES.fetch_min(bytes / 3, Ordering::Relaxed);
+}
+
 /// Sets the allocator's options and starts the purges. The node uses more memory where that fails.
 pub(crate) fn prepare() {
     #[cfg(unix)]
     restart_with_options();
     let purger = thread::Builder::new().name("pontoon-purge".to_owned());
     let _ = purger.spawn(|| {
-        let mut peak = 0;
+        let (mut huge_pages, mut were_allowed) = (HugePages::default(), true);
         loop {
             thread::sleep(PURGE_EVERY);
             let used = room::used_bytes().unwrap_or(0);
-            peak = used.max(peak);
-            keep_returned(peak - used);
+            let are_allowed = huge_pages.are_allowed(used, processor_time());
+            if are_allowed != were_allowed {
+                allow_huge_pages(are_allowed);
+                were_allowed = are_allowed;
+            }
             purge();
         }
     });
@@ -66,16 +79,74 @@ fn purge() {
     }
 }
 
-/// Ends the use of huge pages once many returned bytes are holes in the heap. Linux fills each hole beside
-/// a live block to make a huge page, and mimalloc does not return that memory again.
-#[cfg(target_os = "linux")]
-fn keep_returned(bytes: usize) {
-    const REFILLED_BYTES_MAX: usize = 512 << 20;
-    if bytes > REFILLED_BYTES_MAX {
-        // An error says that the system has no huge pages.
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
+/// Decides whether the process uses huge pages, which make statements about a tenth faster.
+///
+/// Returned memory leaves holes in the heap. Linux fills each hole beside a live block to make a huge page,
+/// and mimalloc does not return that memory again. So a process that has once returned much uses huge pages
+/// only while it works and is small.
+#[derive(Default)]
+struct HugePages {
+    peak: usize,
+    has_holes: bool,
+    processor_time: Duration,
+    /// Purges for which the process still counts as working.
+    busy_for: u32,
+}
+
+impl HugePages {
+    /// So many returned bytes may be filled again.
+    const HOLES_BYTES_MAX: usize = 512 << 20;
+    /// Processor time between two purges from which on the process works.
+    const BUSY: Duration = Duration::from_millis(20);
+    /// It counts as working for so many purges after that: 15 seconds.
+    const BUSY_PURGES: u32 = 75;
+
+    /// Notes the memory that the process uses now, and its processor time so far.
+    fn are_allowed(&mut self, used: usize, processor_time: Duration) -> bool {
+        self.peak = used.max(self.peak);
+        self.has_holes |= self.peak - used > Self::HOLES_BYTES_MAX;
+        self.busy_for = match processor_time.saturating_sub(self.processor_time) >= Self::BUSY {
+            true => Self::BUSY_PURGES,
+            false => self.busy_for.saturating_sub(1),
+        };
+        self.processor_time = processor_time;
+        !self.has_holes || (self.busy_for > 0 && used < SMALL_BYTES.load(Ordering::Relaxed))
     }
 }
 
+#[cfg(unix)]
+fn processor_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    time.try_into().unwrap_or_default()
+}
+
+#[cfg(not(unix))]
+fn processor_time() -> Duration {
+    Duration::ZERO
+}
+
+#[cfg(target_os = "linux")]
+fn allow_huge_pages(are_allowed: bool) {
+    // An error says that the system has no huge pages.
+    let _ = rustix::thread::disable_transparent_huge_pages(!are_allowed);
+}
+
 #[cfg(not(target_os = "linux"))]
-fn keep_returned(_: usize) {}
+fn allow_huge_pages(_: bool) {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn huge_pages_come_back_after_a_bulk_load_but_fill_no_large_or_idle_heap() {
+        let (mut huge_pages, mut time) = (HugePages::default(), Duration::ZERO);
+        let allowed = [100, 2_000, 1_600, 1_000, 50, 800, 2_000, 50].map(|mib| {
+            time += HugePages::BUSY;
+            huge_pages.are_allowed(mib << 20, time)
+        });
+        assert_eq!(allowed, [true, true, true, false, true, false, false, true]);
+        let idle = (0..1_000).take_while(|_| huge_pages.are_allowed(50 << 20, time));
+        assert_eq!(idle.count(), HugePages::BUSY_PURGES as usize - 1);
+    }
+}

@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 use pontoon_kv::storage::FjallConfig;
 use pontoon_kv::{Db, DbConfig, NodeId};
 use pontoon_sql::session::{Engine, EngineConfig};
-use pontoon_sql::{SqlError, SqlState, room};
+use pontoon_sql::{SqlError, SqlState};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -28,6 +28,7 @@ use super::phase::Phase;
 use crate::admin::http;
 use crate::admin::metrics::Metrics;
 use crate::admin::pages::NodeFacts;
+use crate::allocator;
 use crate::cli::{NodeConfig, Sessions};
 use crate::health::{EngineSlot, Monitor};
 use crate::pgwire::starting::refuse_all;
@@ -258,7 +259,7 @@ async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlErr
         disk_bytes: config.query_disk_bytes.unwrap_or(defaults.disk_bytes),
     };
     let memory_max = config.memory_bytes;
-    room::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
+    allocator::limit(memory_max.unwrap_or_else(|| memory::default_limit(&engine_config)));
     loop {
         match Engine::open(db.clone(), engine_config.clone()).await {
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {
