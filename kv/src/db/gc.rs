@@ -30,6 +30,8 @@ struct Passed {
     changes: u64,
     /// When it was first found at rest with changes since then.
     rests_since: Option<Duration>,
+    /// When a pass last met changes, if what they replaced has not expired since.
+    changed_at: Option<Duration>,
 }
 
 impl Passed {
@@ -37,11 +39,18 @@ impl Passed {
     /// was changed by is older than what is kept.
     fn is_due(&mut self, replica: &Replica, now: Duration, kept: Duration) -> bool {
         let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
-        if !changed || !replica.group().is_quiescent() {
-            self.rests_since = None;
-            return changed;
+        if changed && replica.group().is_quiescent() {
+            return now.saturating_sub(*self.rests_since.get_or_insert(now)) >= kept;
         }
-        now.saturating_sub(*self.rests_since.get_or_insert(now)) >= kept
+        self.rests_since = None;
+        if changed {
+            self.changed_at = Some(now);
+            return true;
+        }
+        let expired = self
+            .changed_at
+            .take_if(|at| now.saturating_sub(*at) >= kept);
+        expired.is_some()
     }
 }
 
@@ -83,10 +92,8 @@ pub(super) async fn keep_clean(node: Weak<Node>) {
                 tracing::debug!(%error, "garbage collection has to wait");
             }
             // The safe point itself is a change.
-            *passed = Passed {
-                changes: replica.state().changes.load(Ordering::Acquire),
-                rests_since: None,
-            };
+            passed.changes = replica.state().changes.load(Ordering::Acquire);
+            passed.rests_since = None;
         }
     }
 }
