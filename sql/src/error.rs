@@ -348,8 +348,8 @@ impl From<pontoon_kv::Error> for SqlError {
                      free; the commit may take {needed_bytes}."
                 ))
                 .with_hint(
-                    "Make room on the disk of the data directory; writes are accepted again \
-                     within seconds. Reads go on.",
+                    "Drop or truncate a table, or enlarge the disk. Deleted rows keep their room until \
+                     the retention of their table has passed, a day by default.",
                 ),
             Kv::ValueTooLong { .. } => error.with_hint("Split the value over several rows."),
             Kv::TooLarge { .. } => error.with_hint("Split the work into several transactions."),

@@ -223,3 +223,103 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     drop(node);
     drop(disk);
 }
+
+/// Rows of 1 kB that do not compress, a hundred a statement.
+fn insert_noise(client: &mut Client, table: &str, batch: u32) -> Result<(), WireError> {
+    let insert =
+        format!("INSERT INTO {table} SELECT {batch} * 100 + n, v FROM noise WHERE n < 100");
+    client.query(&insert).map(drop)
+}
+
+/// Inserts from `batch` on until ten statements in a row are refused; returns the next batch.
+fn fill_with_noise(client: &mut Client, table: &str, mut batch: u32) -> u32 {
+    let mut refusals = 0;
+    while refusals < 10 {
+        match insert_noise(client, table, batch) {
+            Ok(()) => (batch, refusals) = (batch + 1, 0),
+            Err(error) => {
+                assert_eq!(error.code(), Some("53100"), "{error}");
+                refusals += 1;
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        }
+        assert!(batch < 8_000, "800 MB fit on a disk of 400 MB");
+    }
+    batch
+}
+
+/// Inserts 20 MB, and waits for room as long as a minute; returns the next batch.
+fn insert_again(client: &mut Client, table: &str) -> u32 {
+    const BATCHES: u32 = 200;
+    let since = Instant::now();
+    for batch in 0..BATCHES {
+        while let Err(error) = insert_noise(client, table, batch) {
+            assert_eq!(error.code(), Some("53100"), "{error}");
+            assert!(
+                since.elapsed() < Duration::from_secs(60),
+                "batch {batch}: {error}"
+            );
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+    BATCHES
+}
+
+#[test]
+fn a_dropped_table_gives_a_full_disk_its_room_back() {
+    let rounds = std::env::var("PONTOON_DISK_ROUNDS").map_or(3, |n| n.parse().unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 400) else {
+        println!("left out: mounting a small file system needs root");
+        return;
+    };
+    let mut node = PontoonNode::start_in(&disk.0.join("data")).unwrap();
+    let mut client = Client::connect(&node.address()).unwrap();
+    let create = "CREATE TABLE t (id int PRIMARY KEY, v text)";
+    let noise = "CREATE TABLE noise AS SELECT i / 32 AS n, string_agg(md5(i::text), '') AS v
+                 FROM generate_series(0, 3231) i GROUP BY 1";
+    client.query(noise).unwrap();
+    client.query(create).unwrap();
+    let before = client.scalar("SELECT now()").unwrap().unwrap();
+    let (mut batch, mut first) = (0, None);
+    for round in 0..rounds {
+        let filled = fill_with_noise(&mut client, "t", batch);
+        assert!(
+            filled > *first.get_or_insert(filled) / 2,
+            "only {filled} batches fit"
+        );
+        if round == 0 {
+            client.query("DELETE FROM noise WHERE n = 100").unwrap();
+        }
+        let since = Instant::now();
+        if round % 3 == 1 {
+            client.query("TRUNCATE t").unwrap();
+        } else {
+            client.query("DROP TABLE t").unwrap();
+            client.query(create).unwrap();
+        }
+        let dropped = since.elapsed();
+        if round % 3 == 2 {
+            node.kill9().unwrap();
+            node.start_again().unwrap();
+            client = Client::connect(&node.address()).unwrap();
+        }
+        batch = insert_again(&mut client, "t");
+        let again = since.elapsed();
+        println!(
+            "{} MB fit; dropped in {dropped:.1?}; 20 MB inserted after {again:.1?}",
+            filled / 10
+        );
+        assert_eq!(count(&mut client), batch * 100);
+    }
+    // What was discarded is refused, never empty; other tables keep their history.
+    let past = |table| format!("SELECT count(*) FROM {table} AS OF SYSTEM TIME '{before}'");
+    let refused = client.query(&past("t")).unwrap_err();
+    assert_eq!(refused.code(), Some("55000"), "{refused}");
+    assert_eq!(
+        client.scalar(&past("noise")).unwrap().as_deref(),
+        Some("101")
+    );
+    drop(node);
+    drop(disk);
+}

@@ -113,6 +113,15 @@ pub enum Call {
     },
     /// For the oldest timestamp that a transaction of the node reads at.
     OldestRead,
+    /// For the ranges that the node leads and that have no intent of a transaction from before this.
+    SettledBefore(Timestamp),
+    /// To give up all versions of keys that nobody reads from a timestamp on.
+    Discard {
+        /// The keys.
+        span: Span,
+        /// The timestamp.
+        at: Timestamp,
+    },
 }
 
 /// SHA-256 of the secret of a join token.
@@ -347,6 +356,10 @@ pub enum Answer {
     Silence(u64),
     /// To [`Call::OldestRead`]; `None` when there is no such transaction.
     OldestRead(Option<Timestamp>),
+    /// To [`Call::SettledBefore`]: the keys of those ranges.
+    Settled(Vec<Span>),
+    /// To [`Call::Discard`]: whether it is done on the node.
+    Discarded(bool),
 }
 
 /// A session that waits for a row lock.

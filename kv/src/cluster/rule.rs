@@ -166,7 +166,7 @@ impl FromIterator<(u32, Rule)> for Rules {
 impl Rules {
     /// The rule for all keys of a range.
     pub fn of(&self, span: &Span) -> Option<&Rule> {
-        let holds = |(of, _): &&(Span, Rule)| of.start <= span.start && span.end <= of.end;
+        let holds = |(of, _): &&(Span, Rule)| of.covers(span);
         self.0.iter().find(holds).map(|(_, rule)| rule)
     }
 

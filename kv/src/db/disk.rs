@@ -32,6 +32,7 @@ impl Node {
     pub(crate) async fn look_at_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
+        let is_erasing = self.reclaim.is_erasing();
         let look = move || {
             let needs = engine.prepare_disk();
             let Some(free) = volume.free_bytes() else {
@@ -41,13 +42,14 @@ impl Node {
                 free,
                 ballast: volume.ballast_bytes(),
                 headroom: needs.headroom_bytes,
-                busy: needs.busy,
+                busy: needs.busy || is_erasing,
                 starved: needs.starved || log.stats().waits_for_room,
             };
             move_ballast(&room, &*volume, room.observe(sample));
         };
         // Gone only when the runtime is shutting down.
         let _ = self.runtime.blocking(look).await;
+        self.host.keep_logs_short(self.room.stats().is_short);
     }
 }
 
@@ -58,7 +60,9 @@ fn move_ballast(room: &Room, volume: &dyn Volume, what: BallastMove) {
         BallastMove::TakeBack => room.reserve().ballast,
     };
     match volume.set_ballast(bytes) {
-        Ok(()) if bytes == 0 => tracing::warn!("gave up the ballast file: the disk is full"),
+        Ok(()) if bytes == 0 => {
+            tracing::warn!("the disk is full: the node uses the last of its reserve")
+        }
         Ok(()) => tracing::debug!(bytes, "made the ballast file"),
         // Without it commits leave as much more free; it is tried again at the next look.
         Err(error) => tracing::debug!(%error, bytes, "could not change the ballast file"),

@@ -18,6 +18,7 @@
 mod active;
 mod cluster;
 mod config;
+mod discard;
 mod disk;
 mod figures;
 mod gc;
@@ -30,6 +31,7 @@ mod node;
 mod open;
 mod oracle_service;
 mod probe;
+mod reclaim;
 mod replicas;
 mod sizes;
 mod splits;

@@ -18,6 +18,7 @@ use crate::db::active::ActiveTxns;
 use crate::db::cluster::{self, Known, Roll, Touch};
 use crate::db::config::DbConfig;
 use crate::db::oracle_service::{ClusterTimestamps, OracleService};
+use crate::db::reclaim::{self, Reclaim};
 use crate::db::replicas::{self, Opening, Stored};
 use crate::db::{disk, gc, intents, locks, memory, merges, sizes, splits};
 use crate::error::Error;
@@ -120,6 +121,7 @@ pub struct Node {
     pub(crate) events: Arc<dyn HostEvents>,
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) room: Arc<Room>,
+    pub(super) reclaim: Arc<Reclaim>,
     pub(crate) scratch: Arc<dyn Scratch>,
     pub(super) opening: Opening,
     /// Held while a replica is opened or closed.
@@ -289,6 +291,7 @@ impl Node {
             events: parts.events,
             log: parts.log,
             room,
+            reclaim: Arc::default(),
             scratch: parts.scratch,
             opening,
             changing: tokio::sync::Mutex::default(),
@@ -309,6 +312,7 @@ impl Node {
             runtime.spawn(keep_durable(Arc::downgrade(&node))),
             runtime.spawn(gc::keep_clean(Arc::downgrade(&node))),
             runtime.spawn(memory::release_stale_memory(Arc::downgrade(&node))),
+            runtime.spawn(reclaim::erase_discarded(Arc::downgrade(&node))),
             runtime.spawn(intents::keep_settled(Arc::downgrade(&node))),
             runtime.spawn(locks::forget_old_ones(Arc::downgrade(&node))),
             runtime.spawn(splits::hear_news(Arc::downgrade(&node), told)),
@@ -326,6 +330,7 @@ impl Node {
             node.look_at_disk(&volume).await;
             let watch = disk::watch(Arc::downgrade(&node), volume);
             tasks.push(runtime.spawn(watch));
+            tasks.push(runtime.spawn(reclaim::while_short(Arc::downgrade(&node))));
         }
         *node.tasks.lock() = tasks;
         Ok(node)

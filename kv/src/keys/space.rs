@@ -194,6 +194,9 @@ pub fn catalog_prefix() -> Vec<u8> {
 /// [`crate::oracle`].
 pub const CATALOG_VERSION: &[u8] = &[CATALOG, b'v'];
 
+/// Begins the key of the position of a sequence, which is written with rows.
+pub const SEQUENCE_POSITION: &[u8] = &[SQL_STATE, b's'];
+
 /// Begins the key of a job; the SQL layer appends what it likes.
 pub fn jobs_prefix() -> Vec<u8> {
     vec![JOBS]

@@ -79,22 +79,29 @@ fn absorbed_by(
 
 /// Removes all keys of a span with everything that hangs on them, in parts.
 pub(crate) fn remove_rows(engine: &dyn Engine, span: &Span) -> Result<(), Error> {
-    for (space, _, from, to) in spaces(span) {
-        let snapshot = engine.snapshot();
-        let mut rows = snapshot.scan(space, &from, &to, false);
-        loop {
-            let mut batch = WriteBatch::default();
-            let more = rows.for_each(&mut |key, _| {
-                batch.remove(space, key.to_vec());
-                batch.len() < REMOVED_AT_ONCE
-            })?;
-            engine.write(batch)?;
-            if !more {
-                break;
-            }
+    let mut spaces = spaces(span).into_iter();
+    spaces.try_for_each(|(space, _, from, to)| remove_keys(engine, space, &from, &to))
+}
+
+/// Removes the keys from `from` to `to` of one keyspace, in parts.
+pub(super) fn remove_keys(
+    engine: &dyn Engine,
+    space: Space,
+    from: &[u8],
+    to: &[u8],
+) -> Result<(), Error> {
+    let mut rows = engine.snapshot().scan(space, from, to, false);
+    loop {
+        let mut batch = WriteBatch::default();
+        let more = rows.for_each(&mut |key, _| {
+            batch.remove(space, key.to_vec());
+            batch.len() < REMOVED_AT_ONCE
+        })?;
+        engine.write(batch)?;
+        if !more {
+            return Ok(());
         }
     }
-    Ok(())
 }
 
 /// Whether a replica was being replaced when something went wrong.

@@ -19,10 +19,12 @@
 //! A transaction over several ranges leaves intents in each and is decided at one key
 //! ([`several`]).
 
+mod admission;
 mod changes;
 mod closed;
 mod command;
 mod descriptor;
+mod erase;
 mod evaluate;
 mod heard;
 mod held;
@@ -47,6 +49,7 @@ mod watch;
 pub(crate) use changes::Told;
 pub use command::{Body, COMMAND_BYTES_MAX, Command, Outcome, Renounce, VALUE_BYTES_MAX};
 pub use descriptor::{Descriptor, Frozen};
+pub(crate) use erase::{erase, holds_bytes};
 pub(crate) use evaluate::commit_moment;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
 pub(crate) use heard::SAYS_SO;

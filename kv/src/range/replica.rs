@@ -489,7 +489,7 @@ impl Replica {
         // Before anything is proposed, and once: what was proposed must be seen through, and what is
         // asked for again may have happened.
         if !again {
-            self.room.admit(request.bytes())?;
+            self.admit(&request.writes, request.bytes())?;
         }
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
         if let Some(first) = keys.first() {

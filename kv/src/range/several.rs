@@ -217,7 +217,7 @@ impl Replica {
         request: &PrewriteRequest,
         timestamps: &dyn TimestampSource,
     ) -> Result<Prewritten, Refusal> {
-        self.room.admit(request.bytes())?;
+        self.admit(&request.writes, request.bytes())?;
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
         if let Some(first) = keys.first() {
             self.state().load.note(first);

@@ -102,8 +102,8 @@ pub struct RangeState {
     removed: std::sync::atomic::AtomicBool,
     /// Counts applied batches and installed snapshots: caches compare it.
     pub(crate) changes: AtomicU64,
-    /// Counts how often rows were taken away or replaced by no entry of the log: by a snapshot, or
-    /// when the replica was closed.
+    /// Counts how often rows were taken away or replaced by no entry of the log: by a snapshot, by
+    /// an erasure, or when the replica was closed.
     pub(crate) replaced: AtomicU64,
     /// Counts what may have changed the metadata of the cluster, when that can be read and before
     /// anybody may rely on it.

@@ -151,6 +151,21 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Removes the tables that hold only keys from `start` to `end`, without writing. Other keys of the span
+    /// stay, older values of them may come to light, and a restart may bring some back from the journal: it is
+    /// for keys that nobody reads or writes again. Blocks on the disk.
+    fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
+        let _ = (space, start, end);
+        Ok(())
+    }
+
+    /// Gives the room of removed keys back to the file system, as far as `spare_bytes` suffice to do so.
+    /// Blocks on the disk, for as long as it takes to write so many bytes.
+    fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
+        let _ = spare_bytes;
+        Ok(())
+    }
+
     /// Bytes on disk, roughly.
     fn disk_bytes(&self) -> u64;
 

@@ -13,7 +13,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,6 +74,8 @@ pub struct FjallEngine {
     /// Syncs of the journal under way, during which nothing can be written to it.
     syncs: AtomicUsize,
     memtable_bytes: u64,
+    /// Bytes of the keyspace that [`Engine::shrink`] writes anew at this moment.
+    rewritten_bytes: AtomicU64,
     /// After the database: what it does when it is dropped is done to one that is closed.
     leftover: Leftover,
     /// The last: nobody else opens the directory before the leftover is cleared away.
@@ -209,6 +211,7 @@ impl FjallEngine {
             journal: JournalRoom::new(path),
             syncs: AtomicUsize::new(0),
             memtable_bytes: rows,
+            rewritten_bytes: AtomicU64::new(0),
             leftover: Leftover {
                 path: path.to_path_buf(),
                 is_needless: AtomicBool::new(false),
@@ -255,6 +258,28 @@ impl FjallEngine {
         let mut spaces = [kv, history, meta].into_iter();
         self.database.active_compactions() > 0
             && spaces.any(|space| space.l0_table_count() >= tables)
+    }
+
+    /// Writes the memtables to tables, and waits for that.
+    fn flush_memtables(&self) -> Result<(), Error> {
+        let Spaces { kv, history, meta } = &self.spaces;
+        [kv, history, meta].into_iter().try_for_each(|space| {
+            let flushed = space.rotate_memtable_and_wait();
+            flushed.map_err(|error| storage_error(&self.path, "flush", &error))
+        })
+    }
+
+    /// Has fjall delete the files of tables that were dropped or merged.
+    ///
+    /// It does so when it seals a memtable that was written after the change. Each keyspace gets one: fjall
+    /// keeps a journal until all have a table as new as that, and the newest may have been removed.
+    fn delete_unused_files(&self) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        for space in [Space::Kv, Space::History, Space::Meta] {
+            batch.remove(space, keys::meta::UNUSED);
+        }
+        self.write(batch)?;
+        self.flush_memtables()
     }
 }
 
@@ -331,12 +356,7 @@ impl Engine for FjallEngine {
 
     fn flush(&self) -> Result<(), Error> {
         self.persist()?;
-        let Spaces { kv, history, meta } = &self.spaces;
-        for space in [kv, history, meta] {
-            space
-                .rotate_memtable_and_wait()
-                .map_err(|error| storage_error(&self.path, "flush", &error))?;
-        }
+        self.flush_memtables()?;
         // A flush is over before what it has written is counted off.
         let nothing_left = wait_for(COUNTED_OFF, || self.database.write_buffer_size() == 0);
         self.leftover
@@ -367,6 +387,34 @@ impl Engine for FjallEngine {
         sealed.map_err(|error| storage_error(&self.path, "flush", &error))
     }
 
+    fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
+        let tree = &self.spaces.of(space).tree;
+        let dropped = tree.drop_range::<&[u8], _>(bounds(start, end));
+        dropped.map_err(|error| storage_error(&self.path, "write", &error.into()))
+    }
+
+    fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
+        let Some(spare_bytes) = spare_bytes.checked_sub(self.database.write_buffer_size()) else {
+            return Ok(());
+        };
+        self.delete_unused_files()?;
+        let Spaces { kv, history, meta } = &self.spaces;
+        // fjall merges no chosen part of a keyspace, so one that is larger waits for its usual merges.
+        for space in [history, meta, kv] {
+            let bytes = space.disk_space();
+            // Each table may have the tombstone of `delete_unused_files`.
+            let has_removed = space.tree.tombstone_count() > space.table_count() as u64;
+            if has_removed && bytes <= spare_bytes {
+                self.rewritten_bytes.store(bytes, Ordering::Release);
+                let merged = space.major_compact();
+                self.rewritten_bytes.store(0, Ordering::Release);
+                merged.map_err(|error| storage_error(&self.path, "merge", &error))?;
+                self.delete_unused_files()?;
+            }
+        }
+        Ok(())
+    }
+
     fn disk_bytes(&self) -> u64 {
         self.database.disk_space().unwrap_or(0)
     }
@@ -376,10 +424,13 @@ impl Engine for FjallEngine {
         let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
         let Spaces { kv, history, meta } = &self.spaces;
         let merges = [kv, history, meta].map(|space| space.disk_space().min(merge_max));
-        let merges: u64 = merges.iter().sum();
+        let rewritten = self.rewritten_bytes.load(Ordering::Acquire);
+        let merges = merges.iter().sum::<u64>().max(rewritten);
         DiskNeeds {
             headroom_bytes: self.database.write_buffer_size().saturating_add(merges),
-            busy: self.database.outstanding_flushes() > 0 || self.database.active_compactions() > 0,
+            busy: rewritten > 0
+                || self.database.outstanding_flushes() > 0
+                || self.database.active_compactions() > 0,
             starved,
         }
     }

@@ -14,6 +14,8 @@
 //! it free, others may fill it. The **headroom** is what the engine may yet need for what it holds.
 //! The sum of what must be free is the *floor*.
 //!
+//! What makes room is admitted from the reserve ([`Relief`]).
+//!
 //! Everything here is synchronous and driven by samples; `crate::db` takes them. Why all this:
 //! `docs/design/0004-full-disk.md`.
 
@@ -36,6 +38,24 @@ const RESERVE_PART_MAX: u64 = 4;
 const BALLAST_BYTES_MAX: u64 = 256 << 20;
 /// Writes are accepted again when the room above the floor is one part in so many of the reserve.
 const REOPEN_PART: u64 = 16;
+/// Room stays short after a refusal until the commit fits, and one part in so many of the reserve besides.
+const AMPLE_PART: u64 = 4;
+/// What metadata may draw from the reserve, amplified: the descriptors of thousands of tables.
+const METADATA_BYTES_MAX: u64 = 16 << 20;
+/// Bytes of disk that a byte of a deleted row takes: its older version, in the journal and in a table.
+const DELETE_AMPLIFICATION: u64 = 2;
+/// Each sample forgets one part in so many of what was drawn from the reserve. The intents of a large
+/// transaction take their room only when it commits, many samples later.
+const FORGOTTEN_PART: u64 = 256;
+
+/// A commit that a full disk admits, because room is made by it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Relief {
+    /// It changes the catalog or the cluster, and writes no rows.
+    Metadata,
+    /// It deletes rows that have so many bytes.
+    Deletes(u64),
+}
 
 /// The file system on which a store lies.
 pub trait Volume: Send + Sync + 'static {
@@ -111,6 +131,8 @@ pub struct RoomStats {
     pub ballast_bytes: u64,
     /// Commits are refused.
     pub refuses: bool,
+    /// Commits are refused, or the last one that was would still hardly fit.
+    pub is_short: bool,
 }
 
 /// Admission of commits by free space. All methods may be called at once, [`Self::observe`] by
@@ -127,6 +149,35 @@ pub struct Room {
     /// What has been admitted since the last sample, amplified.
     admitted: AtomicU64,
     closed: AtomicBool,
+    /// Bytes above the floor that a refused commit has wanted; 0 since they were there.
+    wanted: AtomicU64,
+    metadata: Allowance,
+    deletes: Allowance,
+}
+
+/// A part of the reserve that one kind of [`Relief`] draws on.
+#[derive(Debug, Default)]
+struct Allowance {
+    limit: AtomicU64,
+    drawn: AtomicU64,
+}
+
+impl Allowance {
+    fn draw(&self, cost: u64) -> bool {
+        let draw = |drawn: u64| {
+            let after = drawn.saturating_add(cost);
+            (after <= self.limit.load(Ordering::Relaxed)).then_some(after)
+        };
+        let order = Ordering::Relaxed;
+        self.drawn.fetch_update(order, order, draw).is_ok()
+    }
+
+    fn renew(&self, limit: u64) {
+        self.limit.store(limit, Ordering::Relaxed);
+        let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(FORGOTTEN_PART);
+        // Nobody else subtracts.
+        self.drawn.fetch_sub(forgotten, Ordering::Relaxed);
+    }
 }
 
 impl Room {
@@ -140,6 +191,9 @@ impl Room {
             limit: AtomicU64::new(u64::MAX),
             admitted: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            wanted: AtomicU64::new(0),
+            metadata: Allowance::default(),
+            deletes: Allowance::default(),
         }
     }
 
@@ -161,11 +215,37 @@ impl Room {
         if outcome.is_ok() && !self.closed.load(Ordering::Relaxed) {
             return Ok(());
         }
+        let wanted = cost.min(self.reserve.bytes) + self.reserve.bytes / AMPLE_PART;
+        self.wanted.fetch_max(wanted, Ordering::Relaxed);
         Err(Error::NoRoom {
             needed_bytes: cost,
             free_bytes: self.free.load(Ordering::Relaxed),
             floor_bytes: self.floor.load(Ordering::Relaxed),
         })
+    }
+
+    /// Whether the reserve takes a commit of `bytes` bytes that [`Self::admit`] has refused.
+    pub fn admits_from_reserve(&self, bytes: u64, relief: Relief) -> bool {
+        let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
+        match relief {
+            Relief::Metadata => self.metadata.draw(cost),
+            Relief::Deletes(rows) => {
+                let history = rows.saturating_mul(DELETE_AMPLIFICATION);
+                self.deletes.draw(cost.saturating_add(history))
+            }
+        }
+    }
+
+    /// Deletes leave the headroom and half of the soft reserve, without which nothing is collected.
+    fn renew_allowances(&self, sample: &Sample) {
+        let kept = sample.headroom.saturating_add(self.soft() / 2);
+        let for_deletes = sample
+            .free
+            .saturating_add(sample.ballast)
+            .saturating_sub(kept);
+        let unless_starved = |bytes| if sample.starved { 0 } else { bytes };
+        self.metadata.renew(unless_starved(METADATA_BYTES_MAX));
+        self.deletes.renew(unless_starved(for_deletes));
     }
 
     fn soft(&self) -> u64 {
@@ -199,12 +279,19 @@ impl Room {
         };
         let limit = if closed { 0 } else { above };
         self.limit.store(limit, Ordering::Relaxed);
+        self.renew_allowances(&sample);
+        if above >= self.wanted.load(Ordering::Relaxed) {
+            self.wanted.store(0, Ordering::Relaxed);
+        }
         if self.closed.swap(closed, Ordering::Relaxed) != closed {
-            let (free, ballast) = (sample.free, sample.ballast);
+            let (free, floor) = (sample.free >> 20, floor >> 20);
             if closed {
-                tracing::warn!(free, floor, ballast, "the disk is full: writes are refused");
+                tracing::warn!(
+                    "the disk is full, and writes are refused: {free} MiB are free, {floor} MiB must stay so. \
+                     Drop or truncate a table, or enlarge the disk"
+                );
             } else {
-                tracing::warn!(free, floor, "there is room again: writes are accepted");
+                tracing::info!("the disk has room again, and writes are accepted");
             }
         }
         self.ballast_move(&sample, reopens_at)
@@ -231,6 +318,12 @@ impl Room {
         self.free.load(Ordering::Relaxed) < self.soft() / 2
     }
 
+    /// Bytes that a rewrite of tables may take.
+    pub fn spare_bytes(&self) -> u64 {
+        let free = self.free.load(Ordering::Relaxed);
+        free.saturating_sub(self.soft() / 2)
+    }
+
     /// The reserve.
     pub fn reserve(&self) -> Reserve {
         self.reserve
@@ -239,11 +332,13 @@ impl Room {
     /// What operators see.
     pub fn stats(&self) -> RoomStats {
         let free = self.free.load(Ordering::Relaxed);
+        let refuses = self.closed.load(Ordering::Relaxed);
         RoomStats {
             free_bytes: (free != u64::MAX).then_some(free),
             floor_bytes: self.floor.load(Ordering::Relaxed),
             ballast_bytes: self.ballast.load(Ordering::Relaxed),
-            refuses: self.closed.load(Ordering::Relaxed),
+            refuses,
+            is_short: refuses || self.wanted.load(Ordering::Relaxed) > 0,
         }
     }
 }
@@ -305,6 +400,44 @@ mod tests {
         assert!(room.admit(1).is_err());
         room.observe(sample(40 * MIB));
         assert!(room.admit(1).is_ok());
+    }
+
+    #[test]
+    fn the_reserve_takes_what_makes_room_but_not_without_end() {
+        let room = room();
+        room.observe(sample(32 * MIB));
+        assert!(room.admit(1).is_err());
+        // 32 MiB are free and 32 are ballast; 16 stay.
+        assert!(!room.admits_from_reserve(0, Relief::Deletes(25 * MIB)));
+        assert!(room.admits_from_reserve(0, Relief::Deletes(24 * MIB)));
+        room.observe(sample(32 * MIB));
+        assert!(!room.admits_from_reserve(0, Relief::Deletes(MIB)));
+        assert!(
+            room.admits_from_reserve(4 * MIB, Relief::Metadata),
+            "deletes leave that"
+        );
+        assert!(!room.admits_from_reserve(1, Relief::Metadata));
+        for _ in 0..100 {
+            room.observe(sample(32 * MIB));
+        }
+        assert!(room.admits_from_reserve(MIB, Relief::Metadata));
+        room.observe(Sample {
+            starved: true,
+            ..sample(0)
+        });
+        assert!(!room.admits_from_reserve(1, Relief::Metadata));
+    }
+
+    #[test]
+    fn room_is_short_until_a_refused_commit_fits_well() {
+        let room = room();
+        room.observe(sample(40 * MIB));
+        assert!(!room.stats().is_short);
+        assert!(room.admit(3 * MIB).is_err());
+        room.observe(sample(59 * MIB));
+        assert!(room.stats().is_short && !room.stats().refuses);
+        room.observe(sample(60 * MIB));
+        assert!(!room.stats().is_short);
     }
 
     #[test]

@@ -223,6 +223,15 @@ impl Engine for RowCache {
         self.engine.release_stale()
     }
 
+    fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
+        self.large
+            .write(|| self.engine.drop_tables(space, start, end))
+    }
+
+    fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
+        self.engine.shrink(spare_bytes)
+    }
+
     fn disk_bytes(&self) -> u64 {
         self.engine.disk_bytes()
     }

@@ -80,6 +80,11 @@ impl Span {
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_ref() <= key && key < self.end.as_ref()
     }
+
+    /// Whether all keys of `other` lie in it.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
 }
 
 /// A part of a span that lies in one range.

@@ -103,9 +103,20 @@ pub(crate) struct Wiring {
     pub(crate) spool: Arc<dyn SnapshotSpool>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) suspensions: Suspensions,
+    /// See [`crate::Host::keep_logs_short`].
+    pub(crate) keeps_logs_short: AtomicBool,
 }
 
 impl Wiring {
+    /// Bytes of applied entries that the log of a group keeps now.
+    pub(crate) fn log_bytes_kept(&self) -> u64 {
+        const SHORT_LOG_BYTES: u64 = 256 << 10;
+        match self.keeps_logs_short.load(Ordering::Relaxed) {
+            true => self.config.log_bytes_kept.min(SHORT_LOG_BYTES),
+            false => self.config.log_bytes_kept,
+        }
+    }
+
     /// The next of a sequence of seeds that depends on the host's seed only.
     pub(crate) fn next_seed(&self) -> u64 {
         let draw = self.draws.fetch_add(1, Ordering::Relaxed);

@@ -70,6 +70,7 @@ impl Host {
             spool,
             counters: Arc::default(),
             suspensions: Suspensions::new(Arc::clone(&clock)),
+            keeps_logs_short: AtomicBool::new(false),
         });
         let inner = Arc::new(HostInner {
             wiring,
@@ -82,6 +83,13 @@ impl Host {
         let supervisor = crate::shell::spawn_task(supervise(Arc::downgrade(&inner), every));
         *inner.supervisor.lock() = Some(supervisor);
         Ok(Self { inner })
+    }
+
+    /// Has the logs give up nearly all entries that are durable in the data, or keep them again. It is for a
+    /// disk that is short of room: a peer that lags needs a snapshot meanwhile.
+    pub fn keep_logs_short(&self, is_short: bool) {
+        let wiring = &self.inner.wiring;
+        wiring.keeps_logs_short.store(is_short, Ordering::Relaxed);
     }
 
     /// Opens a replica: from what log and state machine hold, or as an empty one that waits to be

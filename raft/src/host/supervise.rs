@@ -14,9 +14,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 
-use super::config::HostConfig;
 use super::open::HostInner;
-use crate::group::{Core, CoreFailure, GroupInner, Running};
+use crate::group::{Core, CoreFailure, GroupInner, Running, Wiring};
 use crate::ids::GroupId;
 use crate::state_machine::StorageError;
 
@@ -65,16 +64,16 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
 ///
 /// # Errors
 /// When openraft has ended.
-async fn compact_log(core: &Core, config: &HostConfig) -> Result<(), CoreFailure> {
+async fn compact_log(core: &Core, wiring: &Wiring) -> Result<(), CoreFailure> {
     let (applied, snapshot) = {
         let metrics = core.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index() + 1);
         let snapshot = metrics.snapshot.as_ref().map_or(0, |id| id.index() + 1);
         (applied, snapshot)
     };
-    let bytes_kept = config.log_bytes_kept;
+    let bytes_kept = wiring.log_bytes_kept();
     let purged = core.log.state().purged.map_or(0, |position| position.index);
-    let kept = config.log_entries_kept;
+    let kept = wiring.config.log_entries_kept;
     let many = applied.saturating_sub(purged) > kept + kept / 4
         && applied.saturating_sub(snapshot) > kept / 4;
     let large = core.log.bytes() > bytes_kept + bytes_kept / 4;
@@ -106,7 +105,11 @@ impl HostInner {
             None => self.try_reopen(group).await,
             Some(Running::Core(core)) => self.look_after_core(group, core).await,
             Some(Running::Alone(alone)) => match alone.failure() {
-                None => alone.compact(&group.wiring.config).await,
+                None => {
+                    let wiring = &group.wiring;
+                    let kept = wiring.config.log_entries_kept;
+                    alone.compact(kept, wiring.log_bytes_kept()).await;
+                }
                 Some(reason) => {
                     let panicked = alone.has_panicked();
                     drop(alone);
@@ -119,7 +122,7 @@ impl HostInner {
     async fn look_after_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
         let failure = match core.failure() {
             Some(failure) => failure,
-            None => match compact_log(&core, &group.wiring.config).await {
+            None => match compact_log(&core, &group.wiring).await {
                 Err(failure) => failure,
                 Ok(()) => {
                     if core.vote_guard.is_some() && !core.vote_guard_holds() {

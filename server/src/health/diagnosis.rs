@@ -128,7 +128,7 @@ impl Diagnosis {
     /// What the operator can do, in whole sentences; `None` when all is well.
     pub(crate) fn advice(&self) -> Option<String> {
         let Some(first) = self.silent.keys().next() else {
-            let advice = "Make room on the disk of the data directory, or enlarge it.";
+            let advice = "Drop or truncate a table, or enlarge the disk.";
             return self.is_disk_full.then(|| advice.to_owned());
         };
         let nodes = self.silent_nodes();

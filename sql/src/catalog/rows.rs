@@ -11,6 +11,7 @@
 //! state   ‖ 'd' ‖ storage (4)   storage of a dropped table or sequence that waits for removal
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   the same of an index
 //! state   ‖ 'u' ‖ oid (4)       a table that was dropped, by its name: when, its version says
+//! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index whose history may be there
 //! ```
 //!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`
@@ -39,6 +40,11 @@ pub(crate) const DROPPED_SEQUENCE: u8 = 2;
 
 /// The same: the keys of one index.
 pub(crate) const DROPPED_INDEX: u8 = 3;
+
+/// Value of a mark of history: the rows are deleted, and their history stays for its time.
+pub(crate) const HISTORY_KEPT: &[u8] = &[1];
+/// The same: rows and history are given up, as of the commit of the mark.
+pub(crate) const HISTORY_DISCARDED: &[u8] = &[2];
 
 /// A kind of descriptor rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,8 +106,7 @@ pub(crate) fn oid_key() -> Key {
 
 /// Position of a sequence.
 pub(crate) fn sequence_key(storage: u32) -> Key {
-    let mut key = keys::sql_state_prefix();
-    key.push(b's');
+    let mut key = keys::SEQUENCE_POSITION.to_vec();
     key.extend_from_slice(&storage.to_be_bytes());
     key.into()
 }
@@ -155,7 +160,26 @@ pub(crate) fn dropped_span() -> Span {
     Span::prefix(&prefix)
 }
 
-/// Storage and index of such a mark.
+fn history_prefix() -> Vec<u8> {
+    let mut prefix = keys::jobs_prefix();
+    prefix.push(b'h');
+    prefix
+}
+
+/// Mark of a dropped table or index whose history may be there.
+pub(crate) fn history_key(storage: u32, index: Option<u32>) -> Key {
+    let mut key = history_prefix();
+    key.extend_from_slice(&storage.to_be_bytes());
+    key.extend(index.into_iter().flat_map(u32::to_be_bytes));
+    key.into()
+}
+
+/// All marks of history.
+pub(crate) fn history_span() -> Span {
+    Span::prefix(&history_prefix())
+}
+
+/// Storage and index of a mark of removal or of history.
 pub(crate) fn dropped_storage(key: &[u8]) -> Option<(u32, Option<u32>)> {
     let prefix = keys::sql_state_prefix().len() + 1;
     let (storage, rest) = key.get(prefix..)?.split_first_chunk::<4>()?;

@@ -1,14 +1,19 @@
-//! The background job that deletes what dropped tables, indexes and sequences leave behind.
+//! The background job that removes what dropped tables, indexes and sequences leave behind.
+//!
+//! Their rows are deleted, and so stay as history, for UNDROP and reads of the past. A node that is short of
+//! disk has them discarded instead, with their history ([`pontoon_kv::Db::discard`]).
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use pontoon_kv::{Key, ScanOptions, Span, TxnOptions, keys};
+use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys};
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use super::engine::Engine;
 use crate::catalog::rows;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 
 /// For so long it is remembered which tables were dropped.
 const REMEMBERED_MS: u64 = 90 * 86_400_000;
@@ -17,52 +22,223 @@ const REMOVAL_ROWS: u64 = 2_000;
 /// The shortest interval between two searches for tables to forget. A search reads a row for each table
 /// that is remembered, and a test suite drops thousands.
 const FORGET_EVERY: Duration = Duration::from_secs(3_600);
+/// The interval at which the job looks whether room is short, and repeats what has failed.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Less is not worth the two ranges that discarding it takes.
+const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
 /// Runs after each `wake`. Ends with the engine: it holds no strong reference while it waits.
 pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut forget_at = Instant::now();
+    let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
-        let mut done = engine.remove_dropped().await;
+        let mut done = Ok(());
+        if engine.db.room().is_short {
+            done = engine.discard_dropped().await;
+        }
+        if has_work {
+            let removed = engine.remove_dropped().await;
+            has_work = !matches!(removed, Ok(true));
+            done = done.and(removed.map(drop));
+        }
         if done.is_ok() && Instant::now() >= forget_at {
             forget_at = Instant::now() + FORGET_EVERY;
-            done = engine.forget_gone().await;
+            done = engine
+                .forget_gone()
+                .await
+                .and(engine.forget_history().await);
         }
-        if let Err(error) = done {
-            tracing::warn!(%error, "removal of dropped tables failed, will be tried again");
+        match done {
+            // The job of another node has done the same.
+            Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {}
+            Err(error) => tracing::warn!("the removal of dropped tables has to wait: {error}"),
+            Ok(()) => {}
         }
         drop(engine);
-        wake.notified().await;
+        has_work |= timeout(LOOK_EVERY, wake.notified()).await.is_ok();
+    }
+}
+
+/// A mark of removal or of history.
+struct Mark {
+    key: Key,
+    value: Value,
+    storage: u32,
+    index: Option<u32>,
+}
+
+impl Mark {
+    async fn all(txn: &Txn, span: Span) -> Result<Vec<Self>, SqlError> {
+        let mut marks = Vec::new();
+        let mut scan = txn.scan(span, ScanOptions::default());
+        while let Some(batch) = scan.next_batch().await? {
+            marks.extend(batch.iter().filter_map(|(key, value)| {
+                let (storage, index) = rows::dropped_storage(key)?;
+                Some(Self {
+                    key: Key::copy_from_slice(key),
+                    value: Value::copy_from_slice(value),
+                    storage,
+                    index,
+                })
+            }));
+        }
+        Ok(marks)
+    }
+
+    /// The keys of its rows.
+    fn span(&self) -> Span {
+        match self.index {
+            Some(index) => keys::index_span(self.storage, index),
+            None => keys::table_span(self.storage),
+        }
     }
 }
 
 impl Engine {
-    /// Deletes the keys of all storages marked as dropped, in bounded transactions.
-    async fn remove_dropped(&self) -> Result<(), SqlError> {
-        let txn = self.begin_reading().await?;
-        let mut marks = Vec::new();
-        let mut scan = txn.scan(rows::dropped_span(), ScanOptions::default());
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, value) in batch.iter() {
-                if let Some(what) = rows::dropped_storage(key) {
-                    marks.push((Key::from(key.to_vec()), what, value.first().copied()));
+    /// Deletes the keys of all storages marked as dropped, in bounded transactions. Returns whether it is
+    /// through: it stops at a storage that is to be discarded.
+    async fn remove_dropped(&self) -> Result<bool, SqlError> {
+        let marks = Mark::all(&self.begin_reading().await?, rows::dropped_span()).await?;
+        for mark in marks {
+            if *mark.value == [rows::DROPPED_SEQUENCE] {
+                self.sequences.forget(mark.storage);
+                let txn = self.db.begin(TxnOptions::default()).await?;
+                txn.delete(rows::sequence_key(mark.storage))?;
+                txn.delete(mark.key)?;
+                txn.commit().await?;
+                continue;
+            }
+            loop {
+                if self.is_worth_discarding(&mark).await? {
+                    return Ok(false);
+                }
+                if !self.remove_some(&mark).await? {
+                    break;
                 }
             }
+            self.replace_mark(&mark, rows::HISTORY_KEPT).await?;
         }
-        for (key, (storage, index), what) in marks {
-            let span = match (what, index) {
-                (Some(rows::DROPPED_TABLE), _) => Some(keys::table_span(storage)),
-                (Some(rows::DROPPED_INDEX), Some(index)) => Some(keys::index_span(storage, index)),
-                _ => None,
-            };
-            if let Some(span) = span {
-                while self.remove_some(span.clone()).await? {}
+        Ok(true)
+    }
+
+    /// Deletes some rows of a dropped storage; whether there may be more.
+    async fn remove_some(&self, mark: &Mark) -> Result<bool, SqlError> {
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        // Invariant: no transaction uses the keys that begins after they were discarded.
+        if txn.get(&mark.key).await?.is_none() {
+            return Ok(false);
+        }
+        let options = ScanOptions {
+            limit: Some(REMOVAL_ROWS),
+            ..ScanOptions::default()
+        };
+        let mut scan = txn.scan(mark.span(), options);
+        while let Some(batch) = scan.next_batch().await? {
+            for (key, _) in batch.iter() {
+                txn.delete(key.to_vec().into())?;
             }
-            let txn = self.db.begin(TxnOptions::default()).await?;
-            if what == Some(rows::DROPPED_SEQUENCE) {
-                self.sequences.forget(storage);
-                txn.delete(rows::sequence_key(storage))?;
+        }
+        if !txn.has_writes() {
+            return Ok(false);
+        }
+        txn.commit().await?;
+        Ok(true)
+    }
+
+    /// Replaces a mark by one of history, unless another node has changed it.
+    async fn replace_mark(&self, mark: &Mark, by: &'static [u8]) -> Result<(), SqlError> {
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        if txn.get(&mark.key).await?.as_ref() == Some(&mark.value) {
+            txn.delete(mark.key.clone())?;
+            txn.put(
+                rows::history_key(mark.storage, mark.index),
+                Value::from_static(by),
+            )?;
+            txn.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn is_worth_discarding(&self, mark: &Mark) -> Result<bool, SqlError> {
+        Ok(self.db.room().is_short
+            && self
+                .db
+                .holds_bytes(&mark.span(), DISCARDED_BYTES_MIN)
+                .await?)
+    }
+
+    /// Goes a step towards discarding the dropped storages of which this node holds much.
+    async fn discard_dropped(&self) -> Result<(), SqlError> {
+        let txn = self.begin_reading().await?;
+        let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
+        marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
+        let mut histories = Mark::all(&txn, rows::history_span()).await?;
+        drop(txn);
+        histories.retain(|mark| mark.value == rows::HISTORY_KEPT);
+        let mut count = 0;
+        for mark in marks.iter().chain(&histories) {
+            if self.is_worth_discarding(mark).await? {
+                self.replace_mark(mark, rows::HISTORY_DISCARDED).await?;
+                count += 1;
             }
-            txn.delete(key)?;
+        }
+        if count > 0 {
+            tracing::warn!(
+                count,
+                "the disk is short of room: dropped tables and indexes are removed for good, and UNDROP does \
+                 not bring them back"
+            );
+        }
+        for (mark, at) in self.histories().await? {
+            if mark.value == rows::HISTORY_DISCARDED && self.db.holds_bytes(&mark.span(), 1).await?
+            {
+                self.db.discard(&mark.span(), at).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The marks of history, each with the time of its commit.
+    async fn histories(&self) -> Result<Vec<(Mark, Timestamp)>, SqlError> {
+        let txn = self.begin_reading().await?;
+        let mut histories = Vec::new();
+        for mark in Mark::all(&txn, rows::history_span()).await? {
+            let at = txn.written_at(&mark.key).await?;
+            histories.extend(at.map(|at| (mark, at)));
+        }
+        Ok(histories)
+    }
+
+    /// Completes what is half discarded, and removes the marks of history that has expired.
+    async fn forget_history(&self) -> Result<(), SqlError> {
+        let now = self.db.now().await?.millis();
+        let is_expired = |at: Timestamp| {
+            Duration::from_millis(now.saturating_sub(at.millis())) > self.db.usual_retention()
+        };
+        let (mut expired, mut bounds, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for (mark, at) in self.histories().await? {
+            let span = mark.span();
+            if mark.value == rows::HISTORY_DISCARDED {
+                if !self.db.discard(&span, at).await? || !is_expired(at) {
+                    needed.extend([span.start, span.end]);
+                    continue;
+                }
+                bounds.extend([span.start, span.end]);
+            }
+            if is_expired(at) {
+                expired.push(mark);
+            }
+        }
+        for bound in bounds.difference(&needed) {
+            self.db.unwant_splits(&Span::point(bound)).await?;
+        }
+        let txn = self.db.begin(TxnOptions::default()).await?;
+        for mark in expired {
+            if txn.get(&mark.key).await? == Some(mark.value) {
+                txn.delete(mark.key)?;
+            }
+        }
+        if txn.has_writes() {
             txn.commit().await?;
         }
         Ok(())
@@ -86,27 +262,5 @@ impl Engine {
             txn.commit().await?;
         }
         Ok(())
-    }
-
-    /// Deletes some keys of a span; whether there may be more.
-    async fn remove_some(&self, span: Span) -> Result<bool, SqlError> {
-        let txn = self.db.begin(TxnOptions::default()).await?;
-        let options = ScanOptions {
-            limit: Some(REMOVAL_ROWS),
-            ..ScanOptions::default()
-        };
-        let mut scan = txn.scan(span, options);
-        let mut count = 0;
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, _) in batch.iter() {
-                txn.delete(key.to_vec().into())?;
-                count += 1;
-            }
-        }
-        if count == 0 {
-            return Ok(false);
-        }
-        txn.commit().await?;
-        Ok(true)
     }
 }

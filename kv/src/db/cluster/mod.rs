@@ -105,6 +105,8 @@ impl Node {
                 let silence = self.silence_heard(node)?;
                 Ok(Answer::Silence(silence::ms(silence)))
             }
+            Call::SettledBefore(at) => Ok(Answer::Settled(self.settled_before(at).await)),
+            Call::Discard { span, at } => Ok(Answer::Discarded(self.discard_here(span, at).await?)),
             Call::Locks => Ok(Answer::Locks(self.locks_here())),
             Call::Inherit { range, locks } => {
                 let replica = self.ranges.of(range).ok_or(Refusal::Moved)?;

@@ -43,7 +43,6 @@ use crate::group::applier::{Applier, BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
 use crate::group::handle::{Committed, GroupStatus, Proposed};
 use crate::group::leadership::LeaderCell;
 use crate::group::proposal::{News, Proposal, ProposalResponder, Proposer};
-use crate::host::HostConfig;
 use crate::ids::{LogPosition, ReplicaId};
 use crate::log_store::GroupLog;
 use crate::membership::{Membership, Peer};
@@ -324,8 +323,8 @@ impl Alone {
         }
     }
 
-    /// Drops entries that are durable in the state machine, but for some of the newest.
-    pub(crate) async fn compact(&self, config: &HostConfig) {
+    /// Drops entries that are durable in the state machine, but for the newest: so many, or so many bytes.
+    pub(crate) async fn compact(&self, kept: u64, kept_bytes: u64) {
         let log = &self.shared.log;
         // A state machine that has panicked is taken down with the next look.
         let Ok((durable, _)) = self.shared.applier.durable().await else {
@@ -341,8 +340,7 @@ impl Alone {
         let state = log.state();
         let purged = state.purged.map_or(0, |position| position.index);
         let last = state.last.map_or(0, |position| position.index);
-        let kept = config.log_entries_kept;
-        let kept_bytes = config.log_bytes_kept.min(BYTES_KEPT);
+        let kept_bytes = kept_bytes.min(BYTES_KEPT);
         // A replica that joins must begin with a snapshot: no log reaches back to the first entry
         // for longer than it takes to make that durable.
         let mut upto = u64::from(purged == 0);

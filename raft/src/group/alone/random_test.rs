@@ -11,6 +11,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
+use crate::host::HostConfig;
 use crate::ids::{GroupId, NodeId, StoreId};
 use crate::log_store::{LogEngine, LogOptions, RaftLog, SimDisk};
 use crate::membership::Place;
@@ -188,7 +189,11 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
                 let mut data = data.0.lock();
                 data.1 = data.0.clone();
             }
-            80..90 => life.alone.compact(&config).await,
+            80..90 => {
+                life.alone
+                    .compact(config.log_entries_kept, config.log_bytes_kept)
+                    .await
+            }
             90..94 => {
                 // Power fails. What the old life still does reaches nothing.
                 disk.crash();

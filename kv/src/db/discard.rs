@@ -1,0 +1,191 @@
+//! Giving up all versions of some keys at once, for a disk that is short of room.
+//!
+//! A delete keeps the row as history, so it takes room. [`Db::discard`] writes nothing for a row:
+//!
+//! 1. It waits until no range has an intent from before. The versions and records that are given up could
+//!    be what decides its transaction.
+//! 2. The keys get ranges of their own, which stay apart from their neighbours.
+//! 3. The safe point of those ranges rises, so that older reads fail with [`Error::HistoryGone`].
+//! 4. Each replica that has applied that removes its versions ([`super::reclaim`]).
+//!
+//! Each step may be repeated, by any node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use crate::cluster::{Answer, Call, NodeState};
+use crate::db::Db;
+use crate::db::node::Node;
+use crate::error::Error;
+use crate::keys;
+use crate::range::{Body, Replica, holds_bytes};
+use crate::routing::plain;
+use crate::timestamp::Timestamp;
+use crate::txn::Span;
+
+/// How long a node may take to answer. It may have to wake the ranges that it leads.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Db {
+    /// Whether this node holds `least` bytes or more of the rows and the history of `span`.
+    pub async fn holds_bytes(&self, span: &Span, least: usize) -> Result<bool, Error> {
+        self.node().holds_bytes(span.clone(), least).await
+    }
+
+    /// Goes a step towards giving up all versions of `span`; returns whether all nodes have done so. The caller
+    /// repeats it, and sees to it that no transaction that began at `at` or later uses these keys.
+    ///
+    /// The bounds of the span stay bounds of ranges until [`Self::unwant_splits`]: a merge would raise the
+    /// safe point of the neighbour.
+    pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
+        let node = self.node();
+        let answers = node.ask_all(Call::SettledBefore(at)).await;
+        let settled = answers.into_iter().flat_map(|answer| match answer {
+            Some(Answer::Settled(spans)) => spans,
+            _ => Vec::new(),
+        });
+        if !cover_all_keys(settled.collect()) {
+            return Ok(false);
+        }
+        self.want_split(&span.start).await?;
+        self.want_split(&span.end).await?;
+        let span = span.clone();
+        let answers = node.ask_all(Call::Discard { span, at }).await;
+        let is_done = |answer: &Option<Answer>| matches!(answer, Some(Answer::Discarded(true)));
+        Ok(answers.iter().all(is_done))
+    }
+
+    /// How long replaced versions are kept where no rule says otherwise.
+    pub fn usual_retention(&self) -> Duration {
+        Duration::from_millis(self.node().config.retention_ms)
+    }
+}
+
+fn cover_all_keys(mut spans: Vec<Span>) -> bool {
+    spans.sort();
+    let reached = spans.iter().fold(keys::SYSTEM_MIN, |reached, span| {
+        match *span.start <= *reached {
+            true => reached.max(&span.end[..]),
+            false => reached,
+        }
+    });
+    reached >= keys::END
+}
+
+impl Node {
+    /// The answers of this node and of all others that are not gone; `None` for one that gives none.
+    async fn ask_all(self: &Arc<Self>, call: Call) -> Vec<Option<Answer>> {
+        let view = self.view();
+        let rows = view.nodes.iter().map(|node| &node.row);
+        let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
+        let nodes = others.map(|row| row.place.node).chain([self.id()]);
+        let ask = async |node| {
+            let asked = self.have_done(node, call.clone());
+            self.runtime.timeout(ANSWER_TIME_MAX, asked).await?.ok()
+        };
+        join_all(nodes.map(ask)).await
+    }
+
+    async fn holds_bytes(&self, span: Span, least: usize) -> Result<bool, Error> {
+        let engine = Arc::clone(&self.engine);
+        let look = move || holds_bytes(&*engine, &span, least);
+        self.runtime
+            .blocking(look)
+            .await
+            .unwrap_or(Err(Error::Cancelled))
+    }
+
+    /// Answers [`Call::SettledBefore`].
+    pub(super) async fn settled_before(&self, at: Timestamp) -> Vec<Span> {
+        let mut replicas = self.replicas();
+        replicas.retain(|replica| replica.leads());
+        let spans = replicas
+            .iter()
+            .map(|replica| self.span_if_settled(replica, at));
+        join_all(spans).await.into_iter().flatten().collect()
+    }
+
+    async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
+        let before = replica.state().descriptor();
+        // Intents that were acknowledged are applied after this.
+        replica.close_upto(&*self.timestamps).await.ok()?;
+        let intents = replica.state().intents.older_than(at, 1).ok()?;
+        let is_same = replica.state().descriptor().generation == before.generation;
+        (intents.is_empty() && is_same).then_some(before.span)
+    }
+
+    /// Answers [`Call::Discard`].
+    pub(super) async fn discard_here(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
+        let mut is_raised = true;
+        for replica in self.replicas() {
+            let state = replica.state();
+            if !span.covers(&state.descriptor().span) || state.safe_point() >= at {
+                continue;
+            }
+            is_raised = false;
+            if replica.leads() {
+                replica.propose(Body::SafePoint(at)).await.map_err(plain)?;
+            }
+        }
+        if self.holds_bytes(span.clone(), 1).await? {
+            self.reclaim.ask_to_erase(span, at);
+            return Ok(false);
+        }
+        Ok(is_raised)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::txn::{Key, TxnOptions};
+
+    #[test]
+    fn a_range_that_has_not_answered_leaves_a_gap() {
+        let cover = |bounds: &[(&[u8], &[u8])]| {
+            let span = |(start, end): &(&[u8], &[u8])| Span {
+                start: start.to_vec().into(),
+                end: end.to_vec().into(),
+            };
+            cover_all_keys(bounds.iter().map(span).collect())
+        };
+        assert!(cover(&[(&[5], keys::END), (&[], &[5])]));
+        assert!(cover(&[(&[], &[7]), (&[2], &[3]), (&[5], keys::END)]));
+        assert!(!cover(&[(&[], &[4]), (&[5], keys::END)]));
+        assert!(!cover(&[(&[], &[5])]));
+        assert!(!cover(&[(&[5], keys::END)]));
+    }
+
+    fn key(table: u32) -> Key {
+        keys::table_prefix(table, 1).into()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_older_reader_of_discarded_keys_fails_and_their_neighbours_keep_their_history() {
+        let node = crate::db::start_in_memory(crate::DbConfig::default(), None);
+        let db = Db::over(node.await.unwrap());
+        let write = async |value: &'static str| {
+            let txn = db.begin(TxnOptions::default()).await.unwrap();
+            (6..=8).for_each(|table| txn.put(key(table), value.into()).unwrap());
+            txn.commit().await.unwrap();
+        };
+        write("old").await;
+        let reader = db.begin(TxnOptions::default()).await.unwrap();
+        assert_eq!(reader.get(&key(6)).await.unwrap().unwrap(), "old");
+        write("new").await;
+
+        let (span, at) = (keys::table_span(7), db.now().await.unwrap());
+        let mut steps = 0;
+        while !db.discard(&span, at).await.unwrap() {
+            steps += 1;
+            assert!(steps < 20, "it does not end");
+            db.node().runtime.sleep(Duration::from_secs(1)).await;
+        }
+        assert!(!db.holds_bytes(&span, 1).await.unwrap());
+        let read = reader.get(&key(7)).await;
+        assert!(matches!(read, Err(Error::HistoryGone { .. })), "{read:?}");
+        assert_eq!(reader.get(&key(8)).await.unwrap().unwrap(), "old");
+    }
+}

@@ -1,0 +1,130 @@
+//! The background jobs that give room back to the file system: that of discarded keys, and that of expired
+//! history while the disk is short of room.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::db::node::Node;
+use crate::error::Error;
+use crate::range::erase;
+use crate::timestamp::Timestamp;
+use crate::txn::Span;
+
+/// The interval between two collections while room is short.
+const COLLECT_EVERY: Duration = Duration::from_secs(10);
+/// The pause after a collection is at least so many times as long as that was.
+const PAUSE_FACTOR: u32 = 3;
+/// Within this time the disk is looked at, and the ballast is given up if that is needed.
+const BALLAST_GOES_WITHIN: Duration = Duration::from_millis(500);
+
+/// What the jobs share.
+#[derive(Debug, Default)]
+pub(super) struct Reclaim {
+    /// Spans to erase, with the safe point that their replicas must have reached.
+    asked: Mutex<BTreeMap<Span, Timestamp>>,
+    wake: Notify,
+    is_erasing: AtomicBool,
+    /// Held while the engine shrinks: the spare room suffices for one rewrite.
+    shrinking: Mutex<()>,
+}
+
+impl Reclaim {
+    /// Has the versions of a span removed soon, from the replicas that are ready by then.
+    pub(super) fn ask_to_erase(&self, span: Span, at: Timestamp) {
+        self.asked.lock().insert(span, at);
+        self.wake.notify_one();
+    }
+
+    /// Whether an erasure is under way, which may use the ballast.
+    pub(super) fn is_erasing(&self) -> bool {
+        self.is_erasing.load(Ordering::Acquire)
+    }
+}
+
+/// Runs for as long as the node lives.
+pub(super) async fn erase_discarded(node: Weak<Node>) {
+    while let Some(reclaim) = node.upgrade().map(|node| Arc::clone(&node.reclaim)) {
+        reclaim.wake.notified().await;
+        let Some(node) = node.upgrade() else { return };
+        reclaim.is_erasing.store(true, Ordering::Release);
+        if let Err(error) = node.erase_asked().await {
+            tracing::warn!("the room of dropped tables is not freed yet: {error}");
+        }
+        reclaim.is_erasing.store(false, Ordering::Release);
+    }
+}
+
+/// Runs for as long as the node lives.
+pub(super) async fn while_short(node: Weak<Node>) {
+    let mut pause = COLLECT_EVERY;
+    while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {
+        runtime.sleep(pause).await;
+        let Some(node) = node.upgrade() else { return };
+        let began = runtime.monotonic();
+        if node.room.stats().is_short
+            && !node.room.is_tight()
+            && let Err(error) = node.free_expired().await
+        {
+            tracing::warn!("the room of expired history is not freed yet: {error}");
+        }
+        pause = COLLECT_EVERY.max(runtime.monotonic().saturating_sub(began) * PAUSE_FACTOR);
+    }
+}
+
+impl Node {
+    async fn erase_asked(&self) -> Result<(), Error> {
+        if self.room.is_tight() {
+            self.runtime.sleep(BALLAST_GOES_WITHIN).await;
+        }
+        let asked = std::mem::take(&mut *self.reclaim.asked.lock());
+        // Removal writes first and frees later.
+        if self.room.is_tight() {
+            return Err(Error::DiskFull);
+        }
+        let replicas = self.replicas();
+        let erase_all = move || {
+            let mut has_erased = false;
+            for (span, at) in &asked {
+                let states = replicas.iter().map(|replica| replica.state());
+                for state in states.filter(|state| span.covers(&state.descriptor().span)) {
+                    has_erased |= erase(state, span, *at)?;
+                }
+            }
+            Ok::<_, Error>(has_erased)
+        };
+        if self
+            .runtime
+            .blocking(erase_all)
+            .await
+            .unwrap_or(Ok(false))?
+        {
+            self.shrink().await?;
+        }
+        Ok(())
+    }
+
+    async fn free_expired(&self) -> Result<(), Error> {
+        let elsewhere = self.oldest_read_elsewhere().await;
+        for replica in self.replicas() {
+            if let Err(error) = self.collect(&replica, elsewhere).await {
+                tracing::debug!(%error, "garbage collection has to wait");
+            }
+        }
+        self.shrink().await
+    }
+
+    async fn shrink(&self) -> Result<(), Error> {
+        let (engine, room) = (Arc::clone(&self.engine), Arc::clone(&self.room));
+        let reclaim = Arc::clone(&self.reclaim);
+        let shrink = move || {
+            let _alone = reclaim.shrinking.lock();
+            engine.shrink(room.spare_bytes())
+        };
+        self.runtime.blocking(shrink).await.unwrap_or(Ok(()))
+    }
+}

@@ -1,0 +1,49 @@
+//! Admission of commits by the room on the disk: those that make room are taken from the reserve.
+
+use crate::error::Error;
+use crate::keys;
+use crate::range::evaluate::Writes;
+use crate::range::replica::Replica;
+use crate::storage::{Lookup, Relief, Space};
+
+impl Replica {
+    /// Admits writes that ask for `bytes` bytes to be stored.
+    ///
+    /// # Errors
+    /// [`Error::NoRoom`].
+    pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
+        let Err(refusal) = self.room.admit(bytes) else {
+            return Ok(());
+        };
+        match self.relief(writes)? {
+            Some(relief) if self.room.admits_from_reserve(bytes, relief) => Ok(()),
+            _ => Err(refusal),
+        }
+    }
+
+    /// How the writes make room; `None` when they do not.
+    fn relief(&self, writes: &Writes) -> Result<Option<Relief>, Error> {
+        let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
+        // Applications that try their inserts again and again must not use up what a DROP needs.
+        let is_of_applications = |key: &[u8]| {
+            matches!(
+                key.first(),
+                Some(&(keys::TABLE | keys::PROBE | keys::LASTING_LOCK))
+            ) || (key.starts_with(keys::SEQUENCE_POSITION) && !changes_catalog)
+        };
+        let mut puts = writes.iter().filter(|(_, write)| write.value.is_some());
+        if puts.any(|(key, _)| is_of_applications(key)) {
+            return Ok(None);
+        }
+        let is_row = |key: &[u8]| key.first() == Some(&keys::TABLE);
+        let Some(last) = writes.keys().next_back().filter(|key| is_row(key)) else {
+            return Ok(Some(Relief::Metadata));
+        };
+        let mut rows = Lookup::new(&*self.state().engine, Space::Kv, writes.len(), last);
+        let mut bytes = 0;
+        for key in writes.keys() {
+            bytes += key.len() + rows.get(key)?.map_or(0, |row| row.len());
+        }
+        Ok(Some(Relief::Deletes(bytes as u64)))
+    }
+}
