@@ -122,6 +122,8 @@ pub enum Call {
         /// The timestamp.
         at: Timestamp,
     },
+    /// The disk of a node is full; the coordinator moves its replicas away.
+    Full(NodeId),
 }
 
 /// SHA-256 of the secret of a join token.

@@ -18,6 +18,10 @@ const FREE_MIN: u64 = 20;
 /// A node that was silent for so long is not to become a leader: it may be dead, though it is not taken
 /// for that yet. Nodes report twice a second.
 const SILENT: Duration = Duration::from_millis(1_500);
+/// A node counts as full for so long after it has said so. It says so twice a second.
+const FULL_FOR: Duration = Duration::from_secs(5);
+/// It takes no replicas for so long after that: those that have left would fill it again.
+const SPARED_FOR: Duration = Duration::from_secs(600);
 /// The range of the cluster's metadata.
 pub(super) const SYSTEM_RANGE: u64 = 1;
 
@@ -64,6 +68,8 @@ pub struct Picture {
     pub changing: BTreeSet<u64>,
     /// Members that will never come back.
     pub lost: BTreeSet<(u64, ReplicaId)>,
+    /// Nodes that have refused writes for want of disk, and how long ago that was.
+    pub were_full: BTreeMap<NodeId, Duration>,
     /// Keys with which ranges shall begin because somebody wants it.
     pub wanted_splits: BTreeSet<Bytes>,
     /// How long the bounds of ranges have been as they are.
@@ -248,11 +254,13 @@ impl<'a> Plan<'a> {
             let active = status.row.state == NodeState::Active;
             let usage = &status.usage;
             let full = usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_MIN;
+            let was_full = picture.were_full.get(&status.row.place.node);
+            let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
             let spot = Spot {
                 status,
-                takes: works && !full,
-                bad: dead || !active || !status.row.roles.data,
+                takes: works && !full && !was_full(SPARED_FOR),
+                bad: dead || !active || !status.row.roles.data || was_full(FULL_FOR),
                 leads: works,
                 heard: *silent < SILENT,
                 replicas: 0,

@@ -416,6 +416,27 @@ fn a_full_node_is_given_nothing() {
 }
 
 #[test]
+fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() {
+    let mut model = Model::new(3, 6);
+    model.settle();
+    let was_full = |model: &mut Model, seconds| {
+        let ago = Duration::from_secs(seconds);
+        model.picture.were_full.insert(NodeId(3), ago);
+        model.settle();
+    };
+    was_full(&mut model, 0);
+    assert_eq!(model.votes(), BTreeSet::from([3]), "no vote is given up");
+    model.picture.nodes.push(node(4));
+    was_full(&mut model, 0);
+    assert_eq!(model.counts().get(&3), None);
+    assert_eq!(model.votes(), BTreeSet::from([3]));
+    was_full(&mut model, 60);
+    assert_eq!(model.counts().get(&3), None);
+    was_full(&mut model, 3_600);
+    assert!(model.counts()[&3].0 > 0);
+}
+
+#[test]
 fn an_exchange_that_is_half_done_is_completed() {
     let mut model = Model::new(4, 3);
     model.settle();

@@ -107,6 +107,11 @@ impl Node {
             }
             Call::SettledBefore(at) => Ok(Answer::Settled(self.settled_before(at).await)),
             Call::Discard { span, at } => Ok(Answer::Discarded(self.discard_here(span, at).await?)),
+            Call::Full(node) => {
+                self.coordinates()?;
+                self.roll.note_full(node, self.runtime.monotonic());
+                Ok(Answer::Done)
+            }
             Call::Locks => Ok(Answer::Locks(self.locks_here())),
             Call::Inherit { range, locks } => {
                 let replica = self.ranges.of(range).ok_or(Refusal::Moved)?;
