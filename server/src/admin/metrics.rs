@@ -1,25 +1,45 @@
 //! Counters of the node, and their Prometheus text.
 
 use std::fmt::Write;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use pontoon_kv::RoomStats;
 use pontoon_sql::room::used_bytes;
 
+/// Threads count in so many places, so that they seldom write the same cache line.
+const SHARDS: usize = 16;
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard(AtomicU64);
+
 /// A number that only grows.
 #[derive(Default)]
-pub(crate) struct Counter(AtomicU64);
+pub(crate) struct Counter(Box<[Shard; SHARDS]>);
 
 impl Counter {
     /// One more.
     pub(crate) fn add(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.add_many(1);
+    }
+
+    fn add_many(&self, count: u64) {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
+        }
+        if let Some(shard) = self.0.get(SHARD.with(|shard| *shard)) {
+            shard.0.fetch_add(count, Ordering::Relaxed);
+        }
     }
 
     /// Its value.
     pub(crate) fn value(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.0
+            .iter()
+            .map(|shard| shard.0.load(Ordering::Relaxed))
+            .sum()
     }
 }
 
@@ -34,7 +54,7 @@ const BOUNDS_US: [u64; 12] = [
 pub(crate) struct Histogram {
     /// The last one has no upper bound.
     buckets: [Counter; BOUNDS_US.len() + 1],
-    sum_us: AtomicU64,
+    sum_us: Counter,
 }
 
 impl Histogram {
@@ -43,7 +63,7 @@ impl Histogram {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound < micros);
         self.buckets.get(bucket).inspect(|bucket| bucket.add());
-        self.sum_us.fetch_add(micros, Ordering::Relaxed);
+        self.sum_us.add_many(micros);
     }
 
     fn prometheus(&self, name: &str, help: &str, to: &mut String) {
@@ -58,7 +78,7 @@ impl Histogram {
             count += bucket.value();
             let _ = writeln!(to, "pontoon_{name}_bucket{{le=\"{bound}\"}} {count}");
         }
-        let sum = seconds(self.sum_us.load(Ordering::Relaxed));
+        let sum = seconds(self.sum_us.value());
         let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {count}");
     }
 }

@@ -33,6 +33,8 @@ const LOCKS_EVERY: Duration = Duration::from_secs(1);
 const LONG_STATEMENT_BYTES: usize = 4 << 10;
 /// To read parameters of so many bytes takes long.
 const LONG_FRAME_BYTES: usize = 16 << 10;
+/// Bind, Describe, Execute and Sync. The clock is read once for so many frames.
+const STATEMENT_FRAMES: usize = 4;
 
 /// A portal as the server sees it.
 pub(crate) enum Portal {
@@ -204,6 +206,7 @@ impl<S: Stream> Connection<S> {
 
     /// Works off all complete frames of the input.
     async fn work(&mut self) -> Next {
+        let mut taken = 0_usize;
         loop {
             if self.io.closed {
                 return Next::Close;
@@ -211,8 +214,6 @@ impl<S: Stream> Connection<S> {
             if self.io.must_end() {
                 return Next::Continue;
             }
-            // A long pipeline of short statements.
-            place::pause_when_long().await;
             let frame = match frames::take(&mut self.io.input) {
                 Ok(Some(frame)) if is_long(&frame) => {
                     place::leave().await;
@@ -225,6 +226,11 @@ impl<S: Stream> Connection<S> {
                     return Next::Close;
                 }
             };
+            // A long pipeline of short statements.
+            if taken.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
+                place::pause_when_long().await;
+            }
+            taken += 1;
             if self.frame(&frame).await == Next::Close {
                 return Next::Close;
             }

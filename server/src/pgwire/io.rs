@@ -11,6 +11,8 @@ use pontoon_sql::session::{CancelHandle, Termination};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
+use super::shutdown::Shutdown;
+
 /// Output buffers that have grown larger are not kept.
 const OUT_BYTES_KEPT: usize = 1 << 20;
 /// Output over this is written even before Sync.
@@ -44,8 +46,7 @@ pub(crate) struct Io<S> {
     pub(crate) input: BytesMut,
     /// To be sent.
     pub(crate) out: Vec<u8>,
-    /// True when the node shuts down.
-    pub(crate) shutdown: watch::Receiver<bool>,
+    shutdown: Shutdown,
     /// Says when another session ends this one.
     pub(crate) termination: Termination,
     /// The client is gone; nothing more is read or written.
@@ -59,7 +60,7 @@ impl<S: Stream> Io<S> {
             socket,
             input,
             out: Vec::new(),
-            shutdown,
+            shutdown: Shutdown::new(shutdown),
             termination: Termination::default(),
             closed: false,
         }
@@ -67,7 +68,7 @@ impl<S: Stream> Io<S> {
 
     /// Whether the node shuts down or the session is terminated.
     pub(crate) fn must_end(&self) -> bool {
-        *self.shutdown.borrow() || self.termination.is_requested()
+        self.shutdown.has_begun() || self.termination.is_requested()
     }
 
     /// Waits for more input.
@@ -88,7 +89,7 @@ impl<S: Stream> Io<S> {
                     Woken::Closed
                 }
             },
-            _ = self.shutdown.wait_for(|down| *down) => Woken::Shutdown,
+            () = self.shutdown.begun() => Woken::Shutdown,
             () = self.termination.requested() => Woken::Shutdown,
         }
     }
@@ -154,7 +155,7 @@ impl<S: Stream> Io<S> {
                         cancel.cancel();
                     }
                 }
-                _ = self.shutdown.wait_for(|down| *down), if !stopped => {
+                () = self.shutdown.begun(), if !stopped => {
                     stopped = true;
                     cancel.cancel();
                 }

@@ -6,10 +6,12 @@
 //! the string or at Sync. After it has sent an error it calls [`Session::fail`]; the state is
 //! already that of a failed statement then.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+// Its hash function is several times as fast as the standard one, and each statement looks names up.
+use datafusion::common::HashMap;
 use futures::FutureExt;
 use pontoon_kv::Timestamp;
 

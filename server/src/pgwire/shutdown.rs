@@ -1,0 +1,65 @@
+//! The shutdown of the node, as one connection sees it.
+//!
+//! A connection asks for it with each frame and waits for it between two statements. Doing so at the channel
+//! would write memory that all connections share, so it enters the channel's list of waiters once.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
+
+/// Says when the node shuts down.
+pub(super) struct Shutdown {
+    /// It never marks a value as seen.
+    channel: watch::Receiver<bool>,
+    /// One future, which the set polls only when it was woken.
+    waiter: FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+}
+
+impl Shutdown {
+    /// Over a channel that becomes true when the node shuts down.
+    pub(super) fn new(mut channel: watch::Receiver<bool>) -> Self {
+        let mut own = channel.clone();
+        let waiter = FuturesUnordered::new();
+        // A channel without a sender is that of a node that has ended.
+        waiter.push(Box::pin(async move { drop(own.wait_for(|down| *down).await) }) as Pin<Box<_>>);
+        if *channel.borrow() {
+            channel.mark_changed();
+        }
+        Self { channel, waiter }
+    }
+
+    /// Whether the node shuts down.
+    pub(super) fn has_begun(&self) -> bool {
+        self.channel.has_changed().unwrap_or(true) && *self.channel.borrow()
+    }
+
+    /// Returns when the node shuts down, and at once from then on.
+    pub(super) async fn begun(&mut self) {
+        self.waiter.next().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn it_is_seen_by_old_and_new_connections_again_and_again() {
+        let (sender, mut channel) = watch::channel(false);
+        let mut old = Shutdown::new(channel.clone());
+        assert!(!old.has_begun() && old.begun().now_or_never().is_none());
+        sender.send(true).unwrap();
+        channel.mark_unchanged();
+        let mut new = Shutdown::new(channel);
+        for _ in 0..2 {
+            for shutdown in [&mut old, &mut new] {
+                assert!(shutdown.has_begun() && shutdown.begun().now_or_never().is_some());
+            }
+        }
+    }
+}
