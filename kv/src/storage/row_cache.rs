@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::storage::engine::{DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 
 /// Slots; a power of two.
-const SLOTS: usize = if cfg!(test) { 8 } else { 1 << 15 };
+const SLOTS: usize = if cfg!(test) { 8 } else { 1 << 17 };
 /// A longer row, with its key, is not kept.
 const ROW_BYTES_MAX: usize = 512;
 /// A batch with more changes is a large one. Commits of many clients that are applied together are not.
