@@ -318,6 +318,14 @@ impl Room {
         self.free.load(Ordering::Relaxed) < self.soft() / 2
     }
 
+    /// Whether the flushes and merges fit that a write may set off. The engine does not survive one that fails.
+    pub fn has_headroom(&self) -> bool {
+        let ballast = self.ballast.load(Ordering::Relaxed);
+        let reserve = self.soft() + self.reserve.ballast.saturating_sub(ballast);
+        let headroom = self.floor.load(Ordering::Relaxed).saturating_sub(reserve);
+        !self.is_tight() && self.free.load(Ordering::Relaxed) >= headroom
+    }
+
     /// Bytes that a rewrite of tables may take.
     pub fn spare_bytes(&self) -> u64 {
         let free = self.free.load(Ordering::Relaxed);
