@@ -35,7 +35,7 @@ impl Db {
     }
 
     /// Goes a step towards giving up all versions of `span`; returns whether all nodes have done so. The caller
-    /// repeats it, and sees to it that no transaction that began at `at` or later uses these keys.
+    /// repeats it, and ensures that no transaction that began at `at` or later uses these keys.
     ///
     /// The bounds of the span stay bounds of ranges until [`Self::unwant_splits`]: a merge would raise the
     /// safe point of the neighbour.

@@ -74,7 +74,7 @@ pub struct FjallEngine {
     /// Syncs of the journal under way, during which nothing can be written to it.
     syncs: AtomicUsize,
     memtable_bytes: u64,
-    /// Bytes of the keyspace that [`Engine::shrink`] writes anew at this moment.
+    /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
     rewritten_bytes: AtomicU64,
     /// After the database: what it does when it is dropped is done to one that is closed.
     leftover: Leftover,
