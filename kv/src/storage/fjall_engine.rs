@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
-use fjall::config::{BloomConstructionPolicy, PinningPolicy};
+use fjall::config::{BloomConstructionPolicy, PartitioningPolicy, PinningPolicy};
 use fjall::{AbstractTree, Readable};
 use fjall::{CompressionType, Database, Guard, Keyspace, KeyspaceCreateOptions, PersistMode};
 
@@ -134,9 +134,18 @@ impl Spaces {
     }
 }
 
-fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
+/// The options of every keyspace. fjall stores them when it creates one, and reads no others later.
+fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
+    // A merge finishes its last table under a lock that all reads and writes of the keyspace take. An
+    // unpartitioned filter is built only then, from millions of keys; partitions are built on the way.
+    // A flush (level 0) finishes its table before it takes the lock.
     KeyspaceCreateOptions::default()
         .max_memtable_size(memtable_bytes)
+        .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+}
+
+fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
+    keyspace_options(memtable_bytes)
         .data_block_size_policy(BlockSizePolicy::all(8 << 10))
         .data_block_compression_policy(CompressionPolicy::new([
             CompressionType::None,
@@ -193,7 +202,7 @@ impl FjallEngine {
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
         let rows = config.memtable_bytes.max(1 << 20);
         // Intents come and go there: those of a large transaction had better do so in memory.
-        let small = KeyspaceCreateOptions::default().max_memtable_size(16 << 20);
+        let small = keyspace_options(16 << 20);
         let spaces = Spaces {
             kv: database
                 .keyspace("kv", || rows_options(rows))
@@ -493,5 +502,47 @@ impl Cursor for FjallCursor {
             }
         }
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_merge_writes_its_filters_in_partitions() {
+        const ROUNDS: u32 = 4;
+        const KEYS: u32 = 40_000;
+        let directory = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        let spaces = [Space::Kv, Space::History, Space::Meta];
+        // The tables of all rounds overlap. The first moves down, and the next four are merged with it.
+        for round in 0..=ROUNDS {
+            let mut batch = WriteBatch::default();
+            for key in (round..KEYS).step_by(ROUNDS as usize + 1) {
+                for space in spaces {
+                    batch.put(space, key.to_be_bytes().to_vec(), vec![1]);
+                }
+            }
+            engine.write(batch).unwrap();
+            engine.flush().unwrap();
+        }
+        for space in spaces {
+            let keyspace = engine.spaces.of(space);
+            let is_merged = || keyspace.table_count() < ROUNDS as usize;
+            assert!(wait_for(Duration::from_secs(60), is_merged));
+            // Only unpartitioned filters are pinned.
+            let version = keyspace.tree.current_version();
+            let merged = version
+                .iter_tables()
+                .max_by_key(|table| table.filter_size());
+            let merged = merged.unwrap();
+            assert!(merged.filter_size() > 8 << 10, "{space:?}");
+            assert_eq!(merged.pinned_filter_size(), 0, "{space:?}");
+            for key in 0..KEYS + 100 {
+                let found = engine.get(space, &key.to_be_bytes()).unwrap();
+                assert_eq!(found.is_some(), key < KEYS, "{space:?} {key}");
+            }
+        }
     }
 }
