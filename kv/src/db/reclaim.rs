@@ -67,7 +67,7 @@ pub(super) async fn while_short(node: Weak<Node>) {
         let Some(node) = node.upgrade() else { return };
         let began = runtime.monotonic();
         if node.room.stats().is_short
-            && node.room.has_headroom()
+            && !node.room.is_tight()
             && let Err(error) = node.free_expired().await
         {
             tracing::warn!("the room of expired history is not freed yet: {error}");
@@ -83,7 +83,7 @@ impl Node {
         }
         let asked = std::mem::take(&mut *self.reclaim.asked.lock());
         // Removal writes first and frees later.
-        if !self.room.has_headroom() {
+        if self.room.is_tight() {
             return Err(Error::DiskFull);
         }
         let replicas = self.replicas();

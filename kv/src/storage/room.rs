@@ -143,6 +143,8 @@ pub struct Room {
     /// Of the last sample; `u64::MAX` before the first.
     free: AtomicU64,
     floor: AtomicU64,
+    /// The part of the floor that the engine may yet need.
+    headroom: AtomicU64,
     ballast: AtomicU64,
     /// What may be admitted until the next sample.
     limit: AtomicU64,
@@ -187,6 +189,7 @@ impl Room {
             reserve,
             free: AtomicU64::new(u64::MAX),
             floor: AtomicU64::new(0),
+            headroom: AtomicU64::new(0),
             ballast: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
             admitted: AtomicU64::new(0),
@@ -270,6 +273,9 @@ impl Room {
         let above = sample.free.saturating_sub(floor).saturating_sub(admitted);
         self.free.store(sample.free, Ordering::Relaxed);
         self.floor.store(floor, Ordering::Relaxed);
+        // Without a reserve the floor is zero, and no headroom is kept.
+        let headroom = sample.headroom.min(floor);
+        self.headroom.store(headroom, Ordering::Relaxed);
         self.ballast.store(sample.ballast, Ordering::Relaxed);
         let reopens_at = floor.saturating_add(self.reserve.bytes / REOPEN_PART);
         let closed = if self.closed.load(Ordering::Relaxed) {
@@ -313,17 +319,11 @@ impl Room {
         BallastMove::Keep
     }
 
-    /// Whether there is so little left that work that can wait should.
+    /// Whether background work that writes must wait: half of the soft reserve is gone, or the flushes
+    /// and merges that a write may set off do not fit. The engine does not survive one that fails.
     pub fn is_tight(&self) -> bool {
-        self.free.load(Ordering::Relaxed) < self.soft() / 2
-    }
-
-    /// Whether the flushes and merges fit that a write may set off. The engine does not survive one that fails.
-    pub fn has_headroom(&self) -> bool {
-        let ballast = self.ballast.load(Ordering::Relaxed);
-        let reserve = self.soft() + self.reserve.ballast.saturating_sub(ballast);
-        let headroom = self.floor.load(Ordering::Relaxed).saturating_sub(reserve);
-        !self.is_tight() && self.free.load(Ordering::Relaxed) >= headroom
+        let needed = self.headroom.load(Ordering::Relaxed).max(self.soft() / 2);
+        self.free.load(Ordering::Relaxed) < needed
     }
 
     /// Bytes that a rewrite of tables may take.
@@ -464,6 +464,22 @@ mod tests {
             ..sample(36 * MIB)
         });
         assert!(room.stats().refuses, "the engine will need it");
+    }
+
+    #[test]
+    fn background_work_waits_while_the_merges_of_the_engine_do_not_fit() {
+        let is_tight = |room: Room, free, headroom| {
+            room.observe(Sample {
+                headroom,
+                ..sample(free)
+            });
+            room.is_tight()
+        };
+        assert!(is_tight(room(), 15 * MIB, 0));
+        assert!(!is_tight(room(), 16 * MIB, 0));
+        assert!(is_tight(room(), 99 * MIB, 100 * MIB));
+        assert!(!is_tight(room(), 100 * MIB, 100 * MIB));
+        assert!(!is_tight(Room::new(Reserve::default()), 1, 100 * MIB));
     }
 
     #[test]
