@@ -105,6 +105,24 @@ async fn reshape(
     Ok(stay)
 }
 
+/// The error for a split of rows that are ordered by their hidden row id.
+fn not_ordered_by_a_key(table: &TableDesc) -> SqlError {
+    let wrong = |message| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
+    let name = &table.name;
+    let Some(key) = table.primary_key() else {
+        return wrong(format!("table \"{name}\" has no primary key"))
+            .with_hint("Its indexes can be split: ALTER INDEX ... SPLIT AT.");
+    };
+    wrong(format!(
+        "rows of table \"{name}\" are not ordered by its primary key"
+    ))
+    .with_detail("A primary key that is deferrable or added later is an index beside the rows.")
+    .with_hint(format!(
+        "Split the index \"{}\" with ALTER INDEX ... SPLIT AT.",
+        key.name
+    ))
+}
+
 /// The keys that are split.
 struct Target {
     table: Arc<TableDesc>,
@@ -132,9 +150,7 @@ impl Target {
                     .at(names::position(&split.name)))
             }
             (Some(Relation::Table(table)), ObjectKind::Table) => match table.row_id() {
-                Some(_) => wrong(format!("table \"{name}\" has no primary key")).map_err(|e| {
-                    e.with_hint("Its indexes can be split: ALTER INDEX ... SPLIT AT.")
-                }),
+                Some(_) => Err(not_ordered_by_a_key(&table)),
                 None => Ok(Some(Self { table, index: None })),
             },
             (Some(Relation::Index(table, index)), ObjectKind::Index) => Ok(Some(Self {
