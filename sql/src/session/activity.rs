@@ -7,7 +7,7 @@ use super::api::TransactionStatus;
 use super::eval::{Shared, now_micros};
 use super::settings::LoggedStatements;
 use super::state::Session;
-use super::statement::ddl_name;
+use super::statement::{ddl_name, explain_options};
 use crate::parse::{Parsed, Statement};
 use crate::types::backend::{Backend, BackendState};
 
@@ -103,7 +103,7 @@ impl Session {
             | Statement::Truncate(_) => LoggedStatements::Mod,
             Statement::Copy(copy) if copy.from => LoggedStatements::Mod,
             Statement::Explain(explain)
-                if explain.options.iter().any(|(name, _)| name == "analyze") =>
+                if explain_options(explain).is_ok_and(|options| options.analyze) =>
             {
                 self.kind_of(&explain.statement)
             }

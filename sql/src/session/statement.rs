@@ -384,30 +384,7 @@ impl Session {
         work: &Work<'_>,
         mut params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
-        let mut options = ExplainOptions::default();
-        for (name, value) in &explain.options {
-            let on = match value.as_deref() {
-                None => true,
-                Some(text) => variables::parse_bool(text).unwrap_or(true),
-            };
-            match name.as_str() {
-                "analyze" => options.analyze = on,
-                "dist" => options.dist = on,
-                "verbose" => options.verbose = on,
-                "costs" => options.no_costs = !on,
-                "summary" | "timing" | "buffers" | "settings" | "wal" => {}
-                "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
-                    Some("text") => {}
-                    _ => return Err(SqlError::unsupported("EXPLAIN in a format but text")),
-                },
-                other => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("unrecognized EXPLAIN option \"{other}\""),
-                    ));
-                }
-            }
-        }
+        let options = explain_options(explain)?;
         let (inner, prepared);
         match &explain.statement {
             Statement::Execute(execute) => {
@@ -608,4 +585,29 @@ fn transaction_mode(
         });
     }
     Ok(modes)
+}
+
+/// The options of an EXPLAIN. Of one that is given twice the last counts.
+pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlError> {
+    let syntax = |message| SqlError::new(SqlState::SYNTAX_ERROR, message);
+    let mut options = ExplainOptions::default();
+    for (name, value) in &explain.options {
+        let on = value.as_deref().map_or(Some(true), variables::parse_bool);
+        let on = || on.ok_or_else(|| syntax(format!("{name} requires a Boolean value")));
+        match name.as_str() {
+            "analyze" => options.analyze = on()?,
+            "dist" => options.dist = on()?,
+            "verbose" => options.verbose = on()?,
+            "costs" => options.no_costs = !on()?,
+            "summary" | "timing" | "buffers" | "settings" | "wal" => {
+                on()?;
+            }
+            "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
+                Some("text") => {}
+                _ => return Err(SqlError::unsupported("EXPLAIN in a format but text")),
+            },
+            other => return Err(syntax(format!("unrecognized EXPLAIN option \"{other}\""))),
+        }
+    }
+    Ok(options)
 }

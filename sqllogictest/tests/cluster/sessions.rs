@@ -143,6 +143,7 @@ fn statements_are_logged_as_the_settings_ask() {
         "INSERT INTO t VALUES (1)",
         "SET log_statement = 'mod'",
         "INSERT INTO t\nVALUES (2); INSERT INTO t\nVALUES (2); SELECT 3",
+        "EXPLAIN (ANALYZE false) DELETE FROM t",
         "RESET log_statement",
         "SET log_min_duration_statement = '1h'",
         "SELECT 4",
