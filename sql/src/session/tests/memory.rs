@@ -65,6 +65,29 @@ async fn joins_without_an_equality_are_right_or_refused() {
     assert!(refused > 0, "memory was never short");
 }
 
+/// Rows with text are refused while they are measured. Only rows of numbers reach the limit within
+/// DataFusion's join, which loses the unmatched rows of `l` when its last batch is the one that does not fit.
+#[tokio::test(flavor = "multi_thread")]
+async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
+    let db = Db::in_memory();
+    three_tables(&db).await;
+    // Two batches of 0.7 MB.
+    let names: Vec<_> = (0..10).map(|number| format!("c{number}")).collect();
+    let (columns, sum) = (names.join(", 1::int8 "), names.join(" + "));
+    let create =
+        format!("CREATE TABLE n AS SELECT w, 1::int8 {columns} FROM generate_series(300, 16683) w");
+    let mut client = connect(&with_memory(&db, 512 * MIB).await);
+    client.check(&create, "SELECT 16384").await;
+    for (kind, rows) in [("LEFT", 45_151), ("FULL", 61_236)] {
+        let sql = format!("SELECT count(*), max({sum}) FROM l {kind} JOIN n ON l.v > n.w");
+        let mut client = connect(&with_memory(&db, 512 * MIB).await);
+        client.check(&sql, &format!("{rows}|10\nSELECT 1")).await;
+        let mut client = connect(&with_memory(&db, MIB).await);
+        let found = client.sql(&sql).await;
+        assert!(found.starts_with("53200 out of memory"), "{sql}\n{found}");
+    }
+}
+
 /// Takes what a sort without end would hold.
 fn hog(engine: &Engine) -> MemoryReservation {
     let pool = std::sync::Arc::clone(engine.runtime.task_context().memory_pool());
