@@ -181,7 +181,7 @@ impl Node {
     /// not answer; and before them all lasting locks.
     pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
         let mut lasting = self.lasting_locks().boxed().await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "it is not known who has lasting locks");
+            tracing::warn!("pg_locks leaves out advisory locks: {error}");
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
@@ -199,7 +199,9 @@ impl Node {
         for node in others.filter(|node| *node != self.id()) {
             match self.ask_node(node, Call::Locks).await {
                 Some(Answer::Locks(there)) => locks.extend(there),
-                _ => tracing::warn!(%node, "does not say which locks there are"),
+                _ => tracing::warn!(
+                    "pg_locks leaves out the row locks on {node}: it does not answer"
+                ),
             }
         }
         locks

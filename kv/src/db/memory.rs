@@ -31,7 +31,7 @@ pub(super) async fn release_stale_memory(node: Weak<Node>) {
                 && stale.abs_diff(stale_before) < STEADY_BYTES_MAX
                 && let Err(error) = engine.release_stale()
             {
-                tracing::warn!(%error, "could not free the memory of flushed writes");
+                tracing::warn!("could not free the memory of flushed writes: {error}");
             }
             stale
         };

@@ -142,7 +142,7 @@ impl Node {
         }
         absorbed?;
         let left = left.state().range;
-        tracing::info!(range = left, absorbed = right, "two ranges are one");
+        tracing::debug!("range {right} is merged into range {left}");
         Ok(())
     }
 

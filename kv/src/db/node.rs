@@ -456,7 +456,9 @@ impl Node {
             let engine = Arc::clone(&self.engine);
             // Only saves time later: what it would write is in the Raft log and the journal.
             if let Some(Err(error)) = self.runtime.blocking(move || engine.flush()).await {
-                tracing::warn!(%error, "the store was not flushed, the next start takes longer");
+                tracing::warn!(
+                    "the store was not flushed, so the next start takes longer: {error}"
+                );
             }
         }
         persisted

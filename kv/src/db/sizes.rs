@@ -92,10 +92,7 @@ impl Node {
         let (Some(middle), Some(node)) = (measured, self.myself.upgrade()) else {
             return Ok(());
         };
-        tracing::info!(
-            range = state.range,
-            "splitting a range that has become too large"
-        );
+        tracing::debug!(range = state.range, "splitting a large range");
         Db::over(node).split_at(&middle).await?;
         // Its halves may be too large too.
         for key in [&state.descriptor().span.start, &middle] {
@@ -145,7 +142,7 @@ impl Node {
             return Ok(());
         };
         let range = state.range;
-        tracing::info!(range, requests, "splitting a range that is used much");
+        tracing::info!("range {range} is split: it gets {requests} requests a second");
         Db::over(node).split_at(&middle).await
     }
 

@@ -42,7 +42,7 @@ pub(super) async fn hear_news(node: Weak<Node>, mut told: UnboundedReceiver<News
                 News::Absorbed(range) => node.close_absorbed(*range).await,
             };
             let Err(error) = heard else { break };
-            tracing::error!(%error, "what became of a range cannot be seen to");
+            tracing::error!("the split or merge of a range is tried again: {error}");
             let runtime = node.runtime.clone();
             drop(node);
             runtime.sleep(AGAIN).await;

@@ -147,7 +147,7 @@ fn finish_one(
     let absorbed = absorbed_by(&*engine.snapshot(), &head.descriptor)?;
     replace(engine, &head, &absorbed, &applied, &mut *pieces)?;
     pieces.discard();
-    tracing::info!(range, "a snapshot that was half installed is installed");
+    tracing::info!("the copy of range {range} that a crash has interrupted is completed");
     Ok(())
 }
 

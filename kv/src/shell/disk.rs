@@ -48,7 +48,9 @@ impl DirectoryVolume {
             ballast_bytes: AtomicU64::new(0),
         };
         if let Err(error) = volume.set_ballast(0) {
-            tracing::warn!(%error, "could not remove the ballast file of the data directory");
+            tracing::warn!(
+                "could not remove the file store/ballast of the data directory: {error}"
+            );
         }
         volume
     }
@@ -240,14 +242,16 @@ impl JournalRoom {
             Ok(()) => ahead.left = ahead.left.max(wanted),
             Err(error) if is_full(&error) => return false,
             Err(error) if is_unsupported(&error) => {
-                tracing::warn!(%error, journal = %path.display(), "the file system allocates nothing ahead");
+                tracing::warn!(
+                    "the file system cannot reserve room, so a full disk may end this node: {error}"
+                );
                 ahead.unable = true;
                 ahead.left = u64::MAX;
             }
             Err(error) => {
                 // Another reason may pass, as a lack of open files does: this write takes its
                 // chance, the next one allocates again.
-                tracing::warn!(%error, journal = %path.display(), "could not allocate ahead");
+                tracing::warn!("could not reserve room for {}: {error}", path.display());
                 ahead.left = ahead.left.max(wanted);
             }
         }

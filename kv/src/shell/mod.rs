@@ -186,10 +186,7 @@ pub(crate) fn wait_for(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
 /// Ends the process: the disk has failed, and its contents are unknown; or they are not what this node
 /// has told others.
 pub(crate) fn abort(message: &str) -> ! {
-    tracing::error!(
-        message,
-        "the store cannot be used any more; the process ends"
-    );
+    tracing::error!("this node ends, as its store has failed: {message}");
     std::process::abort()
 }
 

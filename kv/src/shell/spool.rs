@@ -215,7 +215,7 @@ impl SpooledSnapshot for FileSpooled {
     fn discard(&mut self) {
         if let Err(error) = fs::remove_file(&self.path) {
             let path = self.path.display();
-            tracing::warn!(%path, %error, "could not remove a snapshot that is installed");
+            tracing::warn!("could not remove the temporary file {path}: {error}");
         }
     }
 }

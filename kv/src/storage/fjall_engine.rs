@@ -98,7 +98,7 @@ impl Drop for Leftover {
         if self.is_needless.load(Ordering::Acquire)
             && let Err(error) = begin_journal_anew(&self.path)
         {
-            tracing::warn!(%error, "the next start reads a journal that it does not need");
+            tracing::warn!("could not clear the journal, so the next start takes longer: {error}");
         }
     }
 }
@@ -189,7 +189,8 @@ impl FjallEngine {
             Err(fjall::Error::JournalRecovery(hole))
                 if cut_unsynced(path).map_err(|error| fail(error.into()))? =>
             {
-                tracing::warn!(%hole, "cut off what the journal had not synced, the Raft log has it");
+                tracing::debug!(%hole, "the journal is cut");
+                tracing::info!("the last writes before a crash are recovered from the Raft log");
                 open()
             }
             opened => opened,

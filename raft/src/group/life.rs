@@ -219,7 +219,7 @@ impl GroupInner {
             let core = self.start_core(log, applier).await;
             let core = core.map_err(|error| {
                 // The host opens it anew, from disk.
-                tracing::error!(group = %self.id, %error, "could not take peers");
+                tracing::error!("range {} cannot get further replicas: {error}", self.id.0);
                 MembershipError::Stopped
             })?;
             *self.running.write() = Some(Running::Core(Arc::clone(&core)));

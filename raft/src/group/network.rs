@@ -162,9 +162,11 @@ impl Connection {
     fn note_missing(&self, term: u64, missing: Option<LogPosition>) {
         let peer = self.to.replica;
         if missing.is_some_and(|missing| self.acknowledged.contradicts(term, peer, missing)) {
-            tracing::error!(group = %self.group, %peer, node = %self.to.place.node,
-                "a replica lacks entries that it has acknowledged: its store is an old copy, and must \
-                 be replaced by an empty one");
+            tracing::error!(
+                "{} lacks writes that it has acknowledged: its data directory is an old copy. \
+                 Decommission it, and join a node with an empty directory.",
+                self.to.place.node
+            );
         }
     }
 

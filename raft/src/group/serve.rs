@@ -209,7 +209,9 @@ impl GroupInner {
         let kept = crate::shell::blocking(keep).await;
         let kept = kept.map_err(|error| StorageError::new(error.to_string()));
         if let Err(error) = kept.flatten() {
-            tracing::warn!(group = %self.id, %error, "a snapshot that is being received is given up");
+            tracing::warn!(
+                "could not store the copy of a range, which its leader sends again: {error}"
+            );
             core.staging.lock().give_up(&slot);
             return Reply::Snapshot(SnapshotReply::Restart);
         }

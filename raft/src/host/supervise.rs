@@ -49,7 +49,7 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
             // A panic comes mostly from the state machine that is opened again.
             let looked = AssertUnwindSafe(host.look_after(&group)).catch_unwind();
             if looked.await.is_err() {
-                tracing::error!(group = %group.id, "panicked while looking after a raft group");
+                tracing::error!("internal error in the upkeep of range {}", group.id.0);
                 group.reopen_failures.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -157,7 +157,7 @@ impl HostInner {
             group.note_panic(applied, reason.clone());
         }
         group.end().await;
-        tracing::error!(group = %group.id, reason, "raft group is down");
+        tracing::error!("the replica of range {} has stopped: {reason}", group.id.0);
         self.events.group_down(group.id, reason.clone());
         if reopens {
             self.try_reopen(group).await;
@@ -171,11 +171,14 @@ impl HostInner {
         match group.restart(BACKOFF_ROUNDS_MAX).await {
             Ok(false) => {}
             Ok(true) => {
-                tracing::info!(group = %group.id, "raft group is up again");
+                tracing::info!("the replica of range {} runs again", group.id.0);
                 self.events.group_up(group.id);
             }
             Err(error) => {
-                tracing::error!(group = %group.id, %error, "could not reopen raft group");
+                tracing::error!(
+                    "could not restart the replica of range {}: {error}",
+                    group.id.0
+                );
                 if let crate::error::OpenError::Storage(error) = error {
                     self.events.fatal(error);
                 }

@@ -76,7 +76,7 @@ impl Spares {
         if state.free.len() < keep {
             state.free.push(spare);
         } else if let Err(error) = disk.remove(&slot_name(spare.slot)) {
-            tracing::warn!(%error, slot = spare.slot, "could not remove unused raft log segment");
+            tracing::warn!("could not remove an unused file of the Raft log: {error}");
         }
     }
 
@@ -97,14 +97,14 @@ impl Spares {
             match made {
                 Ok(file) => state.free.push(Spare { slot, file, length }),
                 // It is tried again, and reported, when a file is needed.
-                Err(error) => tracing::warn!(%error, "could not make a raft log segment ahead"),
+                Err(error) => tracing::debug!(%error, "could not make a raft log segment ahead"),
             }
             state.making = false;
             spares.made.notify_all();
         };
         if let Err(error) = crate::shell::spawn_thread("raftlog-spare", make) {
             // The file will be made when it is needed.
-            tracing::warn!(%error, "could not start a thread");
+            tracing::warn!("could not start a thread for the Raft log: {error}");
             self.state.lock().making = false;
         }
     }

@@ -469,10 +469,7 @@ impl Store {
                     .stats
                     .waits_for_room
                     .store(true, Ordering::Relaxed);
-                tracing::warn!(
-                    directory = %self.disk.path("").display(),
-                    "the disk is full: the raft log waits for room"
-                );
+                tracing::warn!("the Raft log waits for room on the disk: free some, or enlarge it");
             }
         };
         if waits {
@@ -481,7 +478,7 @@ impl Store {
                 .waits_for_room
                 .store(false, Ordering::Relaxed);
             if outcome.is_ok() {
-                tracing::warn!("there is room again: the raft log goes on");
+                tracing::info!("the Raft log has room again");
             }
         }
         outcome

@@ -321,7 +321,7 @@ fn write<T>(
     match outcome {
         Ok(done) => Some(done),
         Err(error) => {
-            tracing::error!(%error, "raft log failed");
+            tracing::error!("the Raft log has failed; check the disk: {error}");
             let _ = shared.failed.set(error.clone());
             if let Some(on_failure) = on_failure.take() {
                 on_failure(&error);

@@ -34,7 +34,7 @@ pub(crate) async fn serve(
                 tokio::spawn(tokio::time::timeout(REQUEST_TIME_MAX, answering));
             }
             Err(e) => {
-                tracing::warn!(error = %e, "could not accept an admin connection");
+                tracing::warn!("could not accept a connection: {e}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

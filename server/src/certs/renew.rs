@@ -79,7 +79,7 @@ async fn renew(
     directory.save(&certificate, authority.certificate())?;
     let authority = authority.certificate().clone();
     keyring.install(Held::new(certificate, authority, key.into())?);
-    tracing::info!(node = %node.id(), "this node has a new certificate");
+    tracing::info!("this node has a new certificate, valid for a year");
     Ok(())
 }
 
@@ -102,10 +102,12 @@ pub(crate) async fn keep_valid(
                 .held()
                 .is_none_or(|held| held.expires_within(Duration::ZERO));
             if expired {
-                tracing::error!(%error, "the certificate of this node has expired and cannot be \
-                    renewed: give the node a new one with --join and --join-token");
+                tracing::error!(
+                    "the certificate of this node has expired, and cannot be renewed: {error}. Restart \
+                     the node with --join and --join-token."
+                );
             } else {
-                tracing::warn!(%error, "the certificate of this node could not be renewed yet");
+                tracing::warn!("the renewal of this node's certificate is tried again: {error}");
             }
         }
         tokio::select! {

@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// The component that a line names, by the module that writes it. The first match counts.
-const COMPONENTS: [(&str, &str); 15] = [
+const COMPONENTS: [(&str, &str); 16] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -41,6 +41,7 @@ const COMPONENTS: [(&str, &str); 15] = [
     ("pontoon_kv::storage", "storage"),
     ("pontoon_kv::shell", "storage"),
     ("pontoon_kv::db::disk", "storage"),
+    ("pontoon_kv::db::reclaim", "storage"),
     ("pontoon_kv", "ranges"),
     ("pontoon_raft::log_store", "storage"),
     ("pontoon_raft", "raft"),

@@ -68,7 +68,7 @@ fn raise_open_files() -> usize {
     let in_force = match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(error) => {
-            tracing::warn!(%error, "cannot raise the limit of open files");
+            tracing::warn!("could not raise the limit of open files: {error}");
             limit.current
         }
     };

@@ -185,7 +185,7 @@ impl Peers {
         let serving = rpc::serve(self.listener, handler, self.network, shutdown);
         tokio::spawn(async move {
             if let Err(error) = serving.await {
-                tracing::error!(%error, "other nodes cannot be answered");
+                tracing::error!("this node cannot answer other nodes; restart it: {error}");
             }
         });
     }

@@ -179,7 +179,9 @@ impl Node {
         if drain {
             let left = self.monitor.db().node().drain(DRAIN_TIME_MAX).await;
             if left > 0 {
-                tracing::warn!(left, "ranges that no other node leads yet");
+                tracing::warn!(
+                    "this node stops while it leads {left} ranges: no other replica takes over"
+                );
             }
         }
         close_store(self.monitor.db()).await;
@@ -277,7 +279,7 @@ async fn close_store(db: &Db) {
     match tokio::time::timeout(SHUTDOWN_TIME_MAX, db.shutdown()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::error!(%error, "the store did not close in good order; nothing is lost");
+            tracing::error!("the store did not close in good order, but nothing is lost: {error}");
         }
         Err(_) => tracing::error!("the store did not close in time; nothing is lost"),
     }

@@ -141,7 +141,7 @@ impl<S: Stream> Connection<S> {
                 Ok(Next::Close) => break,
                 Err(panic) => {
                     let what = panic_text(&*panic);
-                    tracing::error!(panic = what, "a session ended by a panic");
+                    tracing::error!("an internal error has ended a session: {what}");
                     self.farewell(SqlError::internal(what));
                     break;
                 }

@@ -77,7 +77,7 @@ impl Homes {
         let socket = match socket.into_std() {
             Ok(socket) => socket,
             Err(error) => {
-                tracing::warn!(%error, "could not give a connection a home");
+                tracing::warn!("could not hand a connection to a thread, and closes it: {error}");
                 return;
             }
         };
@@ -85,7 +85,9 @@ impl Homes {
             // Within the home's reactor: the first poll is there.
             match TcpStream::from_std(socket) {
                 Ok(socket) => session(socket).await,
-                Err(error) => tracing::warn!(%error, "could not give a connection a home"),
+                Err(error) => tracing::warn!(
+                    "could not hand a connection to a thread, and closes it: {error}"
+                ),
             }
         };
         Resident {

@@ -52,7 +52,7 @@ pub(crate) fn start(
     homes.spawn(async move {
         match TcpListener::from_std(listener) {
             Ok(listener) => serve(listener, front, alive).await,
-            Err(error) => tracing::error!(%error, "cannot accept connections"),
+            Err(error) => tracing::error!("this node cannot accept clients; restart it: {error}"),
         }
     });
     Ok(())
@@ -70,7 +70,7 @@ async fn serve(listener: TcpListener, front: Arc<Front>, alive: mpsc::Sender<()>
             Ok((socket, _)) => socket,
             Err(e) => {
                 // Mostly: too many open files. The listener works again when some are closed.
-                tracing::warn!(error = %e, "could not accept a connection");
+                tracing::warn!("could not accept a connection: {e}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }

@@ -267,8 +267,10 @@ impl Link {
             };
             self.failures.store(0, Ordering::Relaxed);
             if exchange.answer(frame).is_err() {
-                tracing::warn!(target = %self.target, class = %self.class,
-                    "another node has sent an answer that cannot be read");
+                tracing::warn!(
+                    "an answer of {} cannot be read; check that all nodes run the same release",
+                    self.target
+                );
                 return End::Broken("an answer cannot be read".into());
             }
         }

@@ -282,8 +282,10 @@ impl Conversation {
                     Ok(Some(question)) => question,
                     Ok(None) => break,
                     Err(error) => {
-                        let (from, class) = (self.hello.from, self.hello.class);
-                        tracing::error!(%from, %class, %error, "dropped a stream of another node");
+                        let from = self.hello.from;
+                        tracing::warn!(
+                            "a message of {from} cannot be read; check that all nodes run the same release"
+                        );
                         return Some(Status::invalid_argument(error.to_string()));
                     }
                 };
@@ -357,7 +359,7 @@ struct Answering {
 impl Answering {
     fn send(&mut self, answer: &Answer) {
         let message = answer.encode(self.id).or_else(|error| {
-            tracing::error!(%error, "could not answer another node");
+            tracing::error!("could not answer another node: {error}");
             Answer::Failed.encode(self.id)
         });
         // Ended: the peer has gone, and knows that it has no answer.

@@ -202,7 +202,7 @@ pub(super) fn accept(
                 }
                 Err(e) => {
                     // Mostly: too many open files. The listener works again when some are closed.
-                    tracing::warn!(error = %e, "could not accept a connection of a node");
+                    tracing::warn!("could not accept a connection of another node: {e}");
                     tokio::time::sleep(ACCEPT_AGAIN).await;
                 }
             }

@@ -191,7 +191,7 @@ impl Node {
             return;
         }
         if let Err(error) = self.remember_book().await {
-            tracing::warn!(%error, "where the other nodes are could not be remembered");
+            tracing::warn!("could not store the addresses of the other nodes: {error}");
         }
     }
 

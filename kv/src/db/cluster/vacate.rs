@@ -19,8 +19,8 @@ pub(in crate::db) async fn tell_what_is_left(node: Weak<Node>) {
             match replicas {
                 0 => tracing::info!("this node holds no replicas any more"),
                 _ => tracing::warn!(
-                    replicas,
-                    "this node does not have the role data: its replicas are to be moved to others"
+                    "this node does not have the role data: its replicas move to other nodes, and \
+                     /health says how many are left"
                 ),
             }
         }

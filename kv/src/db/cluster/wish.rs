@@ -66,7 +66,7 @@ impl Wanting {
                 false => Some("it takes too long".to_owned()),
             };
             if let Some(why) = &why {
-                tracing::warn!(range = number, %from, %to, why, "a move is given up");
+                tracing::warn!("the move of range {number} from {from} to {to} is given up: {why}");
             }
             why.is_none()
         });

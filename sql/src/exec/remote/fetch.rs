@@ -190,7 +190,7 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
         if let Some(account) = &away.account {
             account.instead(reason);
         }
-        tracing::info!(node = %away.node, reason, "a part of a query is run here instead");
+        tracing::debug!(node = %away.node, reason, "a part of a query is run here instead");
         if let Some(instead) = &away.instead {
             return execute(reading, instead);
         }

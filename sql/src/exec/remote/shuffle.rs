@@ -220,7 +220,7 @@ async fn begin(
         Ok((Reply::Refused(reason), _)) | Err(reason) => reason,
         Ok(_) => "it gives an odd answer".to_owned(),
     };
-    tracing::info!(%node, reason, "a part of a query is run here instead");
+    tracing::debug!(%node, reason, "a part of a query is run here instead");
     if let Some(account) = begun.account.take() {
         account.instead(&reason);
     }

@@ -53,7 +53,7 @@ async fn alone(
     wanted: &[Column],
     error: &SqlError,
 ) -> Result<Box<dyn RowSource>, SqlError> {
-    tracing::info!(%error, "a query is run again without other nodes");
+    tracing::debug!(%error, "a query is run again without other nodes");
     let mut cx = executor.cx.clone();
     cx.distribute = false;
     let started = Batches::start(&Executor::new(cx), plan, wanted).await?;
