@@ -145,6 +145,8 @@ pub(crate) struct GroupInner {
     pub(crate) running: RwLock<Option<Running>>,
     /// Set when the group must not become quiescent.
     pub(crate) stays_awake: AtomicBool,
+    /// See [`Group::pause_following`].
+    pub(crate) is_paused: AtomicBool,
     /// Set when the group is closed on purpose: it must not be reopened.
     pub(crate) closed: AtomicBool,
     /// Whether the state machine of the last core still lives: it may be applying yet while its

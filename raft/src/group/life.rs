@@ -48,6 +48,7 @@ impl GroupInner {
             admits,
             running: RwLock::new(None),
             stays_awake: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             machine_alive: Mutex::default(),
             starting: tokio::sync::Mutex::new(false),

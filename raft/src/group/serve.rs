@@ -5,6 +5,7 @@
 //! remember that over a restart.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::errors::{Fatal, RaftError};
@@ -15,7 +16,7 @@ use openraft::raft::{
 
 use super::convert;
 use super::core::Core;
-use super::handle::{GroupInner, Running};
+use super::handle::{Group, GroupInner, Running};
 use super::types::seeded;
 use crate::membership::{Membership, Peer};
 use crate::snapshot::{Install, Received, Slot, SnapshotData};
@@ -27,6 +28,22 @@ use crate::transport::{
 
 /// While a snapshot is being installed its sender gets an answer at least this often.
 const INSTALL_ANSWER: Duration = Duration::from_secs(1);
+
+impl Group {
+    /// Has this replica refuse entries and snapshots, or accept them again. It is for a full disk. The
+    /// replica still hears heartbeats and votes; to the consensus the rest are lost messages.
+    pub fn pause_following(&self, is_paused: bool) {
+        self.inner.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+}
+
+fn takes_room(request: &Request) -> bool {
+    match request {
+        Request::Append(append) => !append.entries.is_empty(),
+        Request::Snapshot(_) => true,
+        _ => false,
+    }
+}
 
 impl GroupInner {
     /// Handles a message; the host has checked that it is for this replica.
@@ -43,6 +60,9 @@ impl GroupInner {
             Request::PreVote(_) if core.is_quiescent() => {
                 self.wake(&core);
                 return Ok(refuse_vote(&core));
+            }
+            _ if self.is_paused.load(Ordering::Relaxed) && takes_room(&body) => {
+                return Err(Refusal::Stopped);
             }
             _ => {}
         }
