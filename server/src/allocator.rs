@@ -6,7 +6,7 @@
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -27,6 +27,30 @@ pub(crate) fn limit(bytes: usize) {
     SMALL_BYTES.fetch_min(bytes / 3, Ordering::Relaxed);
 }
 
+/// A node with so many replicas would fill 100 MB of huge pages with their untouched buffers.
+const REPLICAS_MANY: usize = 48;
+
+/// Purges for which huge pages stay off because replicas are being opened.
+static OPENING_FOR: AtomicU32 = AtomicU32::new(0);
+/// Whether the process has held [`REPLICAS_MANY`].
+static HAS_MANY_REPLICAS: AtomicBool = AtomicBool::new(false);
+
+/// Notes that the node holds `now` replicas, and held `before` a second ago.
+///
+/// openraft allocates 2 MB of queues for each and touches little of them, so they must lie in small pages.
+pub(crate) fn note_replicas(before: usize, now: usize) {
+    if now >= REPLICAS_MANY && now > before {
+        HAS_MANY_REPLICAS.store(true, Ordering::Relaxed);
+        expect_replicas();
+    }
+}
+
+/// Turns huge pages off for the next seconds, in which many replicas may be opened.
+pub(crate) fn expect_replicas() {
+    OPENING_FOR.store(HugePages::BUSY_PURGES, Ordering::Relaxed);
+    allow_huge_pages(false);
+}
+
 /// Sets the allocator's options and starts the purges. The node uses more memory where that fails.
 pub(crate) fn prepare() {
     #[cfg(unix)]
@@ -37,7 +61,10 @@ pub(crate) fn prepare() {
         loop {
             thread::sleep(PURGE_EVERY);
             let used = room::used_bytes().unwrap_or(0);
-            let are_allowed = huge_pages.are_allowed(used, processor_time());
+            let (order, less) = (Ordering::Relaxed, |left: u32| left.checked_sub(1));
+            let is_opening = OPENING_FOR.fetch_update(order, order, less).is_ok();
+            huge_pages.has_many_replicas = HAS_MANY_REPLICAS.load(order);
+            let are_allowed = huge_pages.are_allowed(used, processor_time()) && !is_opening;
             if are_allowed != were_allowed {
                 allow_huge_pages(are_allowed);
                 were_allowed = are_allowed;
@@ -88,6 +115,8 @@ fn purge() {
 struct HugePages {
     peak: usize,
     has_holes: bool,
+    /// Linux would fill their queues too, so an idle process has no huge pages.
+    has_many_replicas: bool,
     processor_time: Duration,
     /// Purges for which the process still counts as working.
     busy_for: u32,
@@ -110,7 +139,10 @@ impl HugePages {
             false => self.busy_for.saturating_sub(1),
         };
         self.processor_time = processor_time;
-        !self.has_holes || (self.busy_for > 0 && used < SMALL_BYTES.load(Ordering::Relaxed))
+        match self.has_holes {
+            true => self.busy_for > 0 && used < SMALL_BYTES.load(Ordering::Relaxed),
+            false => self.busy_for > 0 || !self.has_many_replicas,
+        }
     }
 }
 

@@ -1,8 +1,14 @@
-//! How much memory the process may use before statements get no large values any more.
+//! What the allocator is told of a node: how much memory the process may use before statements get no large
+//! values any more, and how many replicas it holds.
 
 use std::fs;
+use std::sync::Weak;
+use std::time::Duration;
 
+use pontoon_kv::db::Node;
 use pontoon_sql::session::EngineConfig;
+
+use crate::allocator;
 
 /// Room for values, beside the column cache and the memory for queries.
 const VALUES_BYTES: usize = 2 << 30;
@@ -18,6 +24,15 @@ pub(super) fn default_limit(engine: &EngineConfig) -> usize {
         .saturating_add(VALUES_BYTES)
         .min(machine / 4 * 3)
         .max(bounded.saturating_add(VALUES_BYTES_MIN))
+}
+
+/// Runs for as long as the node lives.
+pub(super) async fn count_replicas(node: Weak<Node>) {
+    let mut before = 0;
+    while let Some(now) = node.upgrade().map(|node| node.replicas().len()) {
+        allocator::note_replicas(std::mem::replace(&mut before, now), now);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Memory of the machine or container, where the system tells it.

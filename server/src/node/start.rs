@@ -207,6 +207,7 @@ async fn open(
         Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
         Err(source) => return Err(Failure::Store { path, source }),
     };
+    tokio::spawn(memory::count_replicas(Arc::downgrade(db.node())));
     if let Some(peers) = &peers {
         peers.certify(&db, shutdown.clone()).await?;
         peers.check_cluster(data_dir).await?;
@@ -246,6 +247,9 @@ async fn open_store(
         ..DbConfig::default()
     };
     let path = data_dir.join("store");
+    if path.exists() {
+        allocator::expect_replicas();
+    }
     match peers {
         Some(peers) => Db::open_in_cluster(&path, settings, peers.belonging()).await,
         None => Db::open(&path, settings).await,
