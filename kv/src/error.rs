@@ -1,5 +1,6 @@
 //! What can go wrong below SQL: one variant for each decision that a caller takes.
 
+use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{Malformed, TooLong};
@@ -96,6 +97,12 @@ pub enum Error {
         bytes: usize,
         /// Bytes allowed.
         limit: usize,
+    },
+    /// [`Self::NoRoom`] on another node that holds a replica of the range (53100).
+    #[error("could not extend the data directory of {node}: no space left on device")]
+    ReplicaFull {
+        /// That node.
+        node: NodeId,
     },
 }
 

@@ -318,7 +318,7 @@ impl From<pontoon_kv::Error> for SqlError {
             Kv::Unavailable { .. } => SqlState::CANNOT_CONNECT_NOW,
             Kv::TooLarge { .. } => SqlState::OUT_OF_MEMORY,
             Kv::HistoryGone { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            Kv::NoRoom { .. } | Kv::DiskFull => SqlState::DISK_FULL,
+            Kv::NoRoom { .. } | Kv::ReplicaFull { .. } | Kv::DiskFull => SqlState::DISK_FULL,
             Kv::Storage { .. } | Kv::NotAdmitted { .. } => SqlState::IO_ERROR,
             Kv::Cancelled => SqlState::QUERY_CANCELED,
             Kv::KeyTooLong { .. } | Kv::ValueTooLong { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -351,6 +351,11 @@ impl From<pontoon_kv::Error> for SqlError {
                     "Drop or truncate a table, or enlarge the disk. Deleted rows keep their room until \
                      the retention of their table has passed, a day by default.",
                 ),
+            Kv::ReplicaFull { node } => error
+                .with_detail(format!("Node {node} holds a replica of these rows."))
+                .with_hint(format!(
+                    "Drop or truncate a table, enlarge the disk of {node}, or add a node with more room."
+                )),
             Kv::ValueTooLong { .. } => error.with_hint("Split the value over several rows."),
             Kv::TooLarge { .. } => error.with_hint("Split the work into several transactions."),
             _ => error,

@@ -122,8 +122,10 @@ pub enum Call {
         /// The timestamp.
         at: Timestamp,
     },
-    /// The disk of a node is full; the coordinator moves its replicas away.
+    /// The disk of a node is full: leaders refuse rows for it, and the coordinator moves its replicas away.
     Full(NodeId),
+    /// Its reserve is gone too, and its replicas take no entries.
+    Exhausted(NodeId),
 }
 
 /// SHA-256 of the secret of a join token.

@@ -32,7 +32,7 @@ impl Node {
     pub(crate) async fn look_at_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
-        let is_erasing = self.reclaim.is_erasing();
+        let reclaims = self.reclaim.is_running();
         let look = move || {
             let needs = engine.prepare_disk();
             let Some(free) = volume.free_bytes() else {
@@ -42,7 +42,8 @@ impl Node {
                 free,
                 ballast: volume.ballast_bytes(),
                 headroom: needs.headroom_bytes,
-                busy: needs.busy || is_erasing,
+                busy: needs.busy,
+                reclaims,
                 starved: needs.starved || log.stats().waits_for_room,
             };
             move_ballast(&room, &*volume, room.observe(sample));
@@ -50,6 +51,7 @@ impl Node {
         // Gone only when the runtime is shutting down.
         let _ = self.runtime.blocking(look).await;
         self.host.keep_logs_short(self.room.stats().is_short);
+        self.exchange_full_notices();
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::{Book, NodeRow, Roles, Search, View};
 use crate::concurrency::Waits;
 use crate::db::active::ActiveTxns;
-use crate::db::cluster::{self, Known, Roll, Touch};
+use crate::db::cluster::{self, FullNodes, Known, Roll, Touch};
 use crate::db::config::DbConfig;
 use crate::db::oracle_service::{ClusterTimestamps, OracleService};
 use crate::db::reclaim::{self, Reclaim};
@@ -122,6 +122,9 @@ pub struct Node {
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) room: Arc<Room>,
     pub(super) reclaim: Arc<Reclaim>,
+    pub(super) full_nodes: FullNodes,
+    /// How long the commits of transactions that write have taken.
+    pub(crate) commit_times: Histogram,
     pub(crate) scratch: Arc<dyn Scratch>,
     pub(super) opening: Opening,
     /// Held while a replica is opened or closed.
@@ -292,6 +295,8 @@ impl Node {
             log: parts.log,
             room,
             reclaim: Arc::default(),
+            full_nodes: FullNodes::default(),
+            commit_times: Histogram::default(),
             scratch: parts.scratch,
             opening,
             changing: tokio::sync::Mutex::default(),

@@ -2,7 +2,7 @@
 //! history while the disk is short of room.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ pub(super) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
     asked: Mutex<BTreeMap<Span, Timestamp>>,
     wake: Notify,
-    is_erasing: AtomicBool,
+    /// The jobs that run.
+    running: AtomicUsize,
     /// Held while the engine shrinks: the spare room suffices for one rewrite.
     shrinking: Mutex<()>,
 }
@@ -40,9 +41,9 @@ impl Reclaim {
         self.wake.notify_one();
     }
 
-    /// Whether an erasure is under way, which may use the ballast.
-    pub(super) fn is_erasing(&self) -> bool {
-        self.is_erasing.load(Ordering::Acquire)
+    /// Whether a job runs, which may use the ballast.
+    pub(super) fn is_running(&self) -> bool {
+        self.running.load(Ordering::Acquire) > 0
     }
 }
 
@@ -51,11 +52,15 @@ pub(super) async fn erase_discarded(node: Weak<Node>) {
     while let Some(reclaim) = node.upgrade().map(|node| Arc::clone(&node.reclaim)) {
         reclaim.wake.notified().await;
         let Some(node) = node.upgrade() else { return };
-        reclaim.is_erasing.store(true, Ordering::Release);
-        if let Err(error) = node.erase_asked().await {
-            tracing::warn!("the room of dropped tables is not freed yet: {error}");
+        let asked = std::mem::take(&mut *reclaim.asked.lock());
+        match node.with_room(node.erase(asked)).await {
+            Err(Error::DiskFull) => tracing::warn!(
+                "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
+                 gone. Remove other files, or enlarge the disk."
+            ),
+            Err(error) => tracing::warn!("the room of dropped tables is not freed yet: {error}"),
+            Ok(()) => {}
         }
-        reclaim.is_erasing.store(false, Ordering::Release);
     }
 }
 
@@ -66,26 +71,41 @@ pub(super) async fn while_short(node: Weak<Node>) {
         runtime.sleep(pause).await;
         let Some(node) = node.upgrade() else { return };
         let began = runtime.monotonic();
-        if node.room.stats().is_short
-            && !node.room.is_tight()
-            && let Err(error) = node.free_expired().await
-        {
-            tracing::warn!("the room of expired history is not freed yet: {error}");
+        if node.room.stats().is_short {
+            match node.with_room(node.free_expired()).await {
+                // The full disk is logged already.
+                Ok(()) | Err(Error::DiskFull) => {}
+                Err(error) => {
+                    tracing::warn!("the room of expired history is not freed yet: {error}")
+                }
+            }
         }
         pause = COLLECT_EVERY.max(runtime.monotonic().saturating_sub(began) * PAUSE_FACTOR);
     }
 }
 
 impl Node {
-    async fn erase_asked(&self) -> Result<(), Error> {
-        if self.room.is_tight() {
-            self.runtime.sleep(BALLAST_GOES_WITHIN).await;
-        }
-        let asked = std::mem::take(&mut *self.reclaim.asked.lock());
-        // Removal writes first and frees later.
-        if self.room.is_tight() {
+    /// Runs a job that writes first and frees later, with the ballast's room if it needs that.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] when even that is too little.
+    async fn with_room(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        if self.room.is_tight_without_ballast() {
             return Err(Error::DiskFull);
         }
+        self.reclaim.running.fetch_add(1, Ordering::AcqRel);
+        if self.room.stats().refuses {
+            self.runtime.sleep(BALLAST_GOES_WITHIN).await;
+        }
+        let done = match self.room.is_tight() {
+            true => Err(Error::DiskFull),
+            false => job.await,
+        };
+        self.reclaim.running.fetch_sub(1, Ordering::AcqRel);
+        done
+    }
+
+    async fn erase(&self, asked: BTreeMap<Span, Timestamp>) -> Result<(), Error> {
         let replicas = self.replicas();
         let erase_all = move || {
             let mut has_erased = false;

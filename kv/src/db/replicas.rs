@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::keys::{Malformed, meta};
 use crate::range::{
     Beginning, Descriptor, NONE_EVER, News, RangeMachine, RangeState, Refusal, Replica,
-    remove_rows, snapshot_bounds,
+    remove_rows, remove_with_files, snapshot_bounds,
 };
 use crate::shell::Runtime;
 use crate::storage::{Engine, Room, Space, WriteBatch};
@@ -381,9 +381,13 @@ impl Node {
         if let Some(stored) = stored {
             let span = Descriptor::decode(&stored)?.span;
             let engine = Arc::clone(&self.engine);
+            let remove_span = match self.room.stats().is_short {
+                true => remove_with_files,
+                false => remove_rows,
+            };
             let remove = move || {
                 let gone = unclaimed(&*engine, range, span)?;
-                gone.iter().try_for_each(|span| remove_rows(&*engine, span))
+                gone.iter().try_for_each(|span| remove_span(&*engine, span))
             };
             let removed = self.runtime.blocking(remove).await;
             removed.unwrap_or(Ok(()))?;

@@ -3,6 +3,7 @@
 use pontoon_raft::NodeId;
 
 use crate::db::node::Node;
+use crate::range::Replica;
 use crate::txn::Span;
 
 /// The voters of one range.
@@ -16,6 +17,16 @@ pub struct RangeVoters {
     pub configs: Vec<Vec<NodeId>>,
 }
 
+/// [`RangeVoters::configs`] as a replica knows them.
+pub(super) fn voters_of(replica: &Replica) -> Vec<Vec<NodeId>> {
+    let membership = replica.group().status().membership;
+    let node = |voter| membership.members.get(voter).map(|place| place.node);
+    let configs = membership.configs.iter();
+    configs
+        .map(|voters| voters.iter().filter_map(node).collect())
+        .collect()
+}
+
 impl Node {
     /// The ranges with a replica here, and the others by their last known addresses, in key order.
     /// An address does not tell learners from voters.
@@ -23,17 +34,10 @@ impl Node {
         let replicas = self.replicas().into_iter();
         let placed = replicas.filter(|replica| replica.state().is_placed());
         let mut ranges: Vec<RangeVoters> = placed
-            .map(|replica| {
-                let membership = replica.group().status().membership;
-                let node = |voter| membership.members.get(voter).map(|place| place.node);
-                let configs = membership.configs.iter();
-                RangeVoters {
-                    range: replica.state().range,
-                    span: replica.state().descriptor().span,
-                    configs: configs
-                        .map(|voters| voters.iter().filter_map(node).collect())
-                        .collect(),
-                }
+            .map(|replica| RangeVoters {
+                range: replica.state().range,
+                span: replica.state().descriptor().span,
+                configs: voters_of(&replica),
             })
             .collect();
         let away = self.away.addresses().into_iter().filter(|address| {

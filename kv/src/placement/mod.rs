@@ -21,6 +21,7 @@
 
 mod balance;
 mod exchange;
+mod full;
 mod home;
 mod load;
 #[cfg(test)]
@@ -41,6 +42,8 @@ mod wish;
 #[cfg(test)]
 mod wish_tests;
 
+pub use full::FullNotice;
+pub(crate) use full::{FullDisks, SPARED_FOR};
 pub(crate) use plan::has_caught_up;
 pub use plan::{Picture, Step, Wishes, plan, stuck};
 pub use unmet::{lacking, unmet};

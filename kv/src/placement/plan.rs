@@ -7,6 +7,7 @@ use bytes::Bytes;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{Alteration, Change, NodeState, NodeStatus, RangeReport, Rules};
+use crate::placement::full::{FULL_FOR, SPARED_FOR};
 use crate::placement::merge::{self, Pair};
 use crate::placement::together::{self, Approach};
 use crate::placement::wish;
@@ -18,10 +19,6 @@ const FREE_MIN: u64 = 20;
 /// A node that was silent for so long is not to become a leader: it may be dead, though it is not taken
 /// for that yet. Nodes report twice a second.
 const SILENT: Duration = Duration::from_millis(1_500);
-/// A node counts as full for so long after it has said so. It says so twice a second.
-const FULL_FOR: Duration = Duration::from_secs(5);
-/// It takes no replicas for so long after that: those that have left would fill it again.
-const SPARED_FOR: Duration = Duration::from_secs(600);
 /// The range of the cluster's metadata.
 pub(super) const SYSTEM_RANGE: u64 = 1;
 
@@ -93,6 +90,19 @@ pub struct Step {
     pub why: &'static str,
 }
 
+const TOO_FEW: &str = "it has too few replicas";
+const REPLACED: &str = "a replica is to be replaced";
+
+impl Step {
+    /// The node that gets a replica which the range lacks; `None` for all other steps.
+    pub fn mends_on(&self) -> Option<NodeId> {
+        match (&self.change.what, self.why) {
+            (Alteration::Add(node), TOO_FEW | REPLACED) => Some(*node),
+            _ => None,
+        }
+    }
+}
+
 /// What is to be changed about a range, and why.
 pub(super) type Planned<'r> = (&'r RangeReport, Alteration, &'static str);
 
@@ -101,6 +111,10 @@ pub(super) struct Spot<'a> {
     pub(super) status: &'a NodeStatus,
     /// It may be given replicas.
     pub(super) takes: bool,
+    /// It was full lately, and is given a replica only to replace a lost one.
+    is_spared: bool,
+    /// Its disk is full.
+    is_full: bool,
     /// It is to be rid of its replicas.
     bad: bool,
     /// It may lead.
@@ -257,11 +271,14 @@ impl<'a> Plan<'a> {
             let was_full = picture.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
+            let (is_full, has_room) = (was_full(FULL_FOR), works && !full);
             let spot = Spot {
                 status,
-                takes: works && !full && !was_full(SPARED_FOR),
-                bad: dead || !active || !status.row.roles.data || was_full(FULL_FOR),
-                leads: works,
+                takes: has_room && !was_full(SPARED_FOR),
+                is_spared: has_room && was_full(SPARED_FOR) && !is_full,
+                is_full,
+                bad: dead || !active || !status.row.roles.data || is_full,
+                leads: works && !is_full,
                 heard: *silent < SILENT,
                 replicas: 0,
                 leaders: 0,
@@ -433,9 +450,9 @@ impl<'a> Plan<'a> {
             let why = if needed == 0 {
                 "it has no replica where it should be led"
             } else if members.bad.is_empty() {
-                "it has too few replicas"
+                TOO_FEW
             } else {
-                "a replica is to be replaced"
+                REPLACED
             };
             return Some((Alteration::Add(node), why));
         }
@@ -493,6 +510,21 @@ impl<'a> Plan<'a> {
                 (!seat, near, spot.replicas, **node)
             })
             .map(|(node, _)| *node)
+            .or_else(|| self.last_resort(range))
+    }
+
+    /// A node that was full lately, for a range that loses a member for another reason than a full disk.
+    fn last_resort(&self, range: &RangeReport) -> Option<NodeId> {
+        let members = &range.membership.members;
+        let is_lost = |replica: &ReplicaId| {
+            self.is_bad(range, *replica) && self.spot(range, *replica).is_none_or(|of| !of.is_full)
+        };
+        let mut spared = self.spots.iter().filter(|(node, spot)| {
+            let is_member = members.values().any(|place| place.node == **node);
+            spot.is_spared && !is_member && self.admits(range, spot.status)
+        });
+        let (node, _) = spared.next()?;
+        members.keys().any(is_lost).then_some(*node)
     }
 
     /// Which vote a range can do without: one near to others, on a node with many replicas; not one

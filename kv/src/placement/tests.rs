@@ -426,6 +426,7 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
     };
     was_full(&mut model, 0);
     assert_eq!(model.votes(), BTreeSet::from([3]), "no vote is given up");
+    assert_eq!(model.counts()[&3].1, 0, "it leads nothing");
     model.picture.nodes.push(node(4));
     was_full(&mut model, 0);
     assert_eq!(model.counts().get(&3), None);
@@ -434,6 +435,19 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
     assert_eq!(model.counts().get(&3), None);
     was_full(&mut model, 3_600);
     assert!(model.counts()[&3].0 > 0);
+}
+
+#[test]
+fn a_node_that_was_full_lately_replaces_one_that_leaves() {
+    let mut model = Model::new(4, 6);
+    let ago = Duration::from_secs(60);
+    model.picture.were_full.insert(NodeId(4), ago);
+    model.settle();
+    assert_eq!(model.counts().get(&4), None);
+    model.node(2).0.row.state = NodeState::Leaving;
+    model.settle();
+    assert_eq!(model.counts().get(&2), None);
+    assert_eq!(model.votes(), BTreeSet::from([3]));
 }
 
 #[test]

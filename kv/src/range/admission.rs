@@ -1,5 +1,9 @@
 //! Admission of commits by the room on the disk: those that make room are taken from the reserve.
 
+use std::sync::atomic::Ordering;
+
+use pontoon_raft::NodeId;
+
 use crate::error::Error;
 use crate::keys;
 use crate::range::evaluate::Writes;
@@ -10,8 +14,12 @@ impl Replica {
     /// Admits writes that ask for `bytes` bytes to be stored.
     ///
     /// # Errors
-    /// [`Error::NoRoom`].
+    /// [`Error::NoRoom`], [`Error::ReplicaFull`].
     pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
+        let node = NodeId(self.state().full_voter.load(Ordering::Relaxed));
+        if node != NodeId::default() && self.relief(writes)?.is_none() {
+            return Err(Error::ReplicaFull { node });
+        }
         let Err(refusal) = self.room.admit(bytes) else {
             return Ok(());
         };

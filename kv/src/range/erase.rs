@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::error::Error;
-use crate::range::install::remove_keys;
+use crate::range::install::{remove_keys, remove_rows};
 use crate::range::snapshot::spaces;
 use crate::range::state::RangeState;
 use crate::storage::{Engine, Space};
@@ -11,7 +11,7 @@ use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
 /// Where the versions of a span lie. Intents and records end with their transactions.
-fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
+pub(super) fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
     let spaces = spaces(span).into_iter();
     let spaces = spaces.filter(|(space, ..)| *space != Space::Meta);
     spaces.map(|(space, _, from, to)| (space, from, to))
@@ -51,4 +51,49 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
     state.written.store(0, Ordering::Relaxed);
     state.bytes.store(0, Ordering::Relaxed);
     Ok(true)
+}
+
+/// [`remove_rows`] for a disk that is short of room: it does not leave the files to later merges.
+///
+/// Invariant: every row has a tombstone before its file goes. The engine's journal may bring the row back
+/// after a crash, when another replica holds these keys.
+pub(crate) fn remove_with_files(engine: &dyn Engine, span: &Span) -> Result<(), Error> {
+    remove_rows(engine, span)?;
+    for (space, from, to) in versions(span) {
+        engine.drop_tables(space, &from, &to)?;
+    }
+    // Files of tombstones may have gone too.
+    remove_rows(engine, span)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys;
+    use crate::storage::{FjallConfig, FjallEngine, WriteBatch};
+
+    #[test]
+    fn rows_whose_files_are_removed_do_not_come_back_from_the_journal() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        let (engine, span) = (open(), keys::table_span(7));
+        let write = |table: u32| {
+            let mut batch = WriteBatch::default();
+            for row in 0..1_000_u32 {
+                let key = [keys::table_prefix(table, 1), row.to_be_bytes().to_vec()].concat();
+                batch.put(Space::Kv, key, vec![1; 1_000]);
+            }
+            engine.write(batch).unwrap();
+        };
+        write(7);
+        engine.flush().unwrap();
+        write(8);
+        remove_with_files(&engine, &span).unwrap();
+        assert_eq!(engine.file_bytes(Space::Kv), 0);
+        engine.persist().unwrap();
+        drop(engine);
+        let engine = open();
+        assert!(!holds_bytes(&engine, &span, 1).unwrap());
+        assert!(holds_bytes(&engine, &keys::table_span(8), 1_000_000).unwrap());
+    }
 }

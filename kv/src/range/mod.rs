@@ -49,7 +49,7 @@ mod watch;
 pub(crate) use changes::Told;
 pub use command::{Body, COMMAND_BYTES_MAX, Command, Outcome, Renounce, VALUE_BYTES_MAX};
 pub use descriptor::{Descriptor, Frozen};
-pub(crate) use erase::{erase, holds_bytes};
+pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_moment;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
 pub(crate) use heard::SAYS_SO;

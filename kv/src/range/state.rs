@@ -94,6 +94,8 @@ pub struct RangeState {
     pub(crate) measured: std::sync::atomic::AtomicBool,
     /// Others know more of the range than this replica did when that was looked at last.
     pub(crate) outdated: std::sync::atomic::AtomicBool,
+    /// The number of another node for whose full disk rows are refused; 0: there is none.
+    pub(crate) full_voter: AtomicU64,
     /// How much it is used.
     pub(crate) load: Load,
     /// All that was committed up to then is applied here, and may be read whoever leads.
@@ -184,6 +186,7 @@ impl RangeState {
             intents,
             records: AtomicUsize::new(records),
             heard: Heard::default(),
+            full_voter: AtomicU64::new(0),
             #[cfg(test)]
             skip_notes: std::sync::atomic::AtomicBool::default(),
             #[cfg(test)]

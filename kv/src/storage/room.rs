@@ -47,6 +47,10 @@ const DELETE_AMPLIFICATION: u64 = 2;
 /// Each sample forgets one part in so many of what was drawn from the reserve. The intents of a large
 /// transaction take their room only when it commits, many samples later.
 const FORGOTTEN_PART: u64 = 256;
+/// With less free, another program has filled the disk: the node's own writes stop far above.
+const LAST_BYTES: u64 = 1 << 20;
+/// So many samples must find the reserve used up: a flush counts twice for a moment.
+const USED_UP_SAMPLES: u64 = 10;
 
 /// A commit that a full disk admits, because room is made by it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,6 +109,8 @@ pub struct Sample {
     pub headroom: u64,
     /// The engine is writing tables.
     pub busy: bool,
+    /// A job that gives room back runs, or waits for room to run in.
+    pub reclaims: bool,
     /// Something that cannot be refused waits for room.
     pub starved: bool,
 }
@@ -133,6 +139,8 @@ pub struct RoomStats {
     pub refuses: bool,
     /// Commits are refused, or the last one that was would still hardly fit.
     pub is_short: bool,
+    /// The reserve is used up too.
+    pub is_exhausted: bool,
 }
 
 /// Admission of commits by free space. All methods may be called at once, [`Self::observe`] by
@@ -151,6 +159,10 @@ pub struct Room {
     /// What has been admitted since the last sample, amplified.
     admitted: AtomicU64,
     closed: AtomicBool,
+    /// Another program has filled the disk since it was closed.
+    overrun: AtomicBool,
+    /// Samples in a row that have found the reserve used up.
+    used_up_for: AtomicU64,
     /// Bytes above the floor that a refused commit has wanted; 0 since they were there.
     wanted: AtomicU64,
     metadata: Allowance,
@@ -194,6 +206,8 @@ impl Room {
             limit: AtomicU64::new(u64::MAX),
             admitted: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            overrun: AtomicBool::new(false),
+            used_up_for: AtomicU64::new(0),
             wanted: AtomicU64::new(0),
             metadata: Allowance::default(),
             deletes: Allowance::default(),
@@ -285,26 +299,45 @@ impl Room {
         };
         let limit = if closed { 0 } else { above };
         self.limit.store(limit, Ordering::Relaxed);
+        self.note_exhaustion(&sample, closed);
         self.renew_allowances(&sample);
         if above >= self.wanted.load(Ordering::Relaxed) {
             self.wanted.store(0, Ordering::Relaxed);
         }
         if self.closed.swap(closed, Ordering::Relaxed) != closed {
-            let (free, floor) = (sample.free >> 20, floor >> 20);
-            if closed {
-                tracing::warn!(
-                    "the disk is full, and writes are refused: {free} MiB are free, {floor} MiB must stay so. \
-                     Drop or truncate a table, or enlarge the disk"
-                );
-            } else {
-                tracing::info!("the disk has room again, and writes are accepted");
-            }
+            tracing::debug!(
+                closed,
+                sample.free,
+                floor,
+                "the admission of commits changes"
+            );
         }
         self.ballast_move(&sample, reopens_at)
     }
 
+    /// The reserve is used up from when less is left than deletes leave, until all of its soft part is back.
+    fn note_exhaustion(&self, sample: &Sample, closed: bool) {
+        let order = Ordering::Relaxed;
+        let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
+        self.overrun.store(closed && overrun, order);
+        let samples = self.used_up_for.load(order);
+        let kept = self.soft() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
+        let left = sample.free.saturating_add(sample.ballast);
+        if !closed || left >= sample.headroom.saturating_add(kept) {
+            self.used_up_for.store(0, order);
+        } else if !sample.busy {
+            // A merge under way has taken a part of its headroom, and gives it back.
+            self.used_up_for.store(samples + 1, order);
+        }
+    }
+
     fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
-        let tight = sample.busy && sample.free < self.soft() / 2;
+        let needed = match sample.reclaims {
+            true => sample.headroom.saturating_add(self.soft() / 2),
+            false if sample.busy => self.soft() / 2,
+            false => 0,
+        };
+        let tight = sample.free < needed;
         if sample.ballast > 0 {
             return if sample.starved || tight {
                 BallastMove::GiveUp
@@ -322,8 +355,17 @@ impl Room {
     /// Whether background work that writes must wait: half of the soft reserve is gone, or the flushes
     /// and merges that a write may set off do not fit. The engine does not survive one that fails.
     pub fn is_tight(&self) -> bool {
-        let needed = self.headroom.load(Ordering::Relaxed).max(self.soft() / 2);
-        self.free.load(Ordering::Relaxed) < needed
+        self.free.load(Ordering::Relaxed) < self.needed_bytes()
+    }
+
+    /// Whether it would be so without the ballast too.
+    pub fn is_tight_without_ballast(&self) -> bool {
+        let free = self.free.load(Ordering::Relaxed);
+        free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
+    }
+
+    fn needed_bytes(&self) -> u64 {
+        self.headroom.load(Ordering::Relaxed).max(self.soft() / 2)
     }
 
     /// Bytes that a rewrite of tables may take.
@@ -346,6 +388,8 @@ impl Room {
             floor_bytes: self.floor.load(Ordering::Relaxed),
             ballast_bytes: self.ballast.load(Ordering::Relaxed),
             refuses,
+            is_exhausted: self.overrun.load(Ordering::Relaxed)
+                || self.used_up_for.load(Ordering::Relaxed) >= USED_UP_SAMPLES,
             is_short: refuses || self.wanted.load(Ordering::Relaxed) > 0,
         }
     }
@@ -408,6 +452,41 @@ mod tests {
         assert!(room.admit(1).is_err());
         room.observe(sample(40 * MIB));
         assert!(room.admit(1).is_ok());
+    }
+
+    #[test]
+    fn exhaustion_needs_the_last_byte_or_a_lasting_want_of_headroom() {
+        let room = room();
+        let after = |samples: u64, free: u64, headroom: u64, busy: bool| {
+            for _ in 0..samples {
+                room.observe(Sample {
+                    headroom: headroom * MIB,
+                    busy,
+                    ..sample(free * MIB)
+                });
+            }
+            room.stats().is_exhausted
+        };
+        assert!(!after(99, 90, 60, false), "it is only full");
+        assert!(!after(99, 20, 60, true), "a merge runs");
+        assert!(!after(USED_UP_SAMPLES - 1, 20, 60, false));
+        assert!(after(1, 20, 60, false) && after(99, 50, 60, false));
+        assert!(!after(1, 60, 60, false), "the soft reserve is back");
+        assert!(after(1, 0, 0, true) && after(99, 33, 0, false));
+        assert!(!after(1, 200, 0, false));
+    }
+
+    #[test]
+    fn a_job_that_frees_room_gets_the_ballast_for_its_merges() {
+        let (room, headroom) = (room(), 60 * MIB);
+        let sample = |reclaims| Sample {
+            headroom,
+            reclaims,
+            ..sample(50 * MIB)
+        };
+        assert_eq!(room.observe(sample(false)), BallastMove::Keep);
+        assert!(room.is_tight() && !room.is_tight_without_ballast());
+        assert_eq!(room.observe(sample(true)), BallastMove::GiveUp);
     }
 
     #[test]

@@ -106,7 +106,7 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
         "node" if diagnosis.stops_everything() => return Page::text(OK, trouble + &role(node)),
         "node" => Ok(Ok(())),
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_read()).await,
-        "write" if diagnosis.is_disk_full => return Page::text(NOT_NOW, trouble),
+        "write" if diagnosis.refuses_writes => return Page::text(NOT_NOW, trouble),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_write()).await,
         _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
     };
@@ -143,11 +143,7 @@ fn status_page(facts: &NodeFacts) -> String {
     let disk = room.free_bytes.map_or_else(
         || "unknown".to_owned(),
         |free| {
-            let refuses = if room.refuses {
-                ": writes are refused"
-            } else {
-                ""
-            };
+            let refuses = if room.refuses { ", full" } else { "" };
             format!("{} MiB free{refuses}", free >> 20)
         },
     );

@@ -1,6 +1,6 @@
 //! What silent nodes mean for the ranges, and the words for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_kv::cluster::{NodeState, View};
 use pontoon_kv::db::RangeVoters;
@@ -28,8 +28,10 @@ pub(crate) struct Diagnosis {
     pub(crate) degraded: usize,
     /// Views of a coordinator arrive.
     pub(crate) has_coordinator: bool,
-    /// This node refuses writes for want of disk.
-    pub(crate) is_disk_full: bool,
+    /// The nodes whose disks are full.
+    pub(crate) full: BTreeSet<NodeId>,
+    /// Some ranges refuse writes because of them.
+    pub(crate) refuses_writes: bool,
 }
 
 impl Diagnosis {
@@ -61,7 +63,7 @@ impl Diagnosis {
 
     /// Whether there is nothing to report.
     pub(crate) fn is_well(&self) -> bool {
-        self.silent.is_empty() && !self.is_disk_full
+        self.silent.is_empty() && self.full.is_empty()
     }
 
     /// Whether timestamps or the catalog are unavailable, which every statement needs.
@@ -74,11 +76,15 @@ impl Diagnosis {
     /// The state of the cluster in one sentence, without a full stop.
     pub(crate) fn sentence(&self) -> String {
         let mut parts = Vec::new();
-        if self.is_disk_full {
-            parts.push(format!(
-                "writes are refused: the disk of {} is full",
-                self.node
-            ));
+        if !self.full.is_empty() {
+            let disks = match self.full.len() {
+                1 => format!("the disk of {} is full", self.full_nodes()),
+                _ => format!("the disks of {} are full", self.full_nodes()),
+            };
+            parts.push(match self.refuses_writes {
+                true => format!("writes are refused: {disks}"),
+                false => format!("{disks}, and writes go on with the other nodes"),
+            });
         }
         if let Some(since) = self.silent.values().max() {
             let verb = if self.silent.len() == 1 {
@@ -128,11 +134,17 @@ impl Diagnosis {
     /// What the operator can do, in whole sentences; `None` when all is well.
     pub(crate) fn advice(&self) -> Option<String> {
         let Some(first) = self.silent.keys().next() else {
-            let advice = "Drop or truncate a table, or enlarge the disk.";
-            return self.is_disk_full.then(|| advice.to_owned());
+            return self.advice_on_disks();
         };
         let nodes = self.silent_nodes();
+        let mut rows = self.view.nodes.iter().map(|status| &status.row);
+        let all_leave = rows.all(|row| {
+            row.state == NodeState::Leaving || !self.silent.contains_key(&row.place.node)
+        });
         Some(match (self.unavailable.len(), self.degraded) {
+            (0, _) if all_leave => format!(
+                "The removal of {nodes} has begun; `pontoon node decommission {first}` completes it."
+            ),
             (0, 0) => format!(
                 "Start {nodes} again, or remove a node that is lost: pontoon node decommission {first}"
             ),
@@ -147,6 +159,20 @@ impl Diagnosis {
         })
     }
 
+    fn advice_on_disks(&self) -> Option<String> {
+        let is_alone = self.view.nodes.iter().filter(|status| status.alive).count() < 2;
+        let advice = match (self.refuses_writes, is_alone) {
+            (true, true) => "Drop or truncate a table, or enlarge the disk.",
+            (true, false) => {
+                "Drop or truncate a table, enlarge the disk, or add a node with more room."
+            }
+            (false, _) => {
+                "Free or enlarge that disk. Its replicas move to nodes that can hold them."
+            }
+        };
+        (!self.full.is_empty()).then(|| advice.to_owned())
+    }
+
     /// The sentence and the advice, a line each.
     pub(crate) fn lines(&self) -> String {
         let lines = [Some(self.sentence()), self.advice()];
@@ -155,6 +181,10 @@ impl Diagnosis {
             .flatten()
             .map(|line| line + "\n")
             .collect()
+    }
+
+    fn full_nodes(&self) -> String {
+        listed(self.full.iter().map(NodeId::to_string).collect())
     }
 
     fn silent_nodes(&self) -> String {
@@ -227,6 +257,27 @@ mod tests {
         assert_eq!(
             sentence(&[2, 3, 4], &[&[1, 4, 5]]),
             "n2, n3 and n4 have; 1 range has no majority, so no table can be read or written"
+        );
+    }
+
+    #[test]
+    fn the_sentence_says_whether_full_disks_stop_writes() {
+        let sentence = |full: &[u64], refuses_writes| {
+            let full = full.iter().map(|node| NodeId(*node)).collect();
+            Diagnosis {
+                full,
+                refuses_writes,
+                ..Diagnosis::default()
+            }
+            .sentence()
+        };
+        assert_eq!(
+            sentence(&[1, 2], true),
+            "writes are refused: the disks of n1 and n2 are full"
+        );
+        assert_eq!(
+            sentence(&[3], false),
+            "the disk of n3 is full, and writes go on with the other nodes"
         );
     }
 

@@ -5,6 +5,7 @@
 //! and the log all show the monitor's diagnosis. Nothing here decides about leases or replicas.
 
 mod diagnosis;
+mod logged;
 mod monitor;
 mod silence;
 

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::diagnosis::Diagnosis;
+use super::logged::Logged;
 use super::silence::Silences;
 use crate::rpc::{Network, Obstacle};
 
@@ -63,6 +64,7 @@ impl Monitor {
             forget_after,
             began: Instant::now(),
             silences: Silences::default(),
+            logged: Logged::default(),
             coordinator: None,
         };
         tokio::spawn(async move {
@@ -84,9 +86,14 @@ impl Monitor {
         let mut diagnosis = self.found.lock().clone();
         diagnosis.node = self.db.node().id();
         diagnosis.view = self.db.node().view();
-        diagnosis.is_disk_full = self.db.room().refuses;
+        self.note_disks(&mut diagnosis);
         diagnosis.conclude(&[]);
         diagnosis
+    }
+
+    fn note_disks(&self, diagnosis: &mut Diagnosis) {
+        diagnosis.full = self.db.node().full_nodes();
+        diagnosis.refuses_writes = !diagnosis.full.is_empty() && self.db.node().refuses_rows();
     }
 
     /// Waits until the node learns that it has left the cluster for good.
@@ -103,6 +110,7 @@ struct Rounds {
     forget_after: Duration,
     began: Instant,
     silences: Silences,
+    logged: Logged,
     /// The coordinator of the last round that had one.
     coordinator: Option<NodeId>,
 }
@@ -117,7 +125,7 @@ impl Rounds {
             let silent = self.silences.silent(self.began.elapsed());
             let before = self.monitor.found.lock().clone();
             let found = self.diagnose(&silent, &before).await;
-            self.log_changes(&before, &found);
+            self.log_changes(&found);
             *self.monitor.found.lock() = found;
             self.forget(&silent);
             tokio::time::sleep(EVERY).await;
@@ -160,6 +168,7 @@ impl Rounds {
             has_coordinator: self.silences.has_coordinator(self.began.elapsed()),
             ..Diagnosis::default()
         };
+        self.monitor.note_disks(&mut found);
         match silent.is_empty() {
             true => found.conclude(&[]),
             false => found.conclude(&node.range_voters()),
@@ -183,12 +192,8 @@ impl Rounds {
         tables.into_iter().collect()
     }
 
-    fn log_changes(&mut self, before: &Diagnosis, found: &Diagnosis) {
-        let kind = |of: &Diagnosis| {
-            let nodes: Vec<NodeId> = of.silent.keys().copied().collect();
-            (nodes, of.unavailable.is_empty(), of.degraded == 0)
-        };
-        if kind(before) != kind(found) {
+    fn log_changes(&mut self, found: &Diagnosis) {
+        if self.logged.is_news(found) {
             match found.advice() {
                 Some(advice) => tracing::warn!("{}. {advice}", found.sentence()),
                 None => tracing::info!("{}", found.sentence()),

@@ -19,6 +19,8 @@ use crate::error::{SqlError, SqlState};
 const REMEMBERED_MS: u64 = 90 * 86_400_000;
 /// Rows that one transaction of the removal deletes.
 const REMOVAL_ROWS: u64 = 2_000;
+/// Or so many bytes of rows. Their history takes new room, and a disk that fills up must be noticed in time.
+const REMOVAL_BYTES: usize = 4 << 20;
 /// The shortest interval between two searches for tables to forget. A search reads a row for each table
 /// that is remembered, and a test suite drops thousands.
 const FORGET_EVERY: Duration = Duration::from_secs(3_600);
@@ -51,6 +53,8 @@ pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
         match done {
             // The job of another node has done the same.
             Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {}
+            // The health of the cluster is logged with its cause.
+            Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {}
             Err(error) => tracing::warn!("the removal of dropped tables has to wait: {error}"),
             Ok(()) => {}
         }
@@ -96,7 +100,7 @@ impl Mark {
 
 impl Engine {
     /// Deletes the keys of all storages marked as dropped, in bounded transactions. Returns whether it is
-    /// through: it stops at a storage that is to be discarded.
+    /// through: it stops at a storage that is to be discarded, here or by another node.
     async fn remove_dropped(&self) -> Result<bool, SqlError> {
         let marks = Mark::all(&self.begin_reading().await?, rows::dropped_span()).await?;
         for mark in marks {
@@ -109,7 +113,7 @@ impl Engine {
                 continue;
             }
             loop {
-                if self.is_worth_discarding(&mark).await? {
+                if self.is_worth_discarding(&mark).await? || self.is_another_disk_full() {
                     return Ok(false);
                 }
                 if !self.remove_some(&mark).await? {
@@ -133,9 +137,15 @@ impl Engine {
             ..ScanOptions::default()
         };
         let mut scan = txn.scan(mark.span(), options);
-        while let Some(batch) = scan.next_batch().await? {
-            for (key, _) in batch.iter() {
-                txn.delete(key.to_vec().into())?;
+        let mut bytes = 0;
+        while bytes < REMOVAL_BYTES
+            && let Some(batch) = scan.next_batch().await?
+        {
+            for (key, value) in batch.iter() {
+                if bytes < REMOVAL_BYTES {
+                    txn.delete(key.to_vec().into())?;
+                }
+                bytes += key.len() + value.len();
             }
         }
         if !txn.has_writes() {
@@ -159,6 +169,24 @@ impl Engine {
         Ok(())
     }
 
+    /// Deletes would take the reserve of that node.
+    fn is_another_disk_full(&self) -> bool {
+        let full = self.db.node().full_nodes();
+        full.iter().any(|node| *node != self.node())
+    }
+
+    /// The keys of all dropped tables and indexes that may still have rows or history.
+    pub(super) async fn dropped_spans(&self) -> Result<Vec<Span>, SqlError> {
+        let txn = self.begin_reading().await?;
+        let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
+        marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
+        marks.extend(Mark::all(&txn, rows::history_span()).await?);
+        let whole = marks.iter().filter(|mark| mark.index.is_none());
+        let tables: BTreeSet<u32> = whole.map(|mark| mark.storage).collect();
+        marks.retain(|mark| mark.index.is_none() || !tables.contains(&mark.storage));
+        Ok(marks.iter().map(Mark::span).collect())
+    }
+
     async fn is_worth_discarding(&self, mark: &Mark) -> Result<bool, SqlError> {
         Ok(self.db.room().is_short
             && self
@@ -175,16 +203,15 @@ impl Engine {
         let mut histories = Mark::all(&txn, rows::history_span()).await?;
         drop(txn);
         histories.retain(|mark| mark.value == rows::HISTORY_KEPT);
-        let mut count = 0;
+        let mut is_any = false;
         for mark in marks.iter().chain(&histories) {
             if self.is_worth_discarding(mark).await? {
                 self.replace_mark(mark, rows::HISTORY_DISCARDED).await?;
-                count += 1;
+                is_any = true;
             }
         }
-        if count > 0 {
+        if is_any {
             tracing::warn!(
-                count,
                 "the disk is short of room: dropped tables and indexes are removed for good, and UNDROP does \
                  not bring them back"
             );

@@ -115,7 +115,7 @@ impl Node {
             return Ok(());
         }
         *planned = Some(plan);
-        let mut picture = self.roll.picture(now);
+        let mut picture = self.picture(now);
         (picture.wanted_splits, picture.rules) = (splits, rules);
         self.heed_operators(&mut picture, now);
         for (node, range, replica) in self.roll.strays(&picture, now) {
@@ -137,12 +137,19 @@ impl Node {
             self.have_opened(node, opening);
         }
         let steps = placement::plan(&picture, &self.config.placement);
-        for Step { node, change, why } in steps.into_iter().take(BEGUN_MAX) {
+        for step in steps.into_iter().take(BEGUN_MAX) {
+            // Without the range in it, the log shows this once a minute.
+            if let Some(taker) = step.mends_on() {
+                tracing::info!(
+                    "{taker} gets replicas that ranges lack; pontoon_internal.moves lists them"
+                );
+            }
+            let Step { node, change, why } = step;
             let range = change.range;
             let mut reports = picture.ranges.iter();
             if let Some(report) = reports.find(|of| of.descriptor.range == range) {
                 let what = change.what.describe(&report.membership);
-                tracing::info!("range {range} {what}: {why}");
+                tracing::debug!("range {range} {what}: {why}");
             }
             let begun = Move {
                 range,
@@ -153,6 +160,15 @@ impl Node {
             self.have(node, Call::Change(change), Some(range));
         }
         Ok(())
+    }
+
+    /// What plans are made from.
+    pub(super) fn picture(&self, now: Duration) -> placement::Picture {
+        let notices = self.full_notices().into_iter();
+        placement::Picture {
+            were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
+            ..self.roll.picture(now)
+        }
     }
 
     /// The cluster as the coordinator sees it, which may be another node.
@@ -174,7 +190,7 @@ impl Node {
             }
             self.runtime.sleep(self.every(EVERY) / 10).await;
         }
-        let mut picture = self.roll.picture(now);
+        let mut picture = self.picture(now);
         let start = |range: &RangeReport| range.descriptor.span.start.clone();
         picture.ranges.sort_by_key(start);
         let wishes = &self.config.placement;

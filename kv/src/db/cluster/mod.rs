@@ -5,6 +5,7 @@ mod change;
 mod coordinate;
 mod drain;
 mod follow;
+mod full;
 mod join;
 mod roll;
 mod silence;
@@ -19,6 +20,7 @@ mod wish;
 
 pub(super) use coordinate::coordinate;
 pub(super) use follow::{Known, follow};
+pub(super) use full::FullNodes;
 pub(super) use roll::Roll;
 pub(super) use silence::Touch;
 pub(super) use touch::keep_in_touch;
@@ -107,9 +109,8 @@ impl Node {
             }
             Call::SettledBefore(at) => Ok(Answer::Settled(self.settled_before(at).await)),
             Call::Discard { span, at } => Ok(Answer::Discarded(self.discard_here(span, at).await?)),
-            Call::Full(node) => {
-                self.coordinates()?;
-                self.roll.note_full(node, self.runtime.monotonic());
+            Call::Full(node) | Call::Exhausted(node) => {
+                self.note_full(node, matches!(call, Call::Exhausted(_)));
                 Ok(Answer::Done)
             }
             Call::Locks => Ok(Answer::Locks(self.locks_here())),

@@ -39,8 +39,6 @@ struct Heard {
     missing: BTreeMap<Stray, Duration>,
     /// Members that were closed on their nodes for good.
     lost: BTreeSet<(u64, ReplicaId)>,
-    /// When nodes last said that their disks are full.
-    full_at: BTreeMap<NodeId, Duration>,
     /// The generation of each range's bounds, and since when it is that.
     bounds: BTreeMap<u64, (u64, Duration)>,
     /// How much ranges are used.
@@ -71,11 +69,6 @@ impl Roll {
         let holds = known.is_some_and(|(known, _)| known.still_holds(&report));
         heard.news += u64::from(!holds);
         heard.reports.insert(node, (report, now));
-    }
-
-    /// Notes that the disk of a node is full.
-    pub(super) fn note_full(&self, node: NodeId, now: Duration) {
-        self.heard.lock().full_at.insert(node, now);
     }
 
     /// Whether it was read in this leadership which nodes there are.
@@ -187,11 +180,6 @@ impl Roll {
             ranges: ranges.into_values().collect(),
             changing: heard.changing.keys().copied().collect(),
             lost: heard.lost.clone(),
-            were_full: heard
-                .full_at
-                .iter()
-                .map(|(node, at)| (*node, now.saturating_sub(*at)))
-                .collect(),
             ..placement::Picture::default()
         }
     }

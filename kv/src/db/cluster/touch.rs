@@ -38,9 +38,6 @@ pub(in crate::db) async fn keep_in_touch(node: Weak<Node>) {
                 tracing::debug!(%error, "where ranges are could not be made known");
             }
             node.say_that_it_lives(report).await;
-            if node.room.stats().refuses {
-                node.say_that_it_is_full().await;
-            }
         }
         let Some(strong) = node.upgrade() else { return };
         let (runtime, every) = (strong.runtime.clone(), strong.every(EVERY));
@@ -135,19 +132,6 @@ impl Node {
             Err(refusal) => {
                 tracing::debug!(error = %crate::routing::plain(refusal), "not heard");
             }
-        }
-    }
-
-    /// A call of its own: a coordinator of an older release could not read a report that says it.
-    async fn say_that_it_is_full(&self) {
-        if self.coordinating().is_ok() {
-            self.roll.note_full(self.id(), self.runtime.monotonic());
-        } else if let (Some(whom), Some(peers)) = (self.next_coordinator(), &self.peers) {
-            // It is said again with the next report.
-            let _ = self
-                .runtime
-                .timeout(ANSWER, peers.call(whom, Call::Full(self.id())))
-                .await;
         }
     }
 

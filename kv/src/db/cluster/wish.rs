@@ -102,7 +102,7 @@ impl Node {
         let (number, now) = (wish.range, self.runtime.monotonic());
         // Of itself it need not wait to hear.
         self.roll.note(self.report(), now);
-        let mut picture = self.roll.picture(now);
+        let mut picture = self.picture(now);
         let known = self.metadata(&system, leadership.term).await?;
         (_, picture.wanted_splits, picture.rules) = known;
         self.heed_operators(&mut picture, now);

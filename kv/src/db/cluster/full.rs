@@ -1,0 +1,127 @@
+//! Full disks in a cluster: a full node tells all others, and each applies [`FullDisks`] to its replicas.
+//!
+//! The notice is a call of its own, since a coordinator of an older release could not read a heartbeat that
+//! carries it. Range 1 is exempt: it is small, and every statement needs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pontoon_raft::NodeId;
+
+use crate::cluster::Call;
+use crate::db::node::{Node, SYSTEM_RANGE};
+use crate::db::voters::voters_of;
+use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
+use crate::routing::Whom;
+
+/// The interval between two notices of a full node, and the time that one may take.
+const EVERY: Duration = Duration::from_millis(500);
+
+/// When each node has last said that it is full, and whether it was exhausted.
+#[derive(Debug, Default)]
+pub(in crate::db) struct FullNodes(Mutex<BTreeMap<NodeId, (Duration, bool)>>);
+
+impl Node {
+    /// The last notices of all nodes that were full lately, this one included.
+    pub(super) fn full_notices(&self) -> BTreeMap<NodeId, FullNotice> {
+        let now = self.runtime.monotonic();
+        let mut heard = self.full_nodes.0.lock();
+        heard.retain(|_, (at, _)| now.saturating_sub(*at) < SPARED_FOR);
+        let notice = |(at, is_exhausted): (Duration, bool)| FullNotice {
+            age: now.saturating_sub(at),
+            is_exhausted,
+        };
+        heard
+            .iter()
+            .map(|(of, last)| (*of, notice(*last)))
+            .collect()
+    }
+
+    /// Answers [`Call::Full`] and [`Call::Exhausted`].
+    pub(super) fn note_full(&self, node: NodeId, is_exhausted: bool) {
+        let last = (self.runtime.monotonic(), is_exhausted);
+        self.full_nodes.0.lock().insert(node, last);
+        self.heed_full_disks();
+    }
+
+    /// Follows a sample of this node's disk: sends a notice if one is due, and lets old ones expire.
+    pub(in crate::db) fn exchange_full_notices(&self) {
+        let Some(peers) = &self.peers else { return };
+        let (me, room, notices) = (self.id(), self.room.stats(), self.full_notices());
+        let is_told =
+            |last: &FullNotice| last.age < EVERY && last.is_exhausted == room.is_exhausted;
+        if !self.is_full() || notices.get(&me).is_some_and(is_told) {
+            if !notices.is_empty() {
+                self.heed_full_disks();
+            }
+            return;
+        }
+        self.note_full(me, room.is_exhausted);
+        let call = match room.is_exhausted {
+            true => Call::Exhausted(me),
+            false => Call::Full(me),
+        };
+        for other in self.book.alive().into_iter().filter(|node| *node != me) {
+            let (runtime, sent) = (
+                self.runtime.clone(),
+                peers.call(Whom::Node(other), call.clone()),
+            );
+            // A notice that is lost is followed by the next.
+            self.runtime.spawn(async move {
+                runtime.timeout(EVERY, sent).await;
+            });
+        }
+    }
+
+    /// A leader that refuses large commits stops short of its floor, and would stay there with its replicas.
+    fn is_full(&self) -> bool {
+        let room = self.room.stats();
+        room.refuses || (room.is_short && self.book.data_nodes() > 1)
+    }
+
+    fn full_disks(&self) -> FullDisks {
+        FullDisks {
+            view: self.view(),
+            notices: self.full_notices(),
+        }
+    }
+
+    fn heed_full_disks(&self) {
+        let disks = self.full_disks();
+        let is_any_full = disks.notices.values().any(FullNotice::holds);
+        let replicas = self.replicas().into_iter();
+        for replica in replicas.filter(|of| of.state().range != SYSTEM_RANGE) {
+            let configs = match is_any_full {
+                true => voters_of(&replica),
+                false => Vec::new(),
+            };
+            // This node's own disk is known better than by its notice.
+            let obstacle = disks.obstacle(&configs).filter(|node| *node != self.id());
+            let number = obstacle.unwrap_or_default().0;
+            replica.state().full_voter.store(number, Ordering::Relaxed);
+            replica
+                .group()
+                .pause_following(disks.pauses(self.id(), &configs));
+        }
+    }
+
+    /// The nodes whose disks are full, this one included.
+    pub fn full_nodes(&self) -> BTreeSet<NodeId> {
+        let notices = self.full_notices().into_iter();
+        let told = notices.filter_map(|(node, notice)| notice.holds().then_some(node));
+        let own = self.is_full().then(|| self.id());
+        told.filter(|node| *node != self.id()).chain(own).collect()
+    }
+
+    /// Whether a range refuses rows because of a full disk.
+    pub fn refuses_rows(&self) -> bool {
+        if self.peers.is_none() {
+            return self.room.stats().refuses;
+        }
+        let disks = self.full_disks();
+        let mut ranges = self.range_voters().into_iter();
+        ranges.any(|of| of.range != SYSTEM_RANGE && disks.obstacle(&of.configs).is_some())
+    }
+}
