@@ -91,8 +91,18 @@ impl Db {
     /// Ends that ranges shall begin within `span` because somebody wanted it; returns the keys at
     /// which they were to.
     pub async fn unwant_splits(&self, span: &Span) -> Result<Vec<Bytes>, Error> {
+        self.unwant_splits_if(span, |_| true).await
+    }
+
+    /// [`Self::unwant_splits`] of the keys that `ends` chooses.
+    pub async fn unwant_splits_if(
+        &self,
+        span: &Span,
+        ends: fn(&Bytes) -> bool,
+    ) -> Result<Vec<Bytes>, Error> {
         let txn = self.begin(TxnOptions::default()).await?;
-        let wanted = wanted_splits(&txn, span).await?;
+        let mut wanted = wanted_splits(&txn, span).await?;
+        wanted.retain(ends);
         for key in &wanted {
             txn.delete(keys::wanted_split_key(key).into())?;
         }

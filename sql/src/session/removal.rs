@@ -157,6 +157,9 @@ impl Engine {
 
     /// Replaces a mark by one of history, unless another node has changed it.
     async fn replace_mark(&self, mark: &Mark, by: &'static [u8]) -> Result<(), SqlError> {
+        // What SPLIT AT has asked for ends; the bounds of a discarded index are shorter, and stay.
+        let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
+        self.db.unwant_splits_if(&mark.span(), is_at_a_row).await?;
         let txn = self.db.begin(TxnOptions::default()).await?;
         if txn.get(&mark.key).await?.as_ref() == Some(&mark.value) {
             txn.delete(mark.key.clone())?;
