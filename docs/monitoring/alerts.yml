@@ -12,7 +12,7 @@ groups:
         expr: pontoon_disk_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes. Enlarge its disk."
+          summary: "{{ $labels.instance }} has a full disk. `pontoon node status` says whether writes go on, and what to do."
       - alert: PontoonNodeDown
         expr: up{job="pontoon"} == 0
         for: 1m
@@ -49,3 +49,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One statement in a hundred takes over a second. pg_stat_activity shows those that run."
+      - alert: PontoonCommitsSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(pontoon_commit_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One commit in a hundred on {{ $labels.instance }} takes over a second. Check the disks and the network."

@@ -6,6 +6,7 @@
 
 pub mod cluster;
 pub mod concurrency;
+pub mod counter;
 pub mod db;
 pub mod error;
 pub mod keys;
@@ -24,13 +25,13 @@ pub mod txn;
 pub use db::{DataStats, DbConfig};
 pub use error::{ConflictReason, Error};
 pub use pontoon_raft::NodeId;
-pub use range::{AheadLock, RowWanted, Watch};
+pub use range::{AheadLock, RowWanted, StoredBytes, Watch};
 pub use storage::RoomStats;
 pub use timestamp::Timestamp;
 pub use txn::{
     Asked, CommitInfo, Db, IsolationLevel, Key, KvBatch, LastingLock, Led, LockStrength, LockWait,
-    PRIVATE_TABLES, PrivateRows, Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan,
-    ScanOptions, Span, SpanGuard, Txn, TxnOptions, Value,
+    LongWait, PRIVATE_TABLES, PrivateRows, Referred, Relationship, Remembered, RowNumbers,
+    Savepoint, Scan, ScanOptions, Span, SpanGuard, Txn, TxnOptions, Value, WaitObserver,
 };
 
 /// The result of an operation of this crate.

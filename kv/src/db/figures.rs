@@ -1,8 +1,11 @@
 //! [`RangeFigures`]: how the ranges of a node are, in numbers.
 
 use crate::cluster::RangeReport;
+use crate::counter::Histogram;
 use crate::db::node::Node;
 use crate::placement::has_caught_up;
+use crate::range::StoredBytes;
+use crate::storage::Space;
 
 /// How the ranges of a node are, in numbers, for monitoring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,6 +29,19 @@ pub struct RangeFigures {
 }
 
 impl Node {
+    /// How long the commits of this node's transactions have taken, those that write nothing left out.
+    pub fn commit_times(&self) -> &Histogram {
+        &self.commit_times
+    }
+
+    /// The files of all replicas on this node.
+    pub fn file_bytes(&self) -> StoredBytes {
+        StoredBytes {
+            rows: self.engine.file_bytes(Space::Kv),
+            history: self.engine.file_bytes(Space::History),
+        }
+    }
+
     /// How the ranges of this node are.
     pub fn range_figures(&self) -> RangeFigures {
         let (replicas, led) = (self.replicas(), self.report().leads);

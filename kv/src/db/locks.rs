@@ -106,7 +106,7 @@ impl Node {
     }
 
     /// The same for a transaction of this node.
-    pub(super) async fn blockers_of_own(&self, owner: &Owner) -> Option<Blocked> {
+    pub(crate) async fn blockers_of_own(&self, owner: &Owner) -> Option<Blocked> {
         let (waiter, what) = self.waits.of(owner).filter(|_| self.is_open(owner.txn))?;
         let key = match what {
             WaitsFor::Row(key) => key,

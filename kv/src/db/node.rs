@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::cluster::{Book, NodeRow, Roles, Search, View};
 use crate::concurrency::Waits;
+use crate::counter::Histogram;
 use crate::db::active::ActiveTxns;
 use crate::db::cluster::{self, FullNodes, Known, Roll, Touch};
 use crate::db::config::DbConfig;

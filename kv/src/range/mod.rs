@@ -44,6 +44,7 @@ mod several;
 mod snapshot;
 mod state;
 mod stirs;
+mod stored;
 mod watch;
 
 pub(crate) use changes::Told;
@@ -65,6 +66,7 @@ pub use reshape::{Absorbable, Fate};
 pub use several::{DecidedBy, PrewriteRequest, Prewritten};
 pub(crate) use snapshot::bounds as snapshot_bounds;
 pub use state::{Beginning, News, RangeState};
+pub use stored::StoredBytes;
 pub use watch::Watch;
 
 #[cfg(test)]

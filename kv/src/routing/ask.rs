@@ -558,5 +558,6 @@ async fn serve(
         Request::Blockers { txn, key } => {
             Response::Blockers(replica.state().locks.blockers(txn, &key))
         }
+        Request::Stored(span) => Response::Stored(replica.stored_bytes(span).await?),
     })
 }

@@ -11,7 +11,7 @@ use crate::error::{ConflictReason, Error};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
-    Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, Trace,
+    Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, StoredBytes, Trace,
 };
 use crate::routing::ask::is_lasting;
 use crate::routing::away::Route;
@@ -433,6 +433,25 @@ impl Node {
             start,
         };
         self.ask_at(primary, request).await.map(|_| ())
+    }
+
+    /// The room that a span takes in the leaders of its ranges.
+    pub async fn stored_bytes(&self, mut left: Span) -> Result<StoredBytes, Error> {
+        let mut sum = StoredBytes::default();
+        while left.start < left.end {
+            let first = || async {
+                let (route, part) = self.route_part(&left, false)?;
+                let end = part.end.clone();
+                match self.ask(&route, Request::Stored(part)).await? {
+                    Response::Stored(bytes) => Ok((bytes, end)),
+                    _ => Err(mismatch()),
+                }
+            };
+            let (bytes, end) = self.while_ranges_move(first).await.map_err(plain)?;
+            sum += bytes;
+            left.start = end;
+        }
+        Ok(sum)
     }
 
     /// Asks the range that holds `key`, which may be another one while it is asked.

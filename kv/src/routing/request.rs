@@ -13,7 +13,7 @@ use crate::concurrency::Owner;
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
-    Prewritten, Push, ReadEntry, Refusal, Renounce, RowAhead, Status, Trace, Unlock,
+    Prewritten, Push, ReadEntry, Refusal, Renounce, RowAhead, Status, StoredBytes, Trace, Unlock,
 };
 use crate::routing::plain;
 use crate::timestamp::Timestamp;
@@ -182,6 +182,8 @@ pub enum Request {
         /// The row.
         key: Bytes,
     },
+    /// How much room a span takes.
+    Stored(Span),
 }
 
 impl Request {
@@ -261,6 +263,8 @@ pub enum Response {
     Ahead(Vec<RowAhead>),
     /// To [`Request::Blockers`].
     Blockers(Vec<Owner>),
+    /// To [`Request::Stored`].
+    Stored(StoredBytes),
 }
 
 /// Why there is no answer.

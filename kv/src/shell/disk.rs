@@ -24,6 +24,10 @@ pub(crate) struct DirectoryVolume {
 /// The name of the ballast file.
 const BALLAST: &str = "ballast";
 
+pub(crate) fn open_to_read(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -87,6 +87,23 @@ pub(super) fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> (Bound<&'a [u8]>, Bo
     (start, end)
 }
 
+/// [`Engine::span_bytes`], by reading them all.
+pub(super) fn count_bytes(
+    snapshot: &dyn EngineSnapshot,
+    space: Space,
+    start: &[u8],
+    end: &[u8],
+) -> Result<u64, Error> {
+    let mut bytes = 0;
+    snapshot
+        .scan(space, start, end, false)
+        .for_each(&mut |key, value| {
+            bytes += (key.len() + value.len()) as u64;
+            true
+        })?;
+    Ok(bytes)
+}
+
 /// What an engine may yet need of the disk for what has been written to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskNeeds {
@@ -168,6 +185,18 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Bytes on disk, roughly.
     fn disk_bytes(&self) -> u64;
+
+    /// Bytes of the files of one keyspace.
+    fn file_bytes(&self, space: Space) -> u64 {
+        let _ = space;
+        0
+    }
+
+    /// Bytes that the keys from `start` to `end` and their values take. An engine may estimate them from
+    /// the sizes of its files. Blocks on the disk.
+    fn span_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> Result<u64, Error> {
+        count_bytes(&*self.snapshot(), space, start, end)
+    }
 
     /// Allocates ahead what the next writes need, as far as the disk has room, and says what the
     /// engine may yet need. Called a few times a second; blocks on the disk.

@@ -30,8 +30,9 @@ use crate::shell::disk::{JournalRoom, begin_journal_anew, forget_cached_journals
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
-    Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds,
+    Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
+use crate::storage::estimate;
 
 /// How much memory and how many threads the database may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,6 +110,9 @@ const COUNTED_OFF: Duration = Duration::from_millis(500);
 const MERGE_MEMTABLES: u64 = 16;
 /// Bytes of journal that a change takes besides its key and value, generously.
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
+
+/// A span with less in files is measured by reading it: the estimate is too coarse.
+const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
 
 /// fjall slows writers down when a keyspace has 20 new tables that are not merged yet. Each flush adds one.
 const NEW_TABLES_MANY: usize = 16;
@@ -427,6 +431,20 @@ impl Engine for FjallEngine {
 
     fn disk_bytes(&self) -> u64 {
         self.database.disk_space().unwrap_or(0)
+    }
+
+    fn file_bytes(&self, space: Space) -> u64 {
+        self.spaces.of(space).disk_space()
+    }
+
+    fn span_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> Result<u64, Error> {
+        let keyspace = self.spaces.of(space);
+        let in_files = estimate::in_files(keyspace, start, end);
+        let in_files = in_files.map_err(|error| read_error(&error.into()))?;
+        if in_files < ESTIMATED_BYTES_MIN || !(1..=ENGINE_KEY_BYTES_MAX).contains(&start.len()) {
+            return count_bytes(&*self.snapshot(), space, start, end);
+        }
+        Ok(in_files + estimate::in_memtable(keyspace, start, end))
     }
 
     fn prepare_disk(&self) -> DiskNeeds {

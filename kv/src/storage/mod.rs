@@ -12,6 +12,7 @@
 //! blocking for long is not allowed, save for [`Engine::get`] and short scans.
 
 mod engine;
+mod estimate;
 mod fjall_engine;
 mod lookup;
 mod memory_engine;

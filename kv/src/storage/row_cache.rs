@@ -236,6 +236,14 @@ impl Engine for RowCache {
         self.engine.disk_bytes()
     }
 
+    fn file_bytes(&self, space: Space) -> u64 {
+        self.engine.file_bytes(space)
+    }
+
+    fn span_bytes(&self, space: Space, start: &[u8], end: &[u8]) -> Result<u64, Error> {
+        self.engine.span_bytes(space, start, end)
+    }
+
     fn prepare_disk(&self) -> DiskNeeds {
         self.engine.prepare_disk()
     }

@@ -1,8 +1,10 @@
 //! The end of a transaction: its commit, in one round where one range holds all of it, or its rollback.
 
+use std::time::Duration;
+
 use futures::FutureExt;
 
-use crate::db::Wish;
+use crate::db::{Node, Wish};
 use crate::error::Error;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
@@ -49,6 +51,26 @@ impl State {
     }
 }
 
+/// Counts the time of a commit when it is dropped, whatever the outcome.
+struct CommitTimer<'a> {
+    node: &'a Node,
+    began: Duration,
+}
+
+impl<'a> CommitTimer<'a> {
+    fn start(node: &'a Node) -> Self {
+        let began = node.runtime.monotonic();
+        Self { node, began }
+    }
+}
+
+impl Drop for CommitTimer<'_> {
+    fn drop(&mut self) {
+        let duration = self.node.runtime.monotonic().saturating_sub(self.began);
+        self.node.commit_times.observe(duration);
+    }
+}
+
 impl Txn {
     /// Makes all writes visible at one timestamp, durably, or none. After a conflict the locks stay, for
     /// [`Self::begin_again`], until this is dropped or rolled back.
@@ -74,11 +96,13 @@ impl Txn {
             }
         };
         let Some(((request, rests_on), read)) = taken else {
+            let _timer = CommitTimer::start(&self.inner.node);
             return self.commit_large(locks).boxed().await;
         };
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
         }
+        let _timer = CommitTimer::start(&self.inner.node);
         let timestamp = match self.sole_range(&request)? {
             Some(route) => match self.inner.node.commit(&route, &request).await {
                 Ok(committed) => {

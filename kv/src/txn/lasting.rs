@@ -32,6 +32,7 @@ use crate::range::Unlock;
 use crate::routing::Request;
 use crate::timestamp::Timestamp;
 use crate::txn::api::{Key, LockStrength, LockWait, ScanOptions, TxnOptions};
+use crate::txn::long_wait::WaitObserver;
 use crate::txn::transaction::Txn;
 
 /// How often one looks again who has the row lock though the entry is another's.
@@ -93,6 +94,11 @@ impl LastingLock {
         })
     }
 
+    /// [`Txn::observe_waits`].
+    pub fn observe_waits(&self, observer: Arc<dyn WaitObserver>) {
+        self.txn.observe_waits(observer);
+    }
+
     /// Takes the lock, for itself alone or together with others; or more of it than before. False when
     /// somebody else has it and `wait` is not to wait. One call at a time.
     ///
@@ -117,6 +123,7 @@ impl LastingLock {
             owner: self.txn.owner(),
             exclusive,
         };
+        let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
         loop {
             let touch = node.be_in_touch().await?;
             self.tried.store(true, Ordering::Relaxed);
@@ -124,6 +131,7 @@ impl LastingLock {
             if others.is_empty() {
                 *self.held.lock() = Some(Entered { exclusive, touch });
                 if self.is_held() {
+                    self.txn.note_granted(&timer);
                     return Ok(true);
                 }
                 continue;
@@ -141,6 +149,7 @@ impl LastingLock {
             }
             let _waiting = node.waits.begin_behind(me.owner, others);
             node.look_for_deadlock(me.owner).boxed().await?;
+            self.txn.note_waiting(&mut timer).await;
             node.runtime.sleep(LOOK_EVERY).await;
         }
     }

@@ -317,12 +317,14 @@ impl Txn {
         };
         let _waiting = node.waits.begin(owner, key.clone());
         let until = wish.until(node.runtime.monotonic());
+        let mut timer = self.time_wait(key, wish.strength);
         loop {
             let left = until.map(|until| until.saturating_sub(node.runtime.monotonic()));
             let step = left.map_or(LOOK_EVERY, |left| left.min(LOOK_EVERY));
             match node.runtime.timeout(step, ticket.granted()).await {
                 Some(true) => {
                     self.inner.state.lock().locks.push(key.clone());
+                    self.note_granted(&timer);
                     return Ok(true);
                 }
                 Some(false) => return Err(Refusal::Elsewhere(None)),
@@ -332,7 +334,10 @@ impl Txn {
                 None if !node.leads(replica) => return Err(Refusal::Elsewhere(None)),
                 // It may have become a part of another range, whose leader has the locks now.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
-                None => node.look_for_deadlock(owner).await?,
+                None => {
+                    node.look_for_deadlock(owner).await?;
+                    self.note_waiting(&mut timer).await;
+                }
             }
         }
     }
@@ -358,12 +363,12 @@ impl Txn {
             key: None,
         };
         let mut until = None;
-        let mut waiting = None;
+        let (mut waiting, mut timer) = (None, None);
         while let Some(next) = left.first() {
             if place.key.as_ref() != Some(next) {
                 until = wish.until(node.runtime.monotonic());
                 place.key = wish.queues().then(|| next.clone());
-                waiting = None;
+                (waiting, timer) = (None, Some(self.time_wait(next, wish.strength)));
             }
             let remains = until.map(|until| until.saturating_sub(node.runtime.monotonic()));
             let step = remains.map_or(LOOK_EVERY, |remains| remains.min(LOOK_EVERY));
@@ -381,6 +386,9 @@ impl Txn {
             };
             let locked = node.lock_rows(route, request).await?;
             let none = locked.is_empty();
+            if let Some(timer) = timer.take_if(|_| !none) {
+                self.note_granted(&timer);
+            }
             for (key, locked) in left.drain(..locked.len().min(left.len())).zip(locked) {
                 if let Locked::Yes(written) = locked {
                     held.push((key, written));
@@ -394,6 +402,9 @@ impl Txn {
             }
             waiting.get_or_insert_with(|| node.waits.begin(owner, next.clone()));
             node.look_for_deadlock(owner).await?;
+            if let Some(timer) = &mut timer {
+                self.note_waiting(timer).await;
+            }
         }
         place.key = None;
         Ok(count)

@@ -21,6 +21,7 @@ mod commit;
 mod large;
 mod lasting;
 mod lock;
+mod long_wait;
 mod many;
 mod newest;
 mod numbers;
@@ -44,6 +45,7 @@ pub use api::{
 pub use asked::Asked;
 pub(crate) use lasting::Entry;
 pub use lasting::LastingLock;
+pub use long_wait::{LongWait, WaitObserver};
 pub use numbers::RowNumbers;
 pub use private::{PRIVATE_TABLES, PrivateRows};
 pub(crate) use reads::after;

@@ -1,8 +1,8 @@
 //! What a transaction holds.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use crate::txn::ahead::Ahead;
 use crate::txn::api::{Key, TxnOptions, Value};
 use crate::txn::asked::AskedRanges;
 use crate::txn::buffer::{WriteBuffer, WriteView};
+use crate::txn::long_wait::WaitObserver;
 use crate::txn::numbers::Numbers;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
@@ -139,6 +140,7 @@ pub(super) struct Inner {
     /// It reads what was long enough ago for any replica to have it.
     pub(super) reads_past: bool,
     pub(super) asked: AskedRanges,
+    pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
     pub(super) state: Mutex<State>,
 }
 

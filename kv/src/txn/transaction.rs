@@ -2,8 +2,8 @@
 //! commits ([`super::commit`]).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -155,6 +155,7 @@ impl Txn {
             validates_now: AtomicBool::new(false),
             reads_past,
             asked: AskedRanges::default(),
+            wait_observer: OnceLock::new(),
             state: Mutex::new(state),
         };
         Self {

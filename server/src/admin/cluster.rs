@@ -4,8 +4,11 @@ use std::fmt::Write;
 
 use pontoon_kv::cluster::{NodeState, NodeStatus, RangeReport, View};
 use pontoon_kv::db::Node;
-use pontoon_kv::keys;
+use pontoon_kv::{StoredBytes, keys};
+use pontoon_sql::pg_catalog::NamedSpan;
 
+use super::metrics::histogram;
+use super::ranges::shortened;
 use crate::health::{Diagnosis, Monitor};
 use crate::rpc::{ClassStats, Network};
 
@@ -17,7 +20,7 @@ pub(crate) fn page(monitor: &Monitor) -> String {
         diagnosis.lines(),
         nodes(&diagnosis.view),
         node.id(),
-        ranges(&node.report().leads)
+        ranges(&node.report().leads, &[])
     )
 }
 
@@ -65,13 +68,14 @@ pub(crate) fn given_up(view: &View) -> String {
     lines.collect()
 }
 
-/// Ranges as a table.
-pub(crate) fn ranges(ranges: &[RangeReport]) -> String {
+/// Ranges as a table. Their bounds are in hexadecimal unless `names` has them.
+pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     let head = [
         "range", "from", "to", "leader", "members", "behind", "bytes",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    for range in ranges {
+    for (place, range) in ranges.iter().enumerate() {
+        let (span, named) = (&range.descriptor.span, names.get(place));
         let voters = range.membership.voters();
         let members = range.membership.members.iter().map(|(replica, place)| {
             let votes = voters.contains(replica);
@@ -83,8 +87,8 @@ pub(crate) fn ranges(ranges: &[RangeReport]) -> String {
         });
         rows.push(vec![
             range.descriptor.range.to_string(),
-            key(&range.descriptor.span.start),
-            end(&range.descriptor.span.end),
+            named.map_or_else(|| key(&span.start), |named| shortened(&named.start)),
+            named.map_or_else(|| end(&span.end), |named| shortened(&named.end)),
             range.leader.place.node.to_string(),
             members.collect::<Vec<_>>().join(", "),
             behind.collect::<Vec<_>>().join(", "),
@@ -194,6 +198,24 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
     ]
 }
 
+/// The same of its files.
+fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 2] {
+    let StoredBytes { rows, history } = node.file_bytes();
+    [
+        (
+            "disk_row_bytes",
+            "Files of rows and indexes on this node.",
+            rows,
+        ),
+        (
+            "disk_history_bytes",
+            "Files of replaced and deleted rows on this node.",
+            history,
+        ),
+    ]
+    .map(|(name, help, bytes)| (name, "gauge", help, bytes))
+}
+
 /// The same of what this node has found of the cluster's health.
 fn health_figures(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
     [
@@ -221,13 +243,19 @@ type Figure = fn(&ClassStats) -> u64;
 
 /// Figures of the cluster in Prometheus' text format.
 pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
-    let figures = figures(monitor.db().node()).into_iter();
+    let node = monitor.db().node();
+    let figures = figures(node).into_iter().chain(file_figures(node));
     for (name, kind, help, value) in figures.chain(health_figures(&monitor.diagnosis())) {
         let _ = write!(
             to,
             "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} {kind}\npontoon_{name} {value}\n"
         );
     }
+    let (name, help) = (
+        "commit_duration_seconds",
+        "Time that commits of writes take.",
+    );
+    histogram(node.commit_times(), name, help, to);
     let Some(network) = network else { return };
     let _ = write!(
         to,

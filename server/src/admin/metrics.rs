@@ -1,86 +1,29 @@
 //! Counters of the node, and their Prometheus text.
 
 use std::fmt::Write;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use pontoon_kv::RoomStats;
+use pontoon_kv::counter::{Counter, Histogram};
 use pontoon_sql::room::used_bytes;
 
-/// Threads count in so many places, so that they seldom write the same cache line.
-const SHARDS: usize = 16;
-
-#[derive(Default)]
-#[repr(align(128))]
-struct Shard(AtomicU64);
-
-/// A number that only grows.
-#[derive(Default)]
-pub(crate) struct Counter(Box<[Shard; SHARDS]>);
-
-impl Counter {
-    /// One more.
-    pub(crate) fn add(&self) {
-        self.add_many(1);
-    }
-
-    fn add_many(&self, count: u64) {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local! {
-            static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
-        }
-        if let Some(shard) = self.0.get(SHARD.with(|shard| *shard)) {
-            shard.0.fetch_add(count, Ordering::Relaxed);
-        }
-    }
-
-    /// Its value.
-    pub(crate) fn value(&self) -> u64 {
-        self.0
-            .iter()
-            .map(|shard| shard.0.load(Ordering::Relaxed))
-            .sum()
-    }
-}
-
-/// Upper bounds of the buckets of a [`Histogram`], in microseconds.
-const BOUNDS_US: [u64; 12] = [
-    100, 250, 1_000, 2_500, 10_000, 25_000, 100_000, 250_000, 1_000_000, 2_500_000, 10_000_000,
-    60_000_000,
-];
-
-/// How many durations have fallen into each bucket.
-#[derive(Default)]
-pub(crate) struct Histogram {
-    /// The last one has no upper bound.
-    buckets: [Counter; BOUNDS_US.len() + 1],
-    sum_us: Counter,
-}
-
-impl Histogram {
-    /// Counts a duration.
-    pub(crate) fn observe(&self, duration: Duration) {
-        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        let bucket = BOUNDS_US.partition_point(|bound| *bound < micros);
-        self.buckets.get(bucket).inspect(|bucket| bucket.add());
-        self.sum_us.add_many(micros);
-    }
-
-    fn prometheus(&self, name: &str, help: &str, to: &mut String) {
-        let seconds = |micros: u64| Duration::from_micros(micros).as_secs_f64();
-        let _ = writeln!(
-            to,
-            "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} histogram"
+/// Appends a histogram in Prometheus' text format.
+pub(super) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
+    let _ = writeln!(
+        to,
+        "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} histogram"
+    );
+    let mut all = 0;
+    for (bound, count) in of.cumulative() {
+        let bound = bound.map_or_else(
+            || "+Inf".to_owned(),
+            |bound| bound.as_secs_f64().to_string(),
         );
-        let bounds = BOUNDS_US.iter().map(|bound| seconds(*bound).to_string());
-        let mut count = 0;
-        for (bucket, bound) in self.buckets.iter().zip(bounds.chain(["+Inf".to_owned()])) {
-            count += bucket.value();
-            let _ = writeln!(to, "pontoon_{name}_bucket{{le=\"{bound}\"}} {count}");
-        }
-        let sum = seconds(self.sum_us.value());
-        let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {count}");
+        let _ = writeln!(to, "pontoon_{name}_bucket{{le=\"{bound}\"}} {count}");
+        all = count;
     }
+    let sum = of.sum().as_secs_f64();
+    let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {all}");
 }
 
 /// What is measured at the moment somebody looks.
@@ -211,13 +154,15 @@ impl Metrics {
             );
         }
         let (name, help) = ("statement_duration_seconds", "Time that statements take.");
-        self.statement_times.prometheus(name, help, &mut text);
+        histogram(&self.statement_times, name, help, &mut text);
         text
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

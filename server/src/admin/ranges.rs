@@ -148,7 +148,7 @@ fn tables(tables: &[String]) -> String {
     }
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     match text.chars().count() > KEY_MAX {
         true => text.chars().take(KEY_MAX - 2).chain("..".chars()).collect(),
         false => text.to_owned(),

@@ -71,11 +71,13 @@ impl Contact {
                 status.alive &= !found.silent.contains_key(&status.row.place.node);
             }
         }
-        say(&format!(
-            "{}\n{}",
-            cluster::nodes(&view),
-            cluster::ranges(&overview.ranges)
-        ));
+        say(&cluster::nodes(&view));
+        let spans = overview
+            .ranges
+            .iter()
+            .map(|range| range.descriptor.span.clone());
+        let (names, _) = self.names(spans.collect()).await;
+        say(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
         say(&cluster::given_up(&view));
         if !overview.stuck.is_empty() {
             say(&format!("\n{}", cluster::stuck(&overview.stuck)));

@@ -88,7 +88,7 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
 
 impl Contact {
     /// How people read spans; without the names of tables where the node cannot say them.
-    async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
+    pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
         let operation = Operation::Name(spans.clone());
         let unknown = match self.operate(operation, NAMES_TIME_MAX).await {
             Ok(Operated::Named(named)) if named.len() == spans.len() => return (named, None),

@@ -1,6 +1,7 @@
 //! `pontoon watch`: prints what is known of the cluster's metadata and every change of it, until it
 //! is ended.
 
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::args::WatchCommand;
-use super::contact::{block_on, keyring};
+use super::contact::{Contact, LOOK_EVERY, block_on, keyring};
 use crate::certs::Credentials;
 use crate::node::Failure;
 use crate::rpc::watch::{Event, Request, Response, watch};
@@ -21,7 +22,33 @@ const AGAIN: Duration = Duration::from_millis(500);
 
 /// Runs the command.
 pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
-    block_on(follow(command))
+    block_on(async {
+        if command.json || !command.topics.iter().any(|topic| topic == "nodes") {
+            return follow(command).await;
+        }
+        let asked = Contact::new(&command.contact)?;
+        tokio::select! {
+            ended = follow(command) => ended,
+            never = tell_health(&asked) => match never {},
+        }
+    })
+}
+
+/// Prints to standard error when the health of the cluster changes. The rows of nodes do not show it: their
+/// state is what the operator wants.
+async fn tell_health(asked: &Contact) -> Infallible {
+    let mut told = None;
+    loop {
+        if let Some(found) = asked.diagnosis().await {
+            let trouble = (!found.is_well()).then(|| found.sentence());
+            if trouble != told {
+                // Nobody may be reading it.
+                let _ = writeln!(io::stderr(), "{}", found.sentence());
+            }
+            told = trouble;
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
 }
 
 /// How a stream has ended.
@@ -120,7 +147,12 @@ fn in_words(page: &Response) -> String {
         format!("{revision} what changed since is not known any more, this is what there is:\n")
     });
     let line = |event: &Event| format!("{} {}\n", event.revision, words(event));
-    let lines = page.events.iter().map(line);
+    // Nodes that have left keep their rows, only to be refused.
+    let is_past = |event: &&Event| {
+        let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
+        page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
+    };
+    let lines = page.events.iter().filter(|event| !is_past(event)).map(line);
     compacted.into_iter().chain(lines).collect()
 }
 
@@ -216,6 +248,8 @@ mod tests {
         assert_eq!(told("\"on\"", "\"off\""), "7 node 2 changed: off -> on\n");
         let members = "{\"replicas\":[{\"replica_id\":4,\"node_id\":1}]}";
         assert_eq!(told(members, ""), "7 node 2: replicas [n1]\n");
+        let gone = in_words(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
+        assert!(!gone.contains("node 2"), "{gone}");
         let compacted = in_words(&page(WatchedKind::Compacted, active, ""));
         assert!(compacted.starts_with("9 what changed since is not known any more"));
     }

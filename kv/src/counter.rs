@@ -1,0 +1,81 @@
+//! Counters for monitoring that many threads add to at once.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Threads count in so many places, so that they seldom write the same cache line.
+const SHARDS: usize = 16;
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard(AtomicU64);
+
+/// A number that only grows.
+#[derive(Default)]
+pub struct Counter(Box<[Shard; SHARDS]>);
+
+impl Counter {
+    /// One more.
+    pub fn add(&self) {
+        self.add_many(1);
+    }
+
+    fn add_many(&self, count: u64) {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
+        }
+        if let Some(shard) = self.0.get(SHARD.with(|shard| *shard)) {
+            shard.0.fetch_add(count, Ordering::Relaxed);
+        }
+    }
+
+    /// Its value.
+    pub fn value(&self) -> u64 {
+        self.0
+            .iter()
+            .map(|shard| shard.0.load(Ordering::Relaxed))
+            .sum()
+    }
+}
+
+/// Upper bounds of the buckets of a [`Histogram`], in microseconds.
+const BOUNDS_US: [u64; 12] = [
+    100, 250, 1_000, 2_500, 10_000, 25_000, 100_000, 250_000, 1_000_000, 2_500_000, 10_000_000,
+    60_000_000,
+];
+
+/// How many durations have fallen into each bucket.
+#[derive(Default)]
+pub struct Histogram {
+    /// The last one has no upper bound.
+    buckets: [Counter; BOUNDS_US.len() + 1],
+    sum_us: Counter,
+}
+
+impl Histogram {
+    /// Counts a duration.
+    pub fn observe(&self, duration: Duration) {
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let bucket = BOUNDS_US.partition_point(|bound| *bound < micros);
+        self.buckets.get(bucket).inspect(|bucket| bucket.add());
+        self.sum_us.add_many(micros);
+    }
+
+    /// The upper bound of each bucket, and how many durations were no longer. The last has no bound.
+    pub fn cumulative(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
+        let bounds = BOUNDS_US
+            .iter()
+            .map(|bound| Some(Duration::from_micros(*bound)));
+        let counts = self.buckets.iter().scan(0, |count, bucket| {
+            *count += bucket.value();
+            Some(*count)
+        });
+        bounds.chain([None]).zip(counts)
+    }
+
+    /// The sum of all durations.
+    pub fn sum(&self) -> Duration {
+        Duration::from_micros(self.sum_us.value())
+    }
+}

@@ -1,0 +1,59 @@
+//! [`StoredBytes`]: how much room keys take in a replica.
+
+use std::ops::AddAssign;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::concurrency::ReadSpan;
+use crate::error::Error;
+use crate::range::erase::versions;
+use crate::range::replica::{Refusal, Replica};
+use crate::storage::Space;
+use crate::txn::Span;
+
+/// The room that some keys take in one replica; see [`crate::storage::Engine::span_bytes`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StoredBytes {
+    /// Their newest versions.
+    pub rows: u64,
+    /// The versions that were replaced or deleted.
+    pub history: u64,
+}
+
+impl StoredBytes {
+    /// Both together.
+    pub fn total(self) -> u64 {
+        self.rows + self.history
+    }
+}
+
+impl AddAssign for StoredBytes {
+    fn add_assign(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.history += other.history;
+    }
+}
+
+impl Replica {
+    /// The room that a span of this range takes. It does not wake the range.
+    pub(crate) async fn stored_bytes(&self, span: Span) -> Result<StoredBytes, Refusal> {
+        if !self.state().holds(&ReadSpan::Range(span.clone())) {
+            return Err(Refusal::Moved);
+        }
+        let engine = Arc::clone(&self.state().engine);
+        let measure = move || {
+            let mut stored = StoredBytes::default();
+            for (space, from, to) in versions(&span) {
+                let bytes = engine.span_bytes(space, &from, &to)?;
+                match space {
+                    Space::History => stored.history += bytes,
+                    Space::Kv | Space::Meta => stored.rows += bytes,
+                }
+            }
+            Ok(stored)
+        };
+        let measured = self.runtime.blocking(measure).await;
+        Ok(measured.unwrap_or(Err(Error::Cancelled))?)
+    }
+}

@@ -1,0 +1,91 @@
+//! Reports of long waits for locks, to an observer that the layer above gives a transaction.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+
+use crate::concurrency::Owner;
+use crate::txn::api::{Key, LockStrength};
+use crate::txn::transaction::Txn;
+
+/// A wait for a lock that has lasted longer than [`WaitObserver::threshold`].
+#[derive(Clone, Copy, Debug)]
+pub struct LongWait<'a> {
+    /// The row.
+    pub key: &'a [u8],
+    /// What is asked for.
+    pub strength: LockStrength,
+    /// How long it has lasted.
+    pub waited: Duration,
+    /// The holders and earlier waiters in the way, as far as they are known; `None` once it is granted.
+    pub blockers: Option<&'a [Owner]>,
+}
+
+/// Hears of a long wait once while it lasts, and again if the lock is granted. It must not block.
+pub trait WaitObserver: Send + Sync {
+    /// From when on a wait is long; `None`: none is. It is compared ten times a second.
+    fn threshold(&self) -> Option<Duration>;
+
+    /// Takes a report.
+    fn report(&self, wait: LongWait<'_>);
+}
+
+/// Times one wait.
+pub(super) struct WaitTimer {
+    key: Key,
+    strength: LockStrength,
+    began: Duration,
+    is_reported: bool,
+}
+
+impl Txn {
+    /// Has long waits reported from now on. A transaction keeps its first observer.
+    pub fn observe_waits(&self, observer: Arc<dyn WaitObserver>) {
+        self.inner.wait_observer.get_or_init(|| observer);
+    }
+
+    pub(super) fn time_wait(&self, key: &Key, strength: LockStrength) -> WaitTimer {
+        WaitTimer {
+            key: key.clone(),
+            strength,
+            began: self.node().runtime.monotonic(),
+            is_reported: false,
+        }
+    }
+
+    /// Reports a wait that has just become long.
+    pub(super) async fn note_waiting(&self, timer: &mut WaitTimer) {
+        let observer = self.inner.wait_observer.get();
+        let threshold = observer.and_then(|observer| observer.threshold());
+        if timer.is_reported || threshold.is_none_or(|threshold| self.waited(timer) < threshold) {
+            return;
+        }
+        timer.is_reported = true;
+        let owner = self.inner.owner();
+        let blocked = self.node().blockers_of_own(&owner).boxed().await;
+        self.report_wait(timer, Some(&blocked.map_or_else(Vec::new, |of| of.by)));
+    }
+
+    /// Reports the end of a long wait.
+    pub(super) fn note_granted(&self, timer: &WaitTimer) {
+        if timer.is_reported {
+            self.report_wait(timer, None);
+        }
+    }
+
+    fn waited(&self, timer: &WaitTimer) -> Duration {
+        self.node().runtime.monotonic().saturating_sub(timer.began)
+    }
+
+    fn report_wait(&self, timer: &WaitTimer, blockers: Option<&[Owner]>) {
+        if let Some(observer) = self.inner.wait_observer.get() {
+            observer.report(LongWait {
+                key: &timer.key,
+                strength: timer.strength,
+                waited: self.waited(timer),
+                blockers,
+            });
+        }
+    }
+}
