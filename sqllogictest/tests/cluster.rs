@@ -30,6 +30,8 @@ mod roles;
 mod runaways;
 #[path = "cluster/sessions.rs"]
 mod sessions;
+#[path = "cluster/statistics.rs"]
+mod statistics;
 #[path = "cluster/verify.rs"]
 mod verify;
 

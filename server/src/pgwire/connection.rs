@@ -56,6 +56,8 @@ pub(crate) struct Running {
     pub(crate) tag: RowsTag,
     /// A batch and how many of its rows were sent.
     pub(crate) pending: Option<(RowBatch, usize)>,
+    /// Under which statement they count.
+    pub(crate) fingerprint: Option<i64>,
 }
 
 /// Whether the connection goes on.
@@ -296,11 +298,11 @@ impl<S: Stream> Connection<S> {
         Next::Continue
     }
 
-    /// Counts the time of the statement that has just ended, and logs it if it was long.
-    pub(crate) fn note_duration(&mut self, began: Instant) {
+    /// Counts the statement that has just ended, with so many rows or with an error.
+    pub(crate) fn note_end(&mut self, began: Instant, rows: Option<u64>) {
         let duration = began.elapsed();
         self.metrics.statement_times.observe(duration);
-        self.session.log_end(duration);
+        self.session.note_end(duration, rows);
     }
 
     /// Sends an error and lets the session take note of it.

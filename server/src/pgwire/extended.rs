@@ -14,7 +14,7 @@ use super::frames::{self, Frontend, Target};
 use super::io::Stream;
 use super::out;
 use super::rows::RowEncoder;
-use super::simple::rows_tag;
+use super::simple::{rows_in, rows_tag};
 
 impl<S: Stream> Connection<S> {
     pub(crate) async fn parse(
@@ -89,7 +89,14 @@ impl<S: Stream> Connection<S> {
     pub(crate) async fn execute(&mut self, name: &str, rows_max: usize) -> Result<(), SqlError> {
         let rows_max = if rows_max == 0 { usize::MAX } else { rows_max };
         match self.take_portal(name) {
-            Some(Portal::Suspended(running)) => self.go_on(name, running, rows_max).await,
+            Some(Portal::Suspended(running)) => {
+                let (began, fingerprint) = (Instant::now(), running.fingerprint);
+                let rows = self.go_on(name, running, rows_max).await?;
+                if let Some(fingerprint) = fingerprint {
+                    self.session.count_more(fingerprint, began.elapsed(), rows);
+                }
+                Ok(())
+            }
             Some(Portal::Finished(Some(tag))) => {
                 self.put_portal(name, Portal::Finished(Some(tag)));
                 out::complete(&mut self.io.out, &format!("{tag} 0"));
@@ -105,20 +112,21 @@ impl<S: Stream> Connection<S> {
             Some(Portal::Bound(formats)) => {
                 let began = Instant::now();
                 let done = self.start(name, &formats, rows_max).await;
-                self.note_duration(began);
-                done
+                self.note_end(began, done.as_ref().ok().copied());
+                done.map(drop)
             }
             // The session knows the right error.
-            None => self.start(name, &[], rows_max).await,
+            None => self.start(name, &[], rows_max).await.map(drop),
         }
     }
 
+    /// Runs a portal; returns the rows that it has sent or changed.
     async fn start(
         &mut self,
         name: &str,
         formats: &[Format],
         rows_max: usize,
-    ) -> Result<(), SqlError> {
+    ) -> Result<u64, SqlError> {
         self.metrics.statements.add();
         if self.session.looks_ahead() {
             let next = frames::bound_next(&self.io.input);
@@ -153,6 +161,7 @@ impl<S: Stream> Connection<S> {
                     encoder,
                     tag,
                     pending: None,
+                    fingerprint: self.session.fingerprint(),
                 });
                 return self.go_on(name, running, rows_max).await;
             }
@@ -160,13 +169,13 @@ impl<S: Stream> Connection<S> {
             Outcome::Empty => {
                 self.put_portal(name, Portal::Finished(None));
                 self.io.out.extend_from_slice(out::EMPTY_QUERY);
-                return Ok(());
+                return Ok(0);
             }
             Outcome::CopyIn(sink) => Box::pin(self.copy_in(sink)).await?,
             Outcome::CopyOut(source) => Box::pin(self.copy_out(source)).await?,
         };
         self.put_portal(name, Portal::Finished(None));
-        self.complete(&tag).await
+        self.complete(&tag).await.map(|()| rows_in(&tag))
     }
 
     async fn go_on(
@@ -174,20 +183,21 @@ impl<S: Stream> Connection<S> {
         name: &str,
         mut running: Box<Running>,
         rows_max: usize,
-    ) -> Result<(), SqlError> {
+    ) -> Result<u64, SqlError> {
         let (sent, all) = self.send_rows(&mut running, rows_max).await?;
         if !all {
             self.side_messages();
             self.put_portal(name, Portal::Suspended(running));
             self.io.out.extend_from_slice(out::PORTAL_SUSPENDED);
-            return Ok(());
+            return Ok(sent as u64);
         }
         let again = match running.tag {
             RowsTag::Counted(verb) if verb == "SELECT" || verb == "FETCH" => Some(verb),
             _ => None,
         };
         self.put_portal(name, Portal::Finished(again));
-        self.complete(&rows_tag(&running.tag, sent)).await
+        self.complete(&rows_tag(&running.tag, sent)).await?;
+        Ok(sent as u64)
     }
 
     /// CommandComplete. If Sync follows at once (the usual case) the implicit transaction ends

@@ -22,6 +22,15 @@ enum Closing {
     Empty,
 }
 
+impl Closing {
+    fn rows(&self) -> u64 {
+        match self {
+            Self::Tag(tag) => rows_in(tag),
+            Self::Empty => 0,
+        }
+    }
+}
+
 impl<S: Stream> Connection<S> {
     /// Runs the string; the caller sends ReadyForQuery.
     pub(crate) async fn query(&mut self, sql: &str) {
@@ -45,7 +54,7 @@ impl<S: Stream> Connection<S> {
             }
             let began = Instant::now();
             let closing = self.statement(statement, last).await;
-            self.note_duration(began);
+            self.note_end(began, closing.as_ref().ok().map(Closing::rows));
             let closing = closing?;
             self.side_messages();
             match closing {
@@ -95,6 +104,7 @@ impl<S: Stream> Connection<S> {
                     encoder,
                     tag,
                     pending: None,
+                    fingerprint: None,
                 };
                 let (sent, _) = self.send_rows(&mut running, usize::MAX).await?;
                 Closing::Tag(rows_tag(&running.tag, sent))
@@ -163,4 +173,10 @@ pub(crate) fn rows_tag(tag: &RowsTag, rows: usize) -> String {
         RowsTag::Counted(verb) => format!("{verb} {rows}"),
         RowsTag::Fixed(tag) => (*tag).to_owned(),
     }
+}
+
+/// The number of rows that a command tag tells; 0 where it tells none.
+pub(crate) fn rows_in(tag: &str) -> u64 {
+    let count = tag.rsplit_once(' ').map(|(_, count)| count.parse());
+    count.and_then(Result::ok).unwrap_or(0)
 }

@@ -53,6 +53,14 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     Ok(out)
 }
 
+/// The tokens of a short text up to the first that is malformed or cut off.
+pub(crate) fn lex_beginning(text: &str) -> Vec<Lexed> {
+    let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
+    let chars = text.char_indices().map(narrow).collect();
+    let mut lexer = Lexer { text, chars, at: 0 };
+    std::iter::from_fn(|| lexer.next().ok().flatten()).collect()
+}
+
 fn is_operator_char(c: char) -> bool {
     matches!(
         c,

@@ -10,6 +10,7 @@ mod expr;
 mod from;
 pub(crate) mod keywords;
 mod lexer;
+pub(crate) mod normal;
 mod object;
 mod past;
 mod primary;

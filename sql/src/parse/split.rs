@@ -12,7 +12,7 @@ use super::cursor::{Cursor, Parse, raised};
 use super::depth::{self, with_stack};
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::{ObjectKind, Parsed, Prepare, Statement};
-use super::{database, dml, object, past, storage, table, utility};
+use super::{database, dml, normal, object, past, storage, table, utility};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::room;
 
@@ -63,6 +63,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         }
         out.push(Parsed {
             text: Arc::from(sql.get(first.start..last.end).unwrap_or("")),
+            fingerprint: normal::fingerprint(sql, part),
             statement,
             as_of: past.map(|(_, when)| when),
             offset: (first.token.span.start.line as usize).saturating_sub(1),
@@ -429,6 +430,11 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
     if p.at(&["role", "postgres"]) {
         rest(p, "CREATE ROLE");
         return Ok(Statement::CreateFirstRole);
+    }
+    let if_not_exists = p.at(&["extension", "if", "not", "exists", "pg_stat_statements"]);
+    if if_not_exists || p.at(&["extension", "pg_stat_statements"]) {
+        rest(p, "CREATE EXTENSION");
+        return Ok(Statement::CreateStatementsExtension { if_not_exists });
     }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p, text);

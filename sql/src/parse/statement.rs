@@ -15,6 +15,8 @@ pub use sqlparser::ast::DataType;
 pub struct Parsed {
     /// Its text, without the semicolon.
     pub text: Arc<str>,
+    /// Equal for statements that differ only in their constants, case and spacing.
+    pub fingerprint: i64,
     /// What it says.
     pub statement: Statement,
     /// The expression behind AS OF SYSTEM TIME: as of when it reads.
@@ -118,6 +120,11 @@ pub enum Statement {
     Database(String, DatabaseCommand),
     /// CREATE ROLE postgres.
     CreateFirstRole,
+    /// CREATE EXTENSION pg_stat_statements, which is built in.
+    CreateStatementsExtension {
+        /// IF NOT EXISTS.
+        if_not_exists: bool,
+    },
     /// ALTER ROLE postgres, with attributes that it has.
     KeepFirstRole,
     /// ALTER SCHEMA name OWNER TO role.

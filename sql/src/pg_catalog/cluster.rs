@@ -44,10 +44,6 @@ pub(super) fn rows(name: &str) -> Option<OfCluster> {
     })
 }
 
-fn number(value: u64) -> Datum {
-    i8(i64::try_from(value).unwrap_or(i64::MAX))
-}
-
 /// Text, or NULL when there is none.
 fn told(text: &str) -> Datum {
     t_or_null((!text.is_empty()).then_some(text))

@@ -1,6 +1,6 @@
-//! The extension `pontoon`, which holds the schema pontoon_internal with its views and functions.
+//! The built-in extensions. `pontoon` holds the schema pontoon_internal with its views and functions.
 //!
-//! It exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
+//! That one exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
 
 use super::constraints::PG_NAMESPACE;
 use super::relations::PG_CLASS;
@@ -16,19 +16,28 @@ pub(super) const PG_EXTENSION: u32 = 3079;
 const PG_PROC: u32 = 1255;
 /// Below the numbers of users' objects, which makes it a built-in one.
 pub(super) const EXTENSION: Oid = Oid(15_999);
+/// Monitoring tools look for this extension before they read its view.
+const STATEMENTS: Oid = Oid(15_998);
 const SCHEMA: &str = "pontoon_internal";
 
 pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
-    Ok(vec![vec![
-        o(EXTENSION),
-        t("pontoon"),
-        n(10),
-        o(PG_CATALOG),
-        b(false),
-        t("1.0"),
-        NULL,
-        NULL,
-    ]])
+    let row = |(oid, name, version): (Oid, &str, &str)| {
+        vec![
+            o(oid),
+            t(name),
+            n(10),
+            o(PG_CATALOG),
+            b(false),
+            t(version),
+            NULL,
+            NULL,
+        ]
+    };
+    let built_in = [
+        (EXTENSION, "pontoon", "1.0"),
+        (STATEMENTS, "pg_stat_statements", "1.10"),
+    ];
+    Ok(built_in.map(row).into())
 }
 
 /// Catalog and number of each member.

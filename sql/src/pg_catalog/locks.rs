@@ -33,6 +33,14 @@ fn advisory_mode(strength: LockStrength) -> &'static str {
     }
 }
 
+/// PostgreSQL's name for the strength of the lock on a key.
+pub(crate) fn lock_mode(key: &[u8], strength: LockStrength) -> &'static str {
+    match named(key) {
+        Some(_) => advisory_mode(strength),
+        None => mode(strength),
+    }
+}
+
 pub(super) fn pg_locks(
     locks: &[LockInfo],
     catalog: &CatalogSnapshot,
@@ -43,10 +51,7 @@ pub(super) fn pg_locks(
         let owner = &lock.owner;
         let (advisory, database) = named(&lock.key).unzip();
         let table = storages.table(&lock.key);
-        let (kind, mode) = match advisory {
-            Some(_) => ("advisory", advisory_mode(lock.strength)),
-            None => ("tuple", mode(lock.strength)),
-        };
+        let kind = advisory.map_or("tuple", |_| "advisory");
         let of = |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
         vec![
             t(kind),
@@ -61,7 +66,7 @@ pub(super) fn pg_locks(
             of(|lock| Datum::Int2(lock.numbers.into())),
             t(format!("{}/{}", owner.node.0, owner.txn.0)),
             i4(owner.session),
-            t(mode),
+            t(lock_mode(&lock.key, lock.strength)),
             b(lock.granted),
             b(false),
             NULL,

@@ -7,7 +7,7 @@
 //! a function is empty because Pontoon has nothing of that kind. [`describe`](describe::describe)
 //! answers the functions that print definitions (`pg_get_indexdef` and its family).
 //!
-//! Nothing here knows which statement asks, and nothing here looks at user data.
+//! Nothing here knows which statement asks, and nothing here reads user data.
 
 mod activity;
 mod cluster;
@@ -25,6 +25,8 @@ mod relations;
 mod roles;
 mod row;
 mod session_views;
+mod sizes;
+mod statements;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -32,4 +34,5 @@ mod tests;
 pub use describe::describe;
 pub use key_text::NamedSpan;
 pub(crate) use key_text::name_spans;
+pub(crate) use locks::lock_mode;
 pub use tables::{TABLES, find};

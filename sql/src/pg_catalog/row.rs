@@ -53,6 +53,11 @@ pub(super) fn i8(value: i64) -> Datum {
     Datum::Int8(value)
 }
 
+/// A count as int8.
+pub(super) fn number(value: u64) -> Datum {
+    i8(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
 /// A number of things as int2.
 pub(super) fn count2(value: usize) -> Datum {
     Datum::Int2(i16::try_from(value).unwrap_or(i16::MAX))

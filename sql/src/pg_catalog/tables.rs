@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::row::Row;
 use super::{
     activity, cluster, constraints, extension, information_schema, locks, objects, registered,
-    relations, roles, session_views,
+    relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::virtual_tables::{OfCatalog as RowsFn, Rows, VirtualTable};
@@ -20,7 +20,13 @@ const COLUMNS: &str = include_str!("columns.tsv");
 
 /// Every computed table.
 pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
-    let lines = COLUMNS.lines().chain(cluster::COLUMNS.lines());
+    let lists = [
+        COLUMNS,
+        cluster::COLUMNS,
+        sizes::COLUMNS,
+        statements::COLUMNS,
+    ];
+    let lines = lists.into_iter().flat_map(str::lines);
     lines.filter_map(parse).collect()
 });
 
@@ -55,6 +61,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         kind,
         columns: columns.leak(),
         rows: match schema {
+            "pontoon_internal" if name == "sizes" => Rows::Catalog(sizes::sizes),
             "pontoon_internal" => Rows::Cluster(cluster::rows(name)?),
             "pg_catalog" if name == "pg_locks" => Rows::Locks(locks::pg_locks),
             "pg_catalog" if name == "pg_stat_activity" => Rows::Locks(activity::pg_stat_activity),
@@ -151,6 +158,7 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_aggregate" => registered::pg_aggregate,
         "pg_settings" => session_views::pg_settings,
         "pg_stat_database" => session_views::pg_stat_database,
+        "pg_stat_statements" => statements::pg_stat_statements,
         "pg_timezone_names" => session_views::pg_timezone_names,
         _ => empty,
     }

@@ -66,8 +66,9 @@ impl Session {
         }
     }
 
-    /// Logs a statement that begins, if `log_statement` asks for its kind.
-    pub(super) fn log_start(&mut self, parsed: &Parsed) {
+    /// A statement begins: it is logged if `log_statement` asks for its kind.
+    pub(super) fn note_start(&mut self, parsed: &Parsed) {
+        self.start_counting(parsed);
         let values = self.shared.values();
         let is_logged = values.logged != LoggedStatements::None
             && values.logged >= self.kind_of(&parsed.statement);
@@ -80,8 +81,10 @@ impl Session {
             .map(|limit| (Arc::clone(&parsed.text), limit));
     }
 
-    /// Logs the statement that has just ended, if it has taken `log_min_duration_statement`.
-    pub fn log_end(&mut self, duration: Duration) {
+    /// The statement has ended, with so many rows or with an error. It is counted, and logged if it has
+    /// taken `log_min_duration_statement`.
+    pub fn note_end(&mut self, duration: Duration, rows: Option<u64>) {
+        self.end_counting(duration, rows);
         if let Some((text, limit)) = self.timed.take()
             && duration >= limit
         {

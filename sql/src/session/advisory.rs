@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use pontoon_kv::{Db, LastingLock, LockWait};
+use pontoon_kv::{LastingLock, LockWait};
 
 use super::eval::Shared;
+use super::lock_log::LockLog;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::types::Oid;
@@ -109,7 +110,7 @@ impl AdvisoryLocks {
         self.used.load(Ordering::Acquire).then(|| self.state.lock())
     }
 
-    async fn answer(&self, shared: &Shared, call: AdvisoryCall) -> Result<bool, SqlError> {
+    async fn answer(&self, shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
         match call {
             AdvisoryCall::Take {
                 lock,
@@ -122,8 +123,7 @@ impl AdvisoryLocks {
                     true => LockWait::Wait((ms > 0).then_some(ms)),
                     false => LockWait::NoWait,
                 };
-                let of = (&shared.engine.db, shared.catalog.database, shared.pid);
-                let Some(taken) = self.take(of, lock, together, wait).boxed().await? else {
+                let Some(taken) = self.take(shared, lock, together, wait).boxed().await? else {
                     return Ok(false);
                 };
                 let mut state = self.state.lock();
@@ -178,7 +178,7 @@ impl AdvisoryLocks {
     /// The lock, if it was free or was waited for.
     async fn take(
         &self,
-        (db, database, pid): (&Db, Oid, i32),
+        session: &Arc<Shared>,
         lock: AdvisoryLock,
         shared: bool,
         wait: LockWait,
@@ -192,8 +192,12 @@ impl AdvisoryLocks {
         };
         let taken = match known {
             Some(taken) => taken,
-            None => Arc::new(LastingLock::new(db, &name(lock, database), pid).await?),
+            None => {
+                let name = name(lock, session.catalog.database);
+                Arc::new(LastingLock::new(&session.engine.db, &name, session.pid).await?)
+            }
         };
+        taken.observe_waits(LockLog::of(session));
         match taken.take(!shared, wait).await {
             Ok(free) => Ok(free.then_some(taken)),
             Err(pontoon_kv::Error::LockNotAvailable) => Err(SqlError::new(
@@ -278,7 +282,7 @@ impl AdvisoryLocks {
 }
 
 /// Answers the functions of advisory locks.
-pub(super) async fn call(shared: &Shared, call: AdvisoryCall) -> Result<bool, SqlError> {
+pub(super) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
     let _turn = locks.turn.lock().await;

@@ -12,6 +12,7 @@ use super::registry::OpenSessions;
 use super::sequences::Sequences;
 use super::settings::Settings;
 use super::state::Session;
+use super::statistics::Statistics;
 use crate::catalog::Catalogs;
 use crate::catalog::cache::bootstrap;
 use crate::catalog::database::POSTGRES_DATABASE;
@@ -63,6 +64,7 @@ pub struct Engine {
     pub(crate) db: Db,
     pub(crate) catalogs: Catalogs,
     pub(super) sessions: OpenSessions,
+    pub(super) statistics: Statistics,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) runtime: Arc<exec::Runtime>,
@@ -85,6 +87,7 @@ impl Engine {
             db,
             catalogs: Catalogs::default(),
             sessions: OpenSessions::default(),
+            statistics: Statistics::default(),
             oids: OidAllocator::default(),
             sequences: Sequences::default(),
             runtime: Arc::new(runtime),

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::concurrency::blocking_sessions;
-use pontoon_kv::{IsolationLevel, Timestamp};
+use pontoon_kv::{IsolationLevel, StoredBytes, Timestamp};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
@@ -26,11 +26,13 @@ use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME};
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
-use crate::exec::remote::BackendsOf;
+use crate::exec::remote::{BackendsOf, StatisticsOf};
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Signal};
 use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
+use crate::types::statistics::{StatementFilter, StatementStatistics};
+use crate::types::stored::Stored;
 use crate::types::{Datum, Oid};
 
 /// The role that exists from the start.
@@ -401,6 +403,20 @@ impl EvalContext for StatementContext {
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         let all = self.shared.backends(BackendsOf::default());
         wait(self.bounds.run(all.map(Ok)))
+    }
+
+    fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
+        let all = self.shared.statistics(StatisticsOf::default());
+        wait(self.bounds.run(all.map(Ok)))
+    }
+
+    fn reset_statistics(&self, of: StatementFilter) -> Result<(), SqlError> {
+        let reset = self.shared.statistics(StatisticsOf { reset: Some(of) });
+        wait(self.bounds.run(reset.map(|_| Ok(()))))
+    }
+
+    fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
+        wait(self.bounds.run(self.shared.engine.stored_bytes(of).boxed()))
     }
 
     fn signal(&self, backend: i32, signal: Signal, patience: Duration) -> Result<bool, SqlError> {

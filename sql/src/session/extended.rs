@@ -73,6 +73,7 @@ impl Session {
         }
         let parsed = parsed.pop().unwrap_or_else(|| Parsed {
             text: Arc::from(""),
+            fingerprint: 0,
             statement: Statement::Empty,
             as_of: None,
             offset: 0,
@@ -285,7 +286,7 @@ impl Session {
         self.beside_others = self.reads_yet(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
         self.show_active(&parsed.text, self.statement_time);
-        self.log_start(&parsed);
+        self.note_start(&parsed);
         if parsed.as_of.is_some() {
             Box::pin(self.heed_past(&parsed, &params, &prepared.params)).await?;
         }

@@ -129,6 +129,7 @@ pub static VARIABLES: &[Variable] = &[
     row("lc_time", Kind::Text, "", "C", Changeable::User, false, "Client Connection Defaults / Locale and Formatting", "Sets the locale for formatting date and time values."),
     row("listen_addresses", Kind::Text, "", "localhost", Changeable::Restart, false, "Connections and Authentication / Connection Settings", "Sets the host name or IP address(es) to listen to."),
     row("lock_timeout", int(0, 2147483647), "ms", "0", Changeable::User, false, "Client Connection Defaults / Statement Behavior", "Sets the maximum allowed duration of any wait for a lock."),
+    row("log_lock_waits", Kind::Bool, "", "off", Changeable::User, false, "Reporting and Logging / What to Log", "Logs long lock waits."),
     row("log_min_duration_statement", int(-1, 2147483647), "ms", "-1", Changeable::User, false, "Reporting and Logging / When to Log", "Sets the minimum execution time above which all statements will be logged."),
     row("log_min_error_statement", Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log", "fatal", "panic"]), "", "error", Changeable::User, false, "Reporting and Logging / When to Log", "Causes all statements generating error at or above this level to be logged."),
     row("log_min_messages", Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log", "fatal", "panic"]), "", "warning", Changeable::User, false, "Reporting and Logging / When to Log", "Sets the message levels that are logged."),

@@ -36,9 +36,7 @@ impl Engine {
     /// Only for what cannot be read, or has no encoding.
     pub async fn answer(self: &Arc<Self>, question: Bytes) -> Result<Bytes, SqlError> {
         let context = |part: &Part| self.context_of(part);
-        self.cursors
-            .answer(&question, context, &self.sessions)
-            .await
+        self.cursors.answer(&question, context, &**self).await
     }
 
     /// What a part of a query is run with: the settings of nobody in particular, and a catalog that

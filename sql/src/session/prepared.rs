@@ -50,6 +50,7 @@ pub(crate) fn inner_with_parameters(parsed: &Parsed) -> Option<Parsed> {
     };
     Some(Parsed {
         text: Arc::clone(&parsed.text),
+        fingerprint: parsed.fingerprint,
         statement,
         as_of: parsed.as_of.clone(),
         offset: parsed.offset,

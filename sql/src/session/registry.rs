@@ -11,15 +11,18 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pontoon_kv::NodeId;
+use pontoon_kv::cluster::NodeState;
 use tokio::time::{sleep, timeout};
 
 use super::engine::Engine;
 use super::eval::Shared;
+use super::statistics::summed;
 use super::termination::Cause;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf};
+use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
+use crate::types::statistics::StatementStatistics;
 
 /// How long another node gets to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -59,9 +62,9 @@ impl Drop for Listing {
     }
 }
 
-impl LocalSessions for OpenSessions {
+impl LocalSessions for Engine {
     fn count(&self, asked: SessionsOf) -> usize {
-        let sessions = self.by_database.lock();
+        let sessions = self.sessions.by_database.lock();
         let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
         let mut count = 0;
         for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
@@ -74,7 +77,7 @@ impl LocalSessions for OpenSessions {
     }
 
     fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
-        let all: Vec<_> = self.by_database.lock().values().cloned().collect();
+        let all: Vec<_> = self.sessions.by_database.lock().values().cloned().collect();
         let all = all.iter().filter_map(Weak::upgrade);
         let wanted = all.filter(|shared| asked.pid.is_none_or(|pid| pid == shared.pid));
         let backend = |shared: Arc<Shared>| {
@@ -88,25 +91,38 @@ impl LocalSessions for OpenSessions {
         };
         wanted.filter_map(backend).collect()
     }
+
+    fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
+        match asked.reset {
+            Some(of) => self.statistics.reset(of),
+            None => return self.statistics.all(),
+        }
+        Vec::new()
+    }
 }
 
 impl Engine {
-    /// The other nodes that answer clients and count as alive.
-    fn other_nodes(&self) -> Vec<NodeId> {
+    /// The other nodes that have clients, each with whether it counts as alive.
+    fn other_nodes(&self) -> Vec<(NodeId, bool)> {
         let (me, nodes) = (self.db.node().id(), self.db.node().view().nodes);
-        let nodes = nodes.iter().filter(|of| of.alive && of.row.roles.query);
-        let nodes = nodes.map(|of| of.row.place.node);
-        nodes.filter(|node| *node != me).collect()
+        let nodes = nodes
+            .iter()
+            .filter(|of| of.row.state != NodeState::Gone && of.row.roles.query);
+        let nodes = nodes.map(|of| (of.row.place.node, of.alive));
+        nodes.filter(|(node, _)| *node != me).collect()
     }
 
     /// [`LocalSessions::count`] of all nodes that answer.
     pub(super) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
-        let here = self.sessions.count(asked);
+        let here = self.count(asked);
         let Some(fellows) = self.runtime.fellows() else {
             return here;
         };
-        let others = self.other_nodes().into_iter();
-        let asks = others.map(|node| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)));
+        let others = self
+            .other_nodes()
+            .into_iter()
+            .filter(|(_, is_alive)| *is_alive);
+        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)));
         let counts = join_all(asks).await.into_iter().flatten().flatten();
         here + counts.sum::<usize>()
     }
@@ -127,24 +143,47 @@ impl Shared {
         ));
     }
 
+    /// The answers of the other nodes together. A warning names each that gives none, and what that means.
+    async fn ask_others<T, F>(&self, meaning: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
+    where
+        F: Future<Output = Option<Vec<T>>>,
+    {
+        let others = self.engine.other_nodes();
+        let asks = others.iter().map(|(node, is_alive)| {
+            let asked = is_alive.then(|| timeout(ANSWER_TIME_MAX, ask(*node)));
+            async { asked?.await.ok()? }
+        });
+        let asks: Vec<_> = asks.collect();
+        let mut found = Vec::new();
+        for ((node, _), answer) in others.iter().zip(join_all(asks).await) {
+            match answer {
+                Some(answer) => found.extend(answer),
+                None => self.warn(format!("node {node} does not answer: {meaning}")),
+            }
+        }
+        found
+    }
+
     /// [`LocalSessions::backends`] of all nodes that answer, in the order of their numbers.
     pub(super) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
-        let mut found = self.engine.sessions.backends(asked);
+        let mut found = self.engine.backends(asked);
         let is_found = asked.pid.is_some() && !found.is_empty();
         if let Some(fellows) = self.engine.runtime.fellows().filter(|_| !is_found) {
-            let others = self.engine.other_nodes();
-            let ask = |node: &NodeId| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, *node));
-            for (node, answer) in others.iter().zip(join_all(others.iter().map(ask)).await) {
-                match answer {
-                    Ok(Some(backends)) => found.extend(backends),
-                    _ => self.warn(format!(
-                        "node {node} does not answer: its sessions are left out"
-                    )),
-                }
-            }
+            let ask = |node| asked.ask(&fellows, node);
+            found.extend(self.ask_others("its sessions are left out", ask).await);
         }
         found.sort_by_key(|backend| backend.pid);
         found
+    }
+
+    /// [`LocalSessions::statistics`], summed over all nodes that answer.
+    pub(super) async fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
+        let mut found = self.engine.statistics(asked);
+        if let Some(fellows) = self.engine.runtime.fellows() {
+            let ask = |node| asked.ask(&fellows, node);
+            found.extend(self.ask_others("its statements are left out", ask).await);
+        }
+        summed(found.into_iter())
     }
 
     /// Signals a session on any node, and waits up to `patience` for its end. False, with PostgreSQL's

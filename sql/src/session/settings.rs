@@ -33,6 +33,10 @@ pub(crate) struct Values {
     pub(crate) logged: LoggedStatements,
     /// `log_min_duration_statement`.
     pub(crate) logged_from: Option<Duration>,
+    /// `log_lock_waits`.
+    pub(crate) logs_lock_waits: bool,
+    /// `deadlock_timeout`; deadlocks themselves are looked for sooner.
+    pub(crate) deadlock_timeout_ms: u64,
     /// `default_transaction_isolation`.
     pub(crate) isolation: IsolationLevel,
     /// `default_transaction_read_only`.
@@ -73,6 +77,8 @@ impl Default for Values {
             idle_session_timeout_ms: 0,
             logged: LoggedStatements::None,
             logged_from: None,
+            logs_lock_waits: false,
+            deadlock_timeout_ms: 1_000,
             isolation: IsolationLevel::Serializable,
             read_only: false,
             is_replica: false,
@@ -147,6 +153,8 @@ impl Values {
             "log_min_duration_statement" => {
                 self.logged_from = canonical.parse().ok().map(Duration::from_millis);
             }
+            "log_lock_waits" => self.logs_lock_waits = canonical == "on",
+            "deadlock_timeout" => self.deadlock_timeout_ms = number(),
             "default_transaction_isolation" => self.isolation = isolation(canonical),
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",

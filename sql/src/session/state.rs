@@ -21,6 +21,7 @@ use super::cancel::{Bounds, CancelHandle};
 use super::cursor::Cursor;
 use super::eval::{Shared, now_micros};
 use super::extended::Portal;
+use super::lock_log::LockLog;
 use super::log::is_conflict;
 use super::prepared::Prepared;
 use super::registry::Listing;
@@ -94,6 +95,8 @@ pub struct Session {
     deadline: Option<Instant>,
     /// The statement that runs, and the duration from which it is logged, if there is one.
     pub(super) timed: Option<(Arc<str>, Duration)>,
+    /// The fingerprint and the text under which it counts in `pg_stat_statements`.
+    pub(super) counted: Option<(i64, Arc<str>)>,
     /// What the client has sent already: the statement that is run next, if there are more, and those.
     pub(super) ahead: VecDeque<Next>,
     _listing: Listing,
@@ -116,6 +119,7 @@ impl Session {
             source_at: None,
             deadline: None,
             timed: None,
+            counted: None,
             ahead: VecDeque::new(),
         }
     }
@@ -134,7 +138,7 @@ impl Session {
     /// Runs one statement of a query string; `last` says that it is the only or last one.
     pub async fn run(&mut self, statement: &Parsed, last: bool) -> Result<Outcome, SqlError> {
         self.begin_command();
-        self.log_start(statement);
+        self.note_start(statement);
         self.text = Arc::clone(&statement.text);
         self.beside_others = self.reads_yet(None);
         let alone = last
@@ -301,6 +305,9 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let values = self.values_again.clone();
         let values = values.unwrap_or_else(|| shared.values());
+        if values.logs_lock_waits {
+            txn.observe_waits(LockLog::of(&shared));
+        }
         let source_at = self.source_at;
         let tx = self.transaction();
         if tx.statements == 0 && !tx.block {

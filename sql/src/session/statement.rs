@@ -16,7 +16,7 @@ use crate::exec::{self, ExplainOptions};
 use crate::parse::statement::{
     DatabaseCommand, DiscardWhat, Execute, Explain, LockTable, Name, Prepare, Set, SetValue,
 };
-use crate::parse::{Parsed, Statement};
+use crate::parse::{Parsed, Statement, normal};
 use crate::place;
 use crate::types::{Datum, Oid, PgType};
 
@@ -183,6 +183,9 @@ impl Session {
                 SqlState::DUPLICATE_OBJECT,
                 "role \"postgres\" already exists",
             )),
+            Statement::CreateStatementsExtension { if_not_exists } => {
+                self.create_statements_extension(*if_not_exists)
+            }
             Statement::KeepFirstRole => done("ALTER ROLE"),
             Statement::Checkpoint => done("CHECKPOINT"),
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
@@ -295,6 +298,7 @@ impl Session {
         }
         let parsed = Arc::new(Parsed {
             text: Arc::from(prepare.text.as_str()),
+            fingerprint: normal::fingerprint_of_text(&prepare.text)?,
             statement: prepare.statement.clone(),
             as_of: None,
             offset: 0,

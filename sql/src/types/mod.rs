@@ -36,6 +36,8 @@ mod regclass;
 pub mod registry;
 pub(crate) mod search;
 pub mod sort_key;
+pub mod statistics;
+pub mod stored;
 #[cfg(test)]
 pub(crate) mod testing;
 mod text;

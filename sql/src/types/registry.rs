@@ -4,12 +4,15 @@
 use std::time::Duration;
 
 use arrow::array::ArrayRef;
+use pontoon_kv::StoredBytes;
 use serde::{Deserialize, Serialize};
 
 use super::advisory::AdvisoryCall;
 use super::backend::{Backend, Signal};
 use super::datum::Datum;
 use super::oid::{OWN_BLANKS, Oid, PgType};
+use super::statistics::{StatementFilter, StatementStatistics};
+use super::stored::Stored;
 use crate::error::SqlError;
 
 /// PostgreSQL's `typcategory`.
@@ -102,6 +105,18 @@ pub trait EvalContext: Send + Sync {
     /// The sessions of all nodes.
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         Ok(Vec::new())
+    }
+    /// The statistics of statements, summed over all nodes.
+    fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
+        Ok(Vec::new())
+    }
+    /// Discards statistics of statements on all nodes.
+    fn reset_statistics(&self, _of: StatementFilter) -> Result<(), SqlError> {
+        Err(SqlError::unsupported("pg_stat_statements_reset here"))
+    }
+    /// The room that something takes in one replica.
+    fn stored_bytes(&self, _of: Stored) -> Result<StoredBytes, SqlError> {
+        Ok(StoredBytes::default())
     }
     /// Signals a session and waits up to `patience` for its end; false if there is none, or it stays.
     fn signal(

@@ -68,6 +68,7 @@ impl PostgresCluster {
                 "lc_messages=C",
             ])
             .args(["-c", "max_prepared_transactions=4"])
+            .args(["-c", "shared_preload_libraries=pg_stat_statements"])
             .stdin(Stdio::null())
             .stdout(output)
             .stderr(errors)

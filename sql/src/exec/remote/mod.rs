@@ -43,7 +43,7 @@ pub use fetch::{Away, Placed, gather, in_order, is_lost};
 pub use inlet::inlet;
 pub use part::{Inlet, Part};
 pub use serve::{Cursors, Number};
-pub(crate) use sessions::{BackendsOf, LocalSessions, SessionsOf};
+pub(crate) use sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 pub use shuffle::shuffle;
 pub use spread::{Placement, Spread};
 pub use work::{Half, Top};

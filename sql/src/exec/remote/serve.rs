@@ -23,7 +23,7 @@ use crate::threads::LongThreads;
 
 use super::part::Part;
 use super::produce::{Piece, Progress, produce};
-use super::sessions::{BackendsOf, LocalSessions, SessionsOf};
+use super::sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 use super::wire::{Page, Reply, decode, encode};
 
 /// Parts that a node runs for others at one time; more are refused, and run where they came from.
@@ -57,6 +57,8 @@ pub(super) enum Question {
     Sessions(SessionsOf),
     /// For what sessions do, or to signal one.
     Backends(BackendsOf),
+    /// For the statistics of statements, or to discard them.
+    Statistics(StatisticsOf),
 }
 
 /// Names a part that is run, among all nodes.
@@ -146,6 +148,7 @@ impl Cursors {
             },
             Question::Sessions(asked) => Reply::Sessions(sessions.count(asked)),
             Question::Backends(asked) => Reply::Backends(sessions.backends(asked)),
+            Question::Statistics(asked) => Reply::Statistics(sessions.statistics(asked)),
             Question::Next(number) => self.next(number, 0).await,
             Question::Take(number, partition) => self.next(number, partition).await,
             Question::Close(number) => {

@@ -8,6 +8,7 @@ use super::serve::Question;
 use super::wire::{Reply, decode, encode};
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
+use crate::types::statistics::{StatementFilter, StatementStatistics};
 
 /// The sessions of the node that is asked. The session layer above this one has them.
 pub(crate) trait LocalSessions: Sync {
@@ -15,6 +16,30 @@ pub(crate) trait LocalSessions: Sync {
     fn count(&self, asked: SessionsOf) -> usize;
     /// The sessions of clients that are asked for; signals them if asked.
     fn backends(&self, asked: BackendsOf) -> Vec<Backend>;
+    /// The statistics of the node's statements; none after a reset.
+    fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics>;
+}
+
+/// Asks for the statistics of a node's statements.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StatisticsOf {
+    /// The node discards these instead.
+    pub(crate) reset: Option<StatementFilter>,
+}
+
+impl StatisticsOf {
+    /// The answer of a node, if it gives one.
+    pub(crate) async fn ask(
+        self,
+        fellows: &Fellows,
+        node: NodeId,
+    ) -> Option<Vec<StatementStatistics>> {
+        let question = encode(&Question::Statistics(self)).ok()?;
+        match decode(&fellows.others.ask(node, question).await.ok()?) {
+            Ok(Reply::Statistics(statistics)) => Some(statistics),
+            _ => None,
+        }
+    }
 }
 
 /// Asks for the sessions of a node.

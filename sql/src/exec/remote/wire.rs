@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Fields, Severity, SqlError, SqlState};
 use crate::exec::error::from_arrow;
 use crate::types::backend::Backend;
+use crate::types::statistics::StatementStatistics;
 
 /// A reply.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub(super) enum Reply {
     Sessions(usize),
     /// The sessions that were asked for.
     Backends(Vec<Backend>),
+    /// The statistics of statements.
+    Statistics(Vec<StatementStatistics>),
 }
 
 /// What became of a part whose rows were shuffled.

@@ -12,6 +12,7 @@ use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::regclass;
 use crate::types::registry::EvalContext;
+use crate::types::statistics::StatementFilter;
 
 macro_rules! described {
     ($($body:ident $name:literal;)*) => {$(
@@ -107,6 +108,17 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         Duration::from_millis(patience_ms),
     )
     .map(Datum::Bool)
+}
+
+/// The arguments are a role, a database and a statement; one that is 0 or missing chooses any.
+fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    const POSTGRES_ROLE: Oid = Oid(10);
+    let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
+    if oid(0).is_none_or(|role| role == POSTGRES_ROLE) {
+        let (database, id) = (oid(1), a.datum(2).as_i64().filter(|id| *id != 0));
+        cx.reset_statistics(StatementFilter { database, id })?;
+    }
+    Ok(Datum::void())
 }
 
 fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -214,6 +226,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_current_xact_id_if_assigned", xact_id_assigned),
     ("pg_cancel_backend", cancel),
     ("pg_terminate_backend", terminate),
+    ("pg_stat_statements_reset", reset_statistics),
     ("pg_notify", notify),
     ("pg_blocking_pids", blocking_pids),
     ("current_query", current_query),

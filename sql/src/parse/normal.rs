@@ -1,0 +1,141 @@
+//! A statement without its constants, as `pg_stat_statements` counts and shows it.
+//!
+//! It works on tokens, where PostgreSQL works on the analyzed tree: two tables of one name count as one, two
+//! spellings of one table as two, and NULL, TRUE and FALSE are no constants.
+
+use std::fmt::Write;
+
+use sqlparser::tokenizer::Token;
+
+use super::lexer::{Lexed, lex, lex_beginning};
+use crate::error::SqlError;
+
+/// Bytes of a statement that [`text`] looks at.
+const TEXT_BYTES_MAX: usize = 8 << 10;
+
+/// Words after which a minus is a sign.
+const BEFORE_VALUES: [&str; 9] = [
+    "select", "where", "and", "or", "between", "when", "then", "else", "to",
+];
+
+/// A token, or a constant with its sign.
+struct Piece<'t> {
+    start: usize,
+    end: usize,
+    /// `None` for a constant.
+    token: Option<&'t Token>,
+}
+
+fn is_constant(token: &Token) -> bool {
+    matches!(
+        token,
+        Token::Number(..)
+            | Token::SingleQuotedString(_)
+            | Token::NationalStringLiteral(_)
+            | Token::SingleQuotedByteStringLiteral(_)
+            | Token::HexStringLiteral(_)
+    )
+}
+
+fn ends_a_value(token: &Token) -> bool {
+    match token {
+        Token::Word(word) => word.quote_style.is_some() || !BEFORE_VALUES.contains(&&*word.value),
+        Token::RParen | Token::RBracket | Token::Placeholder(_) => true,
+        other => is_constant(other),
+    }
+}
+
+fn pieces(tokens: &[Lexed]) -> impl Iterator<Item = Piece<'_>> {
+    let (mut tokens, mut previous) = (tokens.iter().peekable(), None);
+    std::iter::from_fn(move || {
+        let first = tokens.next()?;
+        let is_sign =
+            matches!(first.token.token, Token::Minus) && !previous.is_some_and(ends_a_value);
+        let number =
+            tokens.next_if(|next| is_sign && matches!(next.token.token, Token::Number(..)));
+        let last = number.unwrap_or(first);
+        previous = Some(&last.token.token);
+        Some(Piece {
+            start: first.start,
+            end: last.end,
+            token: previous.filter(|token| !is_constant(token)),
+        })
+    })
+}
+
+/// A hash of the tokens of a statement in `sql` (FNV-1a, which is the same on all nodes and releases).
+pub(super) fn fingerprint(sql: &str, tokens: &[Lexed]) -> i64 {
+    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x100_0000_01b3;
+    let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(PRIME);
+    let hash = pieces(tokens).fold(OFFSET, |hash, piece| {
+        let text = match piece.token {
+            None => "",
+            Some(Token::Word(word)) => &word.value,
+            Some(_) => sql.get(piece.start..piece.end).unwrap_or_default(),
+        };
+        add(text.bytes().fold(hash, add), 0)
+    });
+    hash.cast_signed()
+}
+
+/// [`super::Parsed::fingerprint`] of one statement.
+pub(crate) fn fingerprint_of_text(sql: &str) -> Result<i64, SqlError> {
+    Ok(fingerprint(sql, &lex(sql)?))
+}
+
+/// A statement with `$n` for each constant, numbered after its own parameters. A long one is cut off.
+pub(crate) fn text(sql: &str) -> String {
+    let shown = sql
+        .get(..sql.floor_char_boundary(TEXT_BYTES_MAX))
+        .unwrap_or_default();
+    let tokens = lex_beginning(shown);
+    let parameters = tokens.iter().filter_map(|lexed| match &lexed.token.token {
+        Token::Placeholder(name) => name.strip_prefix('$')?.parse::<u32>().ok(),
+        _ => None,
+    });
+    let mut number = u64::from(parameters.max().unwrap_or(0));
+    let (mut normal, mut copied) = (String::new(), 0);
+    for piece in pieces(&tokens) {
+        let upto = piece.token.map_or(piece.start, |_| piece.end);
+        normal.push_str(shown.get(copied..upto).unwrap_or_default());
+        if piece.token.is_none() {
+            number += 1;
+            // Writing to a string cannot fail.
+            let _ = write!(normal, "${number}");
+        }
+        copied = piece.end;
+    }
+    if shown.len() < sql.len() {
+        normal.push_str(" ...");
+    }
+    normal
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constants_case_and_spacing_do_not_count() {
+        let of = |sql| fingerprint_of_text(sql).unwrap();
+        let first = of("UPDATE t SET a = a + 1 WHERE b = 'x'");
+        assert_eq!(
+            first,
+            of("update \"t\"\n set a=a + -2.5 /* c */ where b = $$y$$")
+        );
+        assert_ne!(first, of("UPDATE t SET a = a - 1 WHERE b = 'x'"));
+        assert_ne!(first, of("UPDATE \"T\" SET a = a + 1 WHERE b = 'x'"));
+        assert_ne!(of("SELECT a, bc"), of("SELECT ab, c"));
+    }
+
+    #[test]
+    fn a_text_shows_no_constant_also_where_it_is_cut() {
+        assert_eq!(
+            text("SELECT -1, a-2, $2, E'\\n'"),
+            "SELECT $3, a-$4, $2, $5"
+        );
+        let long = format!("SELECT 1, '{}'", "é".repeat(TEXT_BYTES_MAX));
+        assert_eq!(text(&long), "SELECT $1, ...");
+    }
+}

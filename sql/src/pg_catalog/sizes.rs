@@ -1,0 +1,152 @@
+//! `pg_relation_size` and its family, and `pontoon_internal.sizes`.
+//!
+//! A size is that of one replica and includes history, as PostgreSQL's includes dead rows. The rows of a
+//! table lie in its primary key, which therefore has no size of its own.
+
+use pontoon_kv::StoredBytes;
+
+use super::row::*;
+use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, RelationKind, TableDesc};
+use crate::catalog::temporary::TEMPORARY;
+use crate::error::{SqlError, SqlState};
+use crate::table::key::PRIMARY;
+use crate::types::registry::EvalContext;
+use crate::types::stored::Stored;
+use crate::types::{Datum, Oid};
+
+/// In the form of `columns.tsv`.
+pub(super) const COLUMNS: &str = "c sizes 15006 v\tkind:text schema_name:name table_name:name \
+index_name:name row_bytes:int8 history_bytes:int8";
+
+const TABLESPACES: [(Oid, &str, Stored); 2] = [
+    (Oid(1663), "pg_default", Stored::Tables),
+    (Oid(1664), "pg_global", Stored::Catalog),
+];
+
+fn secondary(table: &TableDesc) -> impl Iterator<Item = &IndexDesc> {
+    let indexes = table.indexes.iter().map(AsRef::as_ref);
+    indexes.filter(|index| index.id != PRIMARY)
+}
+
+fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredBytes, SqlError> {
+    let storage = table.storage;
+    cx.stored_bytes(Stored::Index { storage, id })
+}
+
+/// What a size function counts of a table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Counted {
+    Own,
+    Indexes,
+    Both,
+    /// A fork that Pontoon does not have.
+    Nothing,
+}
+
+impl Counted {
+    /// What `pg_relation_size` counts of a fork.
+    pub(super) fn of_fork(fork: Option<&str>) -> Result<Self, SqlError> {
+        match fork {
+            None | Some("main") => Ok(Self::Own),
+            Some("fsm" | "vm" | "init") => Ok(Self::Nothing),
+            Some(_) => Err(
+                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
+                    .with_hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\"."),
+            ),
+        }
+    }
+}
+
+/// NULL for a relation that does not exist, and for a temporary one, which is not in the store.
+pub(super) fn relation_size(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    oid: Oid,
+    counted: Counted,
+) -> Result<Datum, SqlError> {
+    let (table, own, indexes) = match catalog.relation(oid) {
+        Some(relation) if relation.schema() == TEMPORARY => return Ok(NULL),
+        Some(Relation::Table(table)) => {
+            let indexes = secondary(&table).map(|index| index.id).collect();
+            (table, PRIMARY, indexes)
+        }
+        Some(Relation::Index(table, index)) if index.id != PRIMARY => (table, index.id, Vec::new()),
+        None if cx.catalog().relation_name(oid).is_none() => return Ok(NULL),
+        _ => return Ok(i8(0)),
+    };
+    let ids = match counted {
+        Counted::Own => vec![own],
+        Counted::Indexes => indexes,
+        Counted::Both => [vec![own], indexes].concat(),
+        Counted::Nothing => Vec::new(),
+    };
+    let sizes = ids
+        .into_iter()
+        .map(|id| Ok(measure(cx, &table, id)?.total()));
+    sizes.sum::<Result<u64, SqlError>>().map(number)
+}
+
+/// Of a database by its name or its number.
+pub(super) fn database_size(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    (name, oid): (Option<&str>, Oid),
+) -> Result<Datum, SqlError> {
+    let oid = match name {
+        Some(name) => catalog.databases.named(name)?.oid,
+        None if catalog.databases.0.contains_key(&oid) => oid,
+        None => return Ok(NULL),
+    };
+    Ok(number(cx.stored_bytes(Stored::Database(oid))?.total()))
+}
+
+/// Of a tablespace by its name or its number.
+pub(super) fn tablespace_size(
+    cx: &dyn EvalContext,
+    (name, oid): (Option<&str>, Oid),
+) -> Result<Datum, SqlError> {
+    let mut known = TABLESPACES.into_iter();
+    match (known.find(|of| of.0 == oid || Some(of.1) == name), name) {
+        (Some((.., stored)), _) => Ok(number(cx.stored_bytes(stored)?.total())),
+        (None, None) => Ok(NULL),
+        (None, Some(name)) => Err(SqlError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("tablespace \"{name}\" does not exist"),
+        )),
+    }
+}
+
+/// A row for each table and index of the database, and one for all that was dropped.
+pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
+    let row = |kind: &str, table: Option<&TableDesc>, index: Option<&str>, bytes: StoredBytes| {
+        vec![
+            t(kind),
+            t_or_null(table.map(|table| table.schema_name.as_str())),
+            t_or_null(table.map(|table| table.name.as_str())),
+            t_or_null(index),
+            number(bytes.rows),
+            number(bytes.history),
+        ]
+    };
+    let mut rows = Vec::new();
+    let tables = catalog.tables.values().map(AsRef::as_ref);
+    for table in tables.filter(|of| of.kind == RelationKind::Table && of.schema != TEMPORARY) {
+        rows.push(row(
+            "table",
+            Some(table),
+            None,
+            measure(cx, table, PRIMARY)?,
+        ));
+        for index in secondary(table) {
+            let bytes = measure(cx, table, index.id)?;
+            rows.push(row("index", Some(table), Some(&index.name), bytes));
+        }
+    }
+    rows.push(row(
+        "dropped",
+        None,
+        None,
+        cx.stored_bytes(Stored::Dropped)?,
+    ));
+    Ok(rows)
+}

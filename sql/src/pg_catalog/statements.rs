@@ -1,0 +1,43 @@
+//! pg_stat_statements, with the columns of that extension's version 1.10. What is not counted is NULL.
+
+use super::row::*;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::error::SqlError;
+use crate::types::Datum;
+use crate::types::registry::EvalContext;
+use crate::types::statistics::StatementStatistics;
+
+/// In the form of `columns.tsv`.
+pub(super) const COLUMNS: &str = "p pg_stat_statements 15007 v\t\
+userid:oid dbid:oid toplevel:bool queryid:int8 query:text plans:int8 total_plan_time:float8 \
+min_plan_time:float8 max_plan_time:float8 mean_plan_time:float8 stddev_plan_time:float8 calls:int8 \
+total_exec_time:float8 min_exec_time:float8 max_exec_time:float8 mean_exec_time:float8 \
+stddev_exec_time:float8 rows:int8 shared_blks_hit:int8 shared_blks_read:int8 shared_blks_dirtied:int8 \
+shared_blks_written:int8 local_blks_hit:int8 local_blks_read:int8 local_blks_dirtied:int8 \
+local_blks_written:int8 temp_blks_read:int8 temp_blks_written:int8 blk_read_time:float8 \
+blk_write_time:float8 temp_blk_read_time:float8 temp_blk_write_time:float8 wal_records:int8 wal_fpi:int8 \
+wal_bytes:numeric jit_functions:int8 jit_generation_time:float8 jit_inlining_count:int8 \
+jit_inlining_time:float8 jit_optimization_count:int8 jit_optimization_time:float8 \
+jit_emission_count:int8 jit_emission_time:float8";
+
+pub(super) fn pg_stat_statements(
+    _: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let row = |statement: StatementStatistics| {
+        let times = statement.times;
+        let mut row = vec![n(10), o(statement.database), b(true), i8(statement.id)];
+        // As in PostgreSQL while `pg_stat_statements.track_planning` is off.
+        row.extend([t(statement.query), i8(0)]);
+        row.extend([0.0; 5].map(Datum::Float8));
+        row.push(number(times.calls));
+        let (mean, deviation) = (times.mean_ms(), times.deviation_ms());
+        row.extend(
+            [times.total_ms, times.min_ms, times.max_ms, mean, deviation].map(Datum::Float8),
+        );
+        row.push(number(statement.rows));
+        row.resize(COLUMNS.matches(':').count(), NULL);
+        row
+    };
+    Ok(cx.statement_statistics()?.into_iter().map(row).collect())
+}

@@ -1,0 +1,67 @@
+//! `log_lock_waits`: a line when a wait for a lock has lasted `deadlock_timeout`, and one when it is granted.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use pontoon_kv::{LongWait, WaitObserver, keys};
+
+use super::activity::STATEMENT_LOG;
+use super::advisory::named;
+use super::eval::Shared;
+use crate::pg_catalog::lock_mode;
+
+/// Logs the waits of one session. It does not keep the session alive, which owns its advisory locks.
+pub(super) struct LockLog(Weak<Shared>);
+
+impl LockLog {
+    pub(super) fn of(shared: &Arc<Shared>) -> Arc<dyn WaitObserver> {
+        Arc::new(Self(Arc::downgrade(shared)))
+    }
+}
+
+impl WaitObserver for LockLog {
+    fn threshold(&self) -> Option<Duration> {
+        let values = self.0.upgrade()?.values();
+        let timeout = Duration::from_millis(values.deadlock_timeout_ms);
+        values.logs_lock_waits.then_some(timeout)
+    }
+
+    fn report(&self, wait: LongWait<'_>) {
+        let Some(shared) = self.0.upgrade() else {
+            return;
+        };
+        let (pid, ms) = (shared.pid, wait.waited.as_secs_f64() * 1e3);
+        let (mode, object) = (
+            lock_mode(wait.key, wait.strength),
+            object(&shared, wait.key),
+        );
+        let Some(blockers) = wait.blockers else {
+            tracing::info!(target: STATEMENT_LOG, "process {pid} acquired {mode} on {object} after {ms:.3} ms");
+            return;
+        };
+        let pids: Vec<String> = blockers.iter().map(|of| of.session.to_string()).collect();
+        let blocked = match pids.is_empty() {
+            true => String::new(),
+            false => format!(", blocked by process {}", pids.join(", ")),
+        };
+        let text = shared.activity.lock().query.clone();
+        tracing::info!(
+            target: STATEMENT_LOG,
+            "process {pid} still waiting for {mode} on {object} after {ms:.3} ms{blocked}  statement: {text:?}"
+        );
+    }
+}
+
+/// What a key is the lock of, in words.
+fn object(shared: &Shared, key: &[u8]) -> String {
+    if let Some((lock, database)) = named(key) {
+        let (class, object, numbers) = (lock.class, lock.object, lock.numbers);
+        return format!("advisory lock [{},{class},{object},{numbers}]", database.0);
+    }
+    let catalog = shared.catalog.latest();
+    let mut tables = catalog.tables.values();
+    match tables.find(|table| keys::table_span(table.storage).contains(key)) {
+        Some(table) => format!("a row of relation {:?}", table.name),
+        None => "the catalog".to_owned(),
+    }
+}

@@ -1,0 +1,51 @@
+//! Measures tables, indexes and databases in the store.
+
+use pontoon_kv::{Span, StoredBytes, keys};
+
+use super::engine::Engine;
+use crate::catalog::desc::RelationKind;
+use crate::error::SqlError;
+use crate::table::key::PRIMARY;
+use crate::types::stored::Stored;
+
+impl Engine {
+    /// The room that something takes now, whatever the transaction that asks may see of it.
+    pub(super) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
+        let mut sum = StoredBytes::default();
+        for span in self.spans_of(of).await? {
+            sum += self.db.node().stored_bytes(span).await?;
+        }
+        Ok(sum)
+    }
+
+    async fn spans_of(&self, of: Stored) -> Result<Vec<Span>, SqlError> {
+        let tables = Span::prefix(&[keys::TABLE]);
+        Ok(match of {
+            Stored::Index { storage, id } => vec![keys::index_span(storage, id)],
+            Stored::Database(database) => {
+                let txn = self.begin_reading().await?;
+                let catalog = self.catalogs.of(database).load(&txn).await?;
+                let tables = catalog
+                    .tables
+                    .values()
+                    .filter(|of| of.kind == RelationKind::Table);
+                let spans = tables.flat_map(|table| {
+                    let ids = table
+                        .indexes
+                        .iter()
+                        .map(|index| index.id)
+                        .filter(|id| *id != PRIMARY);
+                    ids.chain([PRIMARY])
+                        .map(|id| keys::index_span(table.storage, id))
+                });
+                spans.collect()
+            }
+            Stored::Dropped => self.dropped_spans().await?,
+            Stored::Tables => vec![tables],
+            Stored::Catalog => vec![Span {
+                start: keys::user_span().start,
+                end: tables.start,
+            }],
+        })
+    }
+}

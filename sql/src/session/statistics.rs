@@ -1,0 +1,200 @@
+//! [`Statistics`]: the statements that a node has run, for `pg_stat_statements`. They are in memory only.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use datafusion::common::HashMap;
+use parking_lot::Mutex;
+
+use super::api::Outcome;
+use super::state::Session;
+use super::statement::done;
+use crate::error::{Severity, SqlError, SqlState};
+use crate::parse::{Parsed, Statement, normal};
+use crate::types::Oid;
+use crate::types::statistics::{Durations, StatementFilter, StatementStatistics};
+
+/// Parts of the table, each with a lock of its own.
+const SHARDS: usize = 16;
+/// Statements in a shard: about 5,000 on a node, as in PostgreSQL.
+const SHARD_ENTRIES_MAX: usize = 320;
+/// A full shard gives up so many of its least used statements.
+const EVICTED: usize = 32;
+
+struct Entry {
+    statistics: StatementStatistics,
+    /// Its calls, which count for less with each eviction.
+    usage: f64,
+}
+
+/// A statement, by its database and its fingerprint.
+type Key = (Oid, i64);
+
+/// The statements of a node.
+#[derive(Default)]
+pub(super) struct Statistics {
+    shards: [Mutex<HashMap<Key, Entry>>; SHARDS],
+}
+
+impl Statistics {
+    fn shard(&self, (_, id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
+        // The low bits of an FNV hash are its worst.
+        self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
+    }
+
+    fn count(&self, key: Key, text: &str, duration: Duration, rows: u64) {
+        let Some(shard) = self.shard(key) else { return };
+        let times = Durations::of(duration.as_secs_f64() * 1e3);
+        let mut entries = shard.lock();
+        if let Some(entry) = entries.get_mut(&key) {
+            entry.statistics.times.add(times);
+            entry.statistics.rows += rows;
+            entry.usage += 1.0;
+            return;
+        }
+        if entries.len() >= SHARD_ENTRIES_MAX {
+            evict(&mut entries);
+        }
+        let statistics = StatementStatistics {
+            database: key.0,
+            id: key.1,
+            query: normal::text(text),
+            rows,
+            times,
+        };
+        entries.insert(
+            key,
+            Entry {
+                statistics,
+                usage: 1.0,
+            },
+        );
+    }
+
+    fn count_more(&self, key: Key, duration: Duration, rows: u64) {
+        let Some(shard) = self.shard(key) else { return };
+        if let Some(Entry { statistics, .. }) = shard.lock().get_mut(&key) {
+            statistics.times.total_ms += duration.as_secs_f64() * 1e3;
+            statistics.rows += rows;
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<StatementStatistics> {
+        let mut all = Vec::new();
+        for shard in &self.shards {
+            all.extend(shard.lock().values().map(|entry| entry.statistics.clone()));
+        }
+        all
+    }
+
+    pub(super) fn reset(&self, of: StatementFilter) {
+        let is_chosen = |(database, id): Key| {
+            of.database.is_none_or(|of| of == database) && of.id.is_none_or(|of| of == id)
+        };
+        for shard in &self.shards {
+            shard.lock().retain(|key, _| !is_chosen(*key));
+        }
+    }
+}
+
+fn evict(entries: &mut HashMap<Key, Entry>) {
+    const DECAY: f64 = 0.99;
+    let mut usages = Vec::with_capacity(entries.len());
+    for (key, entry) in entries.iter_mut() {
+        entry.usage *= DECAY;
+        usages.push((entry.usage, *key));
+    }
+    usages.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
+    for (_, key) in usages.iter().take(EVICTED) {
+        entries.remove(key);
+    }
+}
+
+/// The statistics of several nodes as one list.
+pub(super) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<StatementStatistics> {
+    let mut sums: BTreeMap<Key, StatementStatistics> = BTreeMap::new();
+    for one in all {
+        let entry = sums.entry((one.database, one.id)).and_modify(|sum| {
+            sum.times.add(one.times);
+            sum.rows += one.rows;
+        });
+        entry.or_insert(one);
+    }
+    sums.into_values().collect()
+}
+
+impl Session {
+    /// Notes which statement begins. As in PostgreSQL, EXECUTE counts as the statement that it runs.
+    pub(super) fn start_counting(&mut self, parsed: &Parsed) {
+        let counted = match &parsed.statement {
+            Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
+            Statement::Execute(execute) => self.statements.get(&execute.name).map(|of| &*of.parsed),
+            _ => Some(parsed),
+        };
+        self.counted = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
+    }
+
+    /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
+    pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
+        if let (Some((id, text)), Some(rows)) = (self.counted.take(), rows) {
+            let key = (self.shared.catalog.database, id);
+            self.shared
+                .engine
+                .statistics
+                .count(key, &text, duration, rows);
+        }
+    }
+
+    /// The fingerprint of the statement that runs, for [`Self::count_more`].
+    pub fn fingerprint(&self) -> Option<i64> {
+        self.counted.as_ref().map(|(id, _)| *id)
+    }
+
+    /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.
+    pub fn count_more(&self, fingerprint: i64, duration: Duration, rows: u64) {
+        let key = (self.shared.catalog.database, fingerprint);
+        self.shared
+            .engine
+            .statistics
+            .count_more(key, duration, rows);
+    }
+
+    /// Answers as PostgreSQL does where the extension is installed.
+    pub(super) fn create_statements_extension(
+        &self,
+        if_not_exists: bool,
+    ) -> Result<Outcome, SqlError> {
+        let (state, message) = (
+            SqlState::DUPLICATE_OBJECT,
+            "extension \"pg_stat_statements\" already exists",
+        );
+        if !if_not_exists {
+            return Err(SqlError::new(state, message));
+        }
+        let skipping = format!("{message}, skipping");
+        self.shared
+            .notice(SqlError::notice(Severity::Notice, state, skipping));
+        done("CREATE EXTENSION")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_statements_is_bounded_and_keeps_a_frequent_one() {
+        let statistics = Statistics::default();
+        let count = |id| statistics.count((Oid(5), id), "SELECT 1", Duration::ZERO, 1);
+        for id in 1..50_000_i64 {
+            count(id << 32);
+            if id % 1_000 == 0 {
+                count(0);
+            }
+        }
+        let all = statistics.all();
+        assert!((4_500..=SHARDS * SHARD_ENTRIES_MAX).contains(&all.len()));
+        assert_eq!(all.iter().find(|of| of.id == 0).unwrap().times.calls, 49);
+    }
+}
