@@ -10,6 +10,8 @@ mod batches;
 mod clock;
 #[path = "cluster/databases.rs"]
 mod databases;
+#[path = "cluster/days/mod.rs"]
+mod days;
 #[path = "cluster/faults.rs"]
 mod faults;
 #[path = "cluster/growth.rs"]

@@ -1,12 +1,9 @@
 //! Data directories that must be refused, and a disk that fills up under a running node.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::fs;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::PontoonNode;
+use pontoon_sqllogictest::server::{PontoonNode, SmallDisk};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 #[test]
@@ -71,41 +68,6 @@ fn a_directory_of_somebody_else_is_refused_and_left_alone() {
     assert_eq!(code, Some(1), "{output}");
 }
 
-/// A small file system in memory, gone with its handle; `None` where we may not mount.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(at: &Path, megabytes: u32) -> Option<Self> {
-        fs::create_dir_all(at).unwrap();
-        let size = format!("size={megabytes}m");
-        let status = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
-            .arg(at)
-            .output();
-        status
-            .is_ok_and(|output| output.status.success())
-            .then(|| Self(at.to_owned()))
-    }
-
-    /// Writes until nothing fits any more.
-    fn fill(&self) -> PathBuf {
-        let path = self.0.join("ballast");
-        let mut file = File::create(&path).unwrap();
-        for size in [1 << 20, 1 << 12, 1] {
-            let block = vec![b'x'; size];
-            while file.write_all(&block).is_ok() {}
-        }
-        path
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazy: the node may still hold files when a test fails.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
-
 /// How long the disk stays full.
 const FULL_FOR: Duration = Duration::from_secs(20);
 /// The node notices within this time that the disk is full, or has room again.
@@ -161,7 +123,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
         println!("left out: mounting a small file system needs root");
         return;
     };
-    let mut node = PontoonNode::start_in(&disk.0.join("data")).unwrap();
+    let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client
         .query("CREATE TABLE t (id int PRIMARY KEY, v text)")
@@ -169,7 +131,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     client.query("INSERT INTO t VALUES (0, 'before')").unwrap();
 
     // Somebody else takes every byte.
-    let ballast = disk.fill();
+    disk.fill().unwrap();
     let mut rows = insert_until_full(&mut client, 1);
     wait_until_all_writes_are_refused(&node);
     let full_since = Instant::now();
@@ -190,7 +152,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let health = node.admin_page("/health?scope=write").unwrap();
     assert!(health.starts_with("writes are refused"), "{health}");
 
-    fs::remove_file(ballast).unwrap();
+    disk.free().unwrap();
     let room_since = Instant::now();
     let insert = format!("INSERT INTO t VALUES ({rows}, 'after')");
     while let Err(error) = client.query(&insert) {
@@ -216,7 +178,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     assert_eq!(count(&mut client), rows);
     node.kill9().unwrap();
     // And somebody else the reserve, while the node is down.
-    disk.fill();
+    disk.fill().unwrap();
     node.start_again().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     assert_eq!(count(&mut client), rows, "after a restart on a full disk");
@@ -273,7 +235,7 @@ fn a_dropped_table_gives_a_full_disk_its_room_back() {
         println!("left out: mounting a small file system needs root");
         return;
     };
-    let mut node = PontoonNode::start_in(&disk.0.join("data")).unwrap();
+    let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     let create = "CREATE TABLE t (id int PRIMARY KEY, v text)";
     let noise = "CREATE TABLE noise AS SELECT i / 32 AS n, string_agg(md5(i::text), '') AS v

@@ -1,8 +1,9 @@
 //! Bad days on real processes: what the operator reads, and the way out. With `--nocapture` each test
 //! prints what was said and how long it took.
 
+use std::fs::File;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary};
@@ -43,12 +44,17 @@ fn refusal(data_dir: &Path, flags: &[&str]) -> String {
     said
 }
 
-/// No line is an error or shows the program's insides, and no warning is repeated.
+/// No line is an error or shows the program's insides.
+pub(super) fn assert_no_insides(log: &str) {
+    for word in ["ERROR", "Id(", "Some(", "docs.rs", "b\""] {
+        assert_eq!(log.lines().find(|line| line.contains(word)), None);
+    }
+}
+
+/// [`assert_no_insides`], and no warning is repeated.
 fn assert_plain(log: &str) {
     println!("{log}");
-    for word in ["ERROR", "Id(", "Some(", "docs.rs", "b\""] {
-        assert!(!log.contains(word), "{word} in {log}");
-    }
+    assert_no_insides(log);
     let warnings = log.lines().filter_map(|line| line.split_once("WARN"));
     let mut warnings: Vec<&str> = warnings.map(|(_, text)| text).collect();
     warnings.sort_unstable();
@@ -164,8 +170,30 @@ fn a_table_whose_only_replica_is_silent_is_named() {
             .client(0)
             .query("INSERT INTO audit VALUES (1) ON CONFLICT DO NOTHING")
     });
+    let watched = cluster.folder.path().join("watch.err");
+    let mut watch = Command::new(pontoon_binary());
+    watch.args([
+        "watch",
+        "nodes",
+        "--insecure",
+        "--host",
+        &cluster.nodes[0].rpc_address(),
+    ]);
+    let watch = watch
+        .stdout(Stdio::null())
+        .stderr(File::create(&watched).unwrap());
+    let mut watch = watch.spawn().unwrap();
     cluster.nodes[2].kill9().unwrap();
-    status_says(&cluster.nodes[0], "so rows of audit are unavailable");
+    let sentence = "so rows of audit are unavailable";
+    let said = status_says(&cluster.nodes[0], sentence);
+    // The range before it ends at the table's name.
+    assert!(
+        said.contains(" audit ") && said.matches("audit").count() > 1,
+        "{said}"
+    );
+    wait_for(sentence, || std::fs::read_to_string(&watched).unwrap());
+    watch.kill().unwrap();
+    watch.wait().unwrap();
 }
 
 #[test]

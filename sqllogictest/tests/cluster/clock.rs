@@ -25,17 +25,23 @@ impl Clock {
     }
 }
 
-/// Three nodes, each with a clock of its own.
-pub(super) fn start_cluster() -> (Cluster, Vec<Clock>) {
-    let folder = tempfile::tempdir().unwrap();
-    let source = folder.path().join("clock.c");
+/// Compiles the library into a folder, and returns its path.
+pub(super) fn compile(folder: &Path) -> String {
+    let source = folder.join("clock.c");
     fs::write(&source, SOURCE).unwrap();
-    let library = folder.path().join("clock.so");
+    let library = folder.join("clock.so");
     let library = library.to_str().unwrap();
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O1", "-o", library]);
     compiler.arg(source);
     assert!(compiler.status().unwrap().success());
+    library.to_owned()
+}
+
+/// Three nodes, each with a clock of its own.
+pub(super) fn start_cluster() -> (Cluster, Vec<Clock>) {
+    let folder = tempfile::tempdir().unwrap();
+    let library = &compile(folder.path());
     let (mut nodes, mut clocks) = (Vec::<PontoonNode>::new(), Vec::new());
     for number in 1..=3 {
         let path = folder.path().join(format!("n{number}"));
@@ -49,7 +55,8 @@ pub(super) fn start_cluster() -> (Cluster, Vec<Clock>) {
     (Cluster { nodes, folder }, clocks)
 }
 
-fn make(path: &Path, library: &str) -> (Clock, Home) {
+/// A clock that is kept in the file `path`, and how to run a process with it.
+pub(super) fn make(path: &Path, library: &str) -> (Clock, Home) {
     fs::write(path, 0_i64.to_ne_bytes()).unwrap();
     let ahead = File::options().write(true).open(path).unwrap();
     let wrapper = vec![

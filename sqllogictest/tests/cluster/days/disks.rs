@@ -1,0 +1,101 @@
+//! Disks of a cluster that its own rows fill, and the ways out.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
+
+use super::site::{Machine, Site};
+use crate::{PATIENCE, retry, wait_for};
+
+/// Batches that are inserted after a way out: 20 MB.
+const BATCHES_AFTER: u32 = 20;
+
+fn create_table(machine: &Machine) {
+    let tables = "CREATE TABLE IF NOT EXISTS noise AS SELECT i / 3200 AS n, string_agg(md5(i::text), '') AS v \
+                  FROM generate_series(0, 31999) i GROUP BY 1; \
+                  CREATE TABLE IF NOT EXISTS big (id int PRIMARY KEY, v text)";
+    retry(|| machine.client().query(tables));
+}
+
+/// Inserts 1 MB that does not compress; returns a refusal for want of room.
+fn insert(client: &mut Client, batch: u32) -> Option<ServerError> {
+    let insert =
+        format!("INSERT INTO big SELECT {batch} * 100 + n, v FROM noise ON CONFLICT DO NOTHING");
+    retry(|| match client.query(&insert) {
+        Err(WireError::Server(error)) if error.code == "53100" => Ok(Some(*error)),
+        other => other.map(|_| None),
+    })
+}
+
+/// Inserts until five seconds have passed in refusals, and returns the last one.
+pub(super) fn fill_with_rows(machine: &Machine) -> ServerError {
+    create_table(machine);
+    let (mut client, mut batch, mut refusals) = (machine.client(), 0, 0);
+    loop {
+        match insert(&mut client, batch) {
+            None => (batch, refusals) = (batch + 1, 0),
+            Some(refusal) if refusals == 100 => {
+                println!("    {batch} MB fit: {refusal}");
+                return refusal;
+            }
+            Some(_) => {
+                refusals += 1;
+                thread::sleep(Duration::from_millis(50));
+            }
+        }
+        assert!(batch < 1_000, "the disks do not fill up");
+    }
+}
+
+/// Waits for room until further rows are in.
+fn insert_more(machine: &Machine, since: Instant) {
+    let mut client = machine.client();
+    for batch in 10_000..10_000 + BATCHES_AFTER {
+        while let Some(refusal) = insert(&mut client, batch) {
+            assert!(since.elapsed() < PATIENCE, "batch {batch}: {refusal}");
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+    println!("    20 MB more are in after {:.1?}", since.elapsed());
+}
+
+pub(super) fn drop_and_insert_again(machine: &Machine) {
+    let since = Instant::now();
+    machine.client().query("DROP TABLE big").unwrap();
+    println!("    dropped in {:.1?}", since.elapsed());
+    create_table(machine);
+    insert_more(machine, since);
+    retry(|| machine.client().query("DROP TABLE IF EXISTS big"));
+}
+
+#[test]
+fn one_full_node_of_three_has_a_way_out_by_drop_and_by_a_fourth() {
+    let Some(mut site) = Site::start(&[2_000, 2_000, 400]) else {
+        return;
+    };
+    let refusal = fill_with_rows(&site.machines[0]);
+    assert!(
+        refusal.message.contains("data directory of n3"),
+        "{refusal}"
+    );
+    assert!(refusal.hint.unwrap().contains("add a node"));
+    for machine in &site.machines {
+        machine.wait_for_status("writes are refused: the disk of n3 is full\n");
+    }
+    drop_and_insert_again(&site.machines[0]);
+    site.wait_until_well();
+
+    fill_with_rows(&site.machines[1]);
+    let since = Instant::now();
+    site.add(2_000);
+    insert_more(&site.machines[1], since);
+    let held = "SELECT '[' || count(*) || ']' FROM pontoon_internal.replicas WHERE node_id = 3 AND range_id > 1";
+    wait_for("[0]", || {
+        retry(|| site.machines[0].client().scalar(held)).unwrap()
+    });
+    // It has its room back.
+    site.wait_until_well();
+    println!("    n3 is empty after {:.1?}", since.elapsed());
+    site.finish();
+}

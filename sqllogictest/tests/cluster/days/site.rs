@@ -1,0 +1,203 @@
+//! [`Site`]: the machines of a cluster, and what an operator does with them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use pontoon_sqllogictest::server::{Home, PontoonNode, SmallDisk, pontoon_binary};
+use pontoon_sqllogictest::wire::Client;
+
+use super::clients::Clients;
+use crate::bad_days::assert_no_insides;
+use crate::clock::{self, Clock};
+use crate::{retry, wait_for};
+
+/// A node with its disk and its clock.
+pub(super) struct Machine {
+    /// The name of the node in the cluster.
+    pub(super) name: String,
+    pub(super) node: PontoonNode,
+    pub(super) disk: SmallDisk,
+    pub(super) clock: Clock,
+    home: Home,
+}
+
+pub(super) struct Site {
+    pub(super) clients: Clients,
+    pub(super) machines: Vec<Machine>,
+    /// Seconds by which all clocks are ahead.
+    pub(super) ahead: i64,
+    /// Machines that were ever set up.
+    made: usize,
+    clock_library: String,
+    folder: tempfile::TempDir,
+}
+
+impl Site {
+    /// A cluster on disks of so many megabytes; `None` where they cannot be mounted.
+    pub(super) fn start(disks: &[u32]) -> Option<Self> {
+        let folder = tempfile::tempdir().unwrap();
+        if SmallDisk::mount(&folder.path().join("probe"), 1).is_none() {
+            println!("left out: mounting a small file system needs root");
+            return None;
+        }
+        let mut site = Self {
+            clients: Clients::default(),
+            machines: Vec::new(),
+            ahead: 0,
+            made: 0,
+            clock_library: clock::compile(folder.path()),
+            folder,
+        };
+        disks.iter().for_each(|megabytes| site.add(*megabytes));
+        site.wait_until_well();
+        site.clients.take_longest_pause();
+        Some(site)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// Joins a new node through the first one, which must run; or founds the cluster.
+    pub(super) fn add(&mut self, megabytes: u32) {
+        self.made += 1;
+        let name = format!("n{}", self.made);
+        let path = self.folder.path().join(&name);
+        let disk = SmallDisk::mount(&path.with_extension("disk"), megabytes).unwrap();
+        // The log lies beside the link, and is written when the disk is full.
+        fs::create_dir(disk.path().join("data")).unwrap();
+        symlink(disk.path().join("data"), &path).unwrap();
+        let (clock, home) = clock::make(&path.with_extension("clock"), &self.clock_library);
+        clock.set_ahead(self.ahead);
+        let join = self.machines.first().map(|first| {
+            let token = first.ask(&["node", "token"]).trim().to_owned();
+            (first.node.rpc_address(), token)
+        });
+        let flags = join
+            .iter()
+            .flat_map(|(at, token)| ["--join", at, "--join-token", token]);
+        let flags: Vec<&str> = flags.collect();
+        let mut node = PontoonNode::start_at(home.clone(), &path, &flags).unwrap();
+        node.set_flags(&[]);
+        if join.is_none() {
+            Clients::create_tables(&mut Client::connect(&node.address()).unwrap());
+        }
+        self.clients.start(node.address());
+        self.machines.push(Machine {
+            name,
+            node,
+            disk,
+            clock,
+            home,
+        });
+    }
+
+    /// Takes a machine out of the site; its client ends.
+    pub(super) fn take(&mut self, place: usize) -> Machine {
+        let machine = self.machines.remove(place);
+        self.clients.stop(&machine.node.address());
+        machine
+    }
+
+    /// Waits until each node says that all answer and can write, and each range has its votes on them.
+    pub(super) fn wait_until_well(&mut self) {
+        let well = format!("all {} nodes answer\n", self.count());
+        for machine in &mut self.machines {
+            assert!(machine.node.is_alive(), "{} has ended", machine.name);
+            machine.wait_for_status(&well);
+            wait_for("ok\n", || {
+                machine.node.admin_page("/health?scope=write").unwrap()
+            });
+        }
+        let unwell = "SELECT '[' || concat_ws(', ', \
+            (SELECT string_agg(m::text, ' ') FROM pontoon_internal.moves m WHERE what IN ('stuck', 'missing')), \
+            (SELECT string_agg(r::text, ' ') FROM (SELECT range_id, array_agg(entries_behind) FROM pontoon_internal.replicas \
+                JOIN pontoon_internal.nodes USING (node_id) GROUP BY 1 \
+                HAVING count(*) FILTER (WHERE is_voter AND is_live AND entries_behind < 100) < 3) r)) || ']'";
+        let first = self.machines[0].node.address();
+        wait_for("[]", || {
+            retry(|| Client::connect(&first)?.scalar(unwell)).unwrap()
+        });
+        self.clients.wait_for_writes(10);
+    }
+
+    /// The lines of all nodes that there ever were, each behind the name of its node.
+    fn logs(&self) -> String {
+        let mut lines = BTreeSet::new();
+        for number in 1..=self.made {
+            let log = fs::read_to_string(self.folder.path().join(format!("n{number}.log")));
+            let log = log.unwrap_or_default();
+            lines.extend(log.lines().map(|line| (line.to_owned(), number)));
+        }
+        lines
+            .iter()
+            .map(|(line, number)| format!("n{number} {line}\n"))
+            .collect()
+    }
+
+    /// Checks the data and the logs.
+    pub(super) fn finish(mut self) {
+        let addresses: Vec<_> = self.machines.iter().map(|of| of.node.address()).collect();
+        self.clients.check(&addresses);
+        assert_no_insides(&self.logs());
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for machine in &self.machines {
+                println!(
+                    "{}",
+                    machine.node.admin_page("/cluster").unwrap_or_default()
+                );
+            }
+        }
+        println!("{}", self.logs());
+    }
+}
+
+impl Machine {
+    /// What a command prints that is run on this machine, by its clock.
+    pub(super) fn ask(&self, words: &[&str]) -> String {
+        let mut command = Command::new("timeout");
+        command
+            .arg("180")
+            .args(&self.home.wrapper)
+            .arg(pontoon_binary())
+            .args(words);
+        command.arg("--data-dir").arg(self.node.data_dir());
+        let done = command
+            .args(["--host", &self.node.rpc_address()])
+            .output()
+            .unwrap();
+        String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
+    }
+
+    pub(super) fn wait_for_status(&self, what: &str) -> String {
+        wait_for(what, || self.ask(&["node", "status"]))
+    }
+
+    pub(super) fn client(&self) -> Client {
+        retry(|| Client::connect(&self.node.address()))
+    }
+
+    pub(super) fn signal(&self, name: &str) {
+        let mut kill = Command::new("kill");
+        assert!(
+            kill.args([name, &self.node.pid().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    /// Stops the node in good order, and starts it again.
+    pub(super) fn restart(&mut self) {
+        self.node.terminate().unwrap();
+        assert_eq!(self.node.wait_for_end().unwrap(), Some(0), "{}", self.name);
+        self.node.start_again().unwrap();
+    }
+}
