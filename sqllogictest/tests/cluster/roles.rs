@@ -61,9 +61,9 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     assert_eq!(counted(&cluster.nodes[1]), "5001");
     let log = cluster.nodes.iter().map(PontoonNode::whole_log);
     let log: String = log.collect();
-    assert!(log.contains("gets a replica on n5") && log.contains("gets a replica on n3"));
+    assert!(log.contains("n5 gets replicas") && log.contains("n3 gets replicas"));
     assert!(
-        !log.contains("gets a replica on n4"),
+        !log.contains("n4 gets replicas"),
         "n4 was to hold something"
     );
 }
