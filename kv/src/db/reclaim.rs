@@ -71,7 +71,9 @@ pub(super) async fn while_short(node: Weak<Node>) {
         runtime.sleep(pause).await;
         let Some(node) = node.upgrade() else { return };
         let began = runtime.monotonic();
-        if node.room.stats().is_short {
+        // A program that has taken the reserve would take the ballast too.
+        let room = node.room.stats();
+        if room.is_short && !room.is_exhausted {
             match node.with_room(node.free_expired()).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}
