@@ -22,7 +22,7 @@ pub struct LongWait<'a> {
     pub blockers: Option<&'a [Owner]>,
 }
 
-/// Hears of a long wait once while it lasts, and again if the lock is granted. It must not block.
+/// Receives a report when a wait becomes long, and another if the lock is granted. It must not block.
 pub trait WaitObserver: Send + Sync {
     /// From when on a wait is long; `None`: none is. It is compared ten times a second.
     fn threshold(&self) -> Option<Duration>;
