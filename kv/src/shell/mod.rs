@@ -8,6 +8,7 @@
 )]
 
 pub(crate) mod disk;
+pub(crate) mod flush_room;
 pub(crate) mod journal;
 pub(crate) mod scratch;
 pub(crate) mod spool;

@@ -5,7 +5,8 @@
 //!
 //! The disk: what fjall meets on a full disk poisons it, in a write as in a flush or merge. So
 //! blocks of its journal are allocated ahead ([`JournalRoom`]), and [`Engine::prepare_disk`] tells
-//! what flushes and merges may need, which commits then leave free.
+//! what flushes and merges may need, which commits then leave free. If others have taken that, the write
+//! that would set off a flush waits ([`FlushRoom`]).
 //!
 //! Memory: the block cache is capped; each keyspace has one active memtable of the configured size
 //! and few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory until
@@ -27,6 +28,7 @@ use parking_lot::Mutex;
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
 use crate::shell::disk::{JournalRoom, begin_journal_anew, forget_cached_journals, is_full};
+use crate::shell::flush_room::FlushRoom;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
@@ -72,6 +74,7 @@ pub struct FjallEngine {
     synced: SyncedMark,
     path: PathBuf,
     journal: JournalRoom,
+    flushes: FlushRoom,
     /// Syncs of the journal under way, during which nothing can be written to it.
     syncs: AtomicUsize,
     memtable_bytes: u64,
@@ -110,6 +113,12 @@ const COUNTED_OFF: Duration = Duration::from_millis(500);
 const MERGE_MEMTABLES: u64 = 16;
 /// Bytes of journal that a change takes besides its key and value, generously.
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
+/// Intents come and go in the memtable of [`Space::Meta`]: those of a large transaction stay in memory.
+const META_MEMTABLE_BYTES: u64 = 16 << 20;
+/// A memtable with less left counts as full: other writes may be under way.
+const MEMTABLE_SLACK: u64 = 256 << 10;
+/// fjall merges the new tables of a keyspace when there are so many.
+const NEW_TABLES_MERGED: usize = 4;
 
 /// A span with less in files is measured by reading it: the estimate is too coarse.
 const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
@@ -206,8 +215,7 @@ impl FjallEngine {
         };
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
         let rows = config.memtable_bytes.max(1 << 20);
-        // Intents come and go there: those of a large transaction had better do so in memory.
-        let small = keyspace_options(16 << 20);
+        let small = keyspace_options(META_MEMTABLE_BYTES);
         let spaces = Spaces {
             kv: database
                 .keyspace("kv", || rows_options(rows))
@@ -217,12 +225,14 @@ impl FjallEngine {
                 .map_err(fail)?,
             meta: database.keyspace("meta", || small).map_err(fail)?,
         };
+        let directory = path.to_path_buf();
         Ok(Self {
             database,
             spaces,
             synced,
             path: path.to_path_buf(),
             journal: JournalRoom::new(path),
+            flushes: FlushRoom::new(move || fs2::available_space(&directory).ok()),
             syncs: AtomicUsize::new(0),
             memtable_bytes: rows,
             rewritten_bytes: AtomicU64::new(0),
@@ -272,6 +282,37 @@ impl FjallEngine {
         let mut spaces = [kv, history, meta].into_iter();
         self.database.active_compactions() > 0
             && spaces.any(|space| space.l0_table_count() >= tables)
+    }
+
+    /// Bytes that a merge in a keyspace writes at most.
+    fn merge_bytes(&self, space: &Keyspace) -> u64 {
+        let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
+        space.disk_space().min(merge_max)
+    }
+
+    /// If a batch with `bytes` of journal may fill a memtable, waits until its flush fits on the disk, and the
+    /// merge that follows.
+    fn wait_for_flush_room(&self, batch: &WriteBatch, bytes: u64) {
+        // A change takes less than twice as much in a memtable as in the journal.
+        let growth = bytes.saturating_mul(2);
+        let limits = [
+            (Space::Kv, self.memtable_bytes),
+            (Space::History, self.memtable_bytes / 2),
+            (Space::Meta, META_MEMTABLE_BYTES),
+        ];
+        for (space, limit) in limits {
+            let keyspace = self.spaces.of(space);
+            let size = keyspace.tree.active_memtable().size();
+            let is_written = batch.changes.iter().any(|(of, ..)| *of == space);
+            if is_written && size + growth + MEMTABLE_SLACK > limit {
+                let merge = match keyspace.l0_table_count() + 1 >= NEW_TABLES_MERGED {
+                    true => self.merge_bytes(keyspace),
+                    false => 0,
+                };
+                let flush = self.database.write_buffer_size() + growth;
+                self.flushes.wait_for(flush + merge);
+            }
+        }
     }
 
     /// Writes the memtables to tables, and waits for that.
@@ -325,6 +366,9 @@ impl Engine for FjallEngine {
             JOURNAL_BYTES_PER_CHANGE + (key.len() + value) as u64
         };
         let bytes: u64 = batch.changes.iter().map(length).sum();
+        if self.flushes.is_lacking() {
+            self.wait_for_flush_room(&batch, bytes);
+        }
         self.journal.take(bytes + JOURNAL_BYTES_PER_CHANGE);
         let mut to = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.len());
         for (space, key, value) in batch.changes {
@@ -346,6 +390,7 @@ impl Engine for FjallEngine {
         // A flush begins with a sync of the journal, and is over when nothing is sealed any more.
         self.syncs.load(Ordering::Acquire) > 0
             || self.journal.is_scarce()
+            || self.flushes.is_lacking()
             || spaces.iter().any(|space| space.sealed_memtable_count() > 0)
             || self.merges_more_than(NEW_TABLES_MANY)
     }
@@ -402,6 +447,10 @@ impl Engine for FjallEngine {
     }
 
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
+        if self.flushes.is_lacking() {
+            // The list of the remaining tables is written first.
+            self.flushes.wait_for(MEMTABLE_SLACK);
+        }
         let tree = &self.spaces.of(space).tree;
         let dropped = tree.drop_range::<&[u8], _>(bounds(start, end));
         dropped.map_err(|error| storage_error(&self.path, "write", &error.into()))
@@ -448,14 +497,14 @@ impl Engine for FjallEngine {
     }
 
     fn prepare_disk(&self) -> DiskNeeds {
-        let starved = self.journal.look();
-        let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
+        let in_memtables = self.database.write_buffer_size();
+        let starved = self.journal.look() | self.flushes.look(in_memtables + MEMTABLE_SLACK);
         let Spaces { kv, history, meta } = &self.spaces;
-        let merges = [kv, history, meta].map(|space| space.disk_space().min(merge_max));
+        let merges = [kv, history, meta].map(|space| self.merge_bytes(space));
         let rewritten = self.rewritten_bytes.load(Ordering::Acquire);
         let merges = merges.iter().sum::<u64>().max(rewritten);
         DiskNeeds {
-            headroom_bytes: self.database.write_buffer_size().saturating_add(merges),
+            headroom_bytes: in_memtables.saturating_add(merges),
             busy: rewritten > 0
                 || self.database.outstanding_flushes() > 0
                 || self.database.active_compactions() > 0,
@@ -563,5 +612,39 @@ mod tests {
                 assert_eq!(found.is_some(), key < KEYS, "{space:?} {key}");
             }
         }
+    }
+
+    #[test]
+    fn the_write_that_fills_a_memtable_waits_until_its_flush_fits() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = FjallConfig {
+            memtable_bytes: 1 << 20,
+            ..FjallConfig::default()
+        };
+        let mut engine = FjallEngine::open(directory.path(), config).unwrap();
+        let free = Arc::new(AtomicU64::new(0));
+        let volume = Arc::clone(&free);
+        engine.flushes = FlushRoom::new(move || Some(volume.load(Ordering::Acquire)));
+        assert!(!engine.prepare_disk().starved);
+        let write = |rows: std::ops::Range<u32>| {
+            for row in rows {
+                let mut batch = WriteBatch::default();
+                batch.put(Space::Kv, row.to_be_bytes().to_vec(), vec![1; 1_000]);
+                engine.write(batch).unwrap();
+            }
+        };
+        write(0..500);
+        let patience = Duration::from_secs(30);
+        let seen = std::thread::scope(|scope| {
+            scope.spawn(|| write(500..2_000));
+            let is_starved = wait_for(patience, || engine.prepare_disk().starved);
+            let sealed = engine.spaces.kv.sealed_memtable_count();
+            let seen = (is_starved, sealed, engine.file_bytes(Space::Kv));
+            free.store(u64::MAX, Ordering::Release);
+            seen
+        });
+        assert_eq!(seen, (true, 0, 0));
+        assert!(wait_for(patience, || engine.file_bytes(Space::Kv) > 0));
+        assert!(!engine.prepare_disk().starved);
     }
 }

@@ -1,0 +1,54 @@
+//! [`FlushRoom`]: holds back the write that would set off a flush while the disk has no room for one.
+//!
+//! Another program may take the last byte while the ballast is still held. A flush would fail then, and
+//! poison the engine. The waiting write makes the next sample starved, which gives the ballast up.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The interval between two looks of a write that waits.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// The free bytes of a file system; `None` when they are not known.
+type FreeBytes = Box<dyn Fn() -> Option<u64> + Send + Sync>;
+
+/// Whether the memtables fit on the disk, and the writes that wait for that.
+pub(crate) struct FlushRoom {
+    free_bytes: FreeBytes,
+    was_lacking: AtomicBool,
+    waiting: AtomicUsize,
+}
+
+impl FlushRoom {
+    pub(crate) fn new(free_bytes: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
+        Self {
+            free_bytes: Box::new(free_bytes),
+            was_lacking: AtomicBool::new(false),
+            waiting: AtomicUsize::new(0),
+        }
+    }
+
+    fn lacks(&self, bytes: u64) -> bool {
+        (self.free_bytes)().is_some_and(|free| free < bytes)
+    }
+
+    /// Notes whether a flush of `bytes` fits; returns whether a write waits.
+    pub(crate) fn look(&self, bytes: u64) -> bool {
+        self.was_lacking.store(self.lacks(bytes), Ordering::Release);
+        self.waiting.load(Ordering::Acquire) > 0
+    }
+
+    /// Whether a write must ask. It stays so while one waits, which others would overtake.
+    pub(crate) fn is_lacking(&self) -> bool {
+        self.was_lacking.load(Ordering::Acquire) || self.waiting.load(Ordering::Acquire) > 0
+    }
+
+    /// Blocks until `bytes` are free.
+    pub(crate) fn wait_for(&self, bytes: u64) {
+        self.waiting.fetch_add(1, Ordering::AcqRel);
+        while self.lacks(bytes) {
+            std::thread::sleep(RETRY);
+        }
+        self.waiting.fetch_sub(1, Ordering::AcqRel);
+    }
+}
