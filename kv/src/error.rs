@@ -149,4 +149,12 @@ impl Error {
     pub fn is_ambiguous(&self) -> bool {
         matches!(self, Self::Ambiguous)
     }
+
+    /// The text for a sentence that names the range itself.
+    pub(crate) fn reason(self) -> String {
+        match self {
+            Self::Unavailable { message } => message,
+            other => other.to_string(),
+        }
+    }
 }

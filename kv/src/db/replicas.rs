@@ -232,7 +232,9 @@ impl Node {
             if here == *replica {
                 return Ok(Some(here));
             }
-            return Err(refuse(format!("{here} of range {range} is here yet")));
+            return Err(refuse(format!(
+                "an earlier replica of range {range} is not removed yet"
+            )));
         }
         if closed(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
             return Ok(None);

@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// The component that a line names, by the module that writes it. The first match counts.
-const COMPONENTS: [(&str, &str); 16] = [
+const COMPONENTS: [(&str, &str); 17] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -45,6 +45,8 @@ const COMPONENTS: [(&str, &str); 16] = [
     ("pontoon_kv", "ranges"),
     ("pontoon_raft::log_store", "storage"),
     ("pontoon_raft", "raft"),
+    // fjall writes through the crate `log`.
+    ("log", "storage"),
 ];
 
 /// Sends the log to standard error; with `is_quiet` only warnings and errors.

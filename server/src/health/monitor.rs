@@ -203,8 +203,9 @@ impl Rounds {
         if found.has_coordinator
             && let Some(before) = self.coordinator.replace(coordinator)
             && before != coordinator
+            && coordinator == self.monitor.db.node().id()
         {
-            tracing::info!("{coordinator} coordinates the cluster now");
+            tracing::info!("this node coordinates the cluster now");
         }
     }
 

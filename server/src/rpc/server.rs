@@ -284,7 +284,7 @@ impl Conversation {
                     Err(error) => {
                         let from = self.hello.from;
                         tracing::warn!(
-                            "a message of {from} cannot be read; check that all nodes run the same release"
+                            "a message of {from} cannot be read ({error}); check that all nodes run the same release"
                         );
                         return Some(Status::invalid_argument(error.to_string()));
                     }

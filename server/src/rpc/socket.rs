@@ -9,6 +9,7 @@
 
 use std::error::Error;
 use std::io;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -211,7 +212,7 @@ pub(super) fn accept(
 }
 
 /// A connection whose caller has begun to speak, and has proven who it is if it can: whoever only
-/// connects holds nothing for long. `None`: it said nothing.
+/// connects holds nothing for long. `None`: it said nothing, or has hung up.
 async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<Socket>, String> {
     let mut first = [0];
     if !matches!(socket.peek(&mut first).await, Ok(1..)) || set_options(&socket).is_err() {
@@ -224,9 +225,16 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
     };
     match acceptor {
         Some(acceptor) if speaks_tls => {
-            let shaken = acceptor.accept(socket).await;
-            let stream = shaken.map_err(|error| explain(&error))?;
-            Ok(Some(Socket::Tls(Box::new(stream.into()))))
+            match acceptor.accept(socket).await {
+                Ok(stream) => Ok(Some(Socket::Tls(Box::new(stream.into())))),
+                // A caller that objects sends an alert first. This one has stopped, or its time is up.
+                Err(error)
+                    if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe) =>
+                {
+                    Ok(None)
+                }
+                Err(error) => Err(explain(&error)),
+            }
         }
         None if speaks_tls => {
             // Nobody waits for it if it cannot be sent.

@@ -14,7 +14,7 @@ use crate::db::node::Node;
 use crate::error::Error;
 use crate::keys;
 use crate::range::{Refusal, Replica};
-use crate::routing::Whom;
+use crate::routing::{PeerError, Whom, plain};
 
 /// How long a node may take to open a replica.
 const OPENING: Duration = Duration::from_secs(10);
@@ -135,6 +135,9 @@ impl Node {
         match self.runtime.timeout(OPENING, called).await {
             Some(Ok(Answer::Opened(replica))) => Ok(Peer { replica, place }),
             Some(Ok(_)) => Err(refuse(format!("{node} gives an odd answer"))),
+            Some(Err(PeerError::Refused(refusal))) => {
+                Err(refuse(format!("{node}: {}", plain(refusal).reason())))
+            }
             Some(Err(error)) => Err(refuse(format!("{node}: {error}"))),
             None => Err(refuse(format!("{node} does not answer"))),
         }

@@ -262,7 +262,8 @@ impl Node {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, FAILURES_LOGGED..))) => {
                     tracing::warn!(
-                        "{node} cannot change range {range}, and is asked again: {error}"
+                        "{node} cannot change range {range}, and is asked again: {}",
+                        error.reason()
                     );
                 }
                 (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
