@@ -422,6 +422,26 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     }))
 }
 
+/// The extension exists in every database, so its options have no effect, as in PostgreSQL.
+fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["extension"])?;
+    let if_not_exists = p.eat(&["if", "not", "exists"]);
+    p.need(&["pg_stat_statements"])?;
+    p.eat(&["with"]);
+    while !p.finished() {
+        if p.eat(&["schema"]) {
+            p.column_id()?;
+        } else if p.eat(&["version"]) {
+            if p.string().is_err() {
+                p.column_id()?;
+            }
+        } else {
+            p.need(&["cascade"])?;
+        }
+    }
+    Ok(Statement::CreateStatementsExtension { if_not_exists })
+}
+
 fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
     p.need(&["create"])?;
     if p.eat(&["database"]) {
@@ -431,10 +451,10 @@ fn create(p: &mut Parser<'_>, text: &TextOf<'_>) -> Parse<Statement> {
         rest(p, "CREATE ROLE");
         return Ok(Statement::CreateFirstRole);
     }
-    let if_not_exists = p.at(&["extension", "if", "not", "exists", "pg_stat_statements"]);
-    if if_not_exists || p.at(&["extension", "pg_stat_statements"]) {
-        rest(p, "CREATE EXTENSION");
-        return Ok(Statement::CreateStatementsExtension { if_not_exists });
+    if p.at(&["extension", "if", "not", "exists", "pg_stat_statements"])
+        || p.at(&["extension", "pg_stat_statements"])
+    {
+        return create_statements_extension(p);
     }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p, text);

@@ -62,6 +62,7 @@ fn object(shared: &Shared, key: &[u8]) -> String {
     let mut tables = catalog.tables.values();
     match tables.find(|table| keys::table_span(table.storage).contains(key)) {
         Some(table) => format!("a row of relation {:?}", table.name),
+        None if key.first() == Some(&keys::TABLE) => "a row".to_owned(),
         None => "the catalog".to_owned(),
     }
 }

@@ -46,16 +46,15 @@ impl Statistics {
     fn count(&self, key: Key, text: &str, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         let times = Durations::of(duration.as_secs_f64() * 1e3);
-        let mut entries = shard.lock();
-        if let Some(entry) = entries.get_mut(&key) {
+        let add_to = |entry: &mut Entry| {
             entry.statistics.times.add(times);
             entry.statistics.rows += rows;
             entry.usage += 1.0;
+        };
+        if shard.lock().get_mut(&key).map(add_to).is_some() {
             return;
         }
-        if entries.len() >= SHARD_ENTRIES_MAX {
-            evict(&mut entries);
-        }
+        // Not under the lock: a long text takes a while.
         let statistics = StatementStatistics {
             database: key.0,
             id: key.1,
@@ -63,13 +62,15 @@ impl Statistics {
             rows,
             times,
         };
-        entries.insert(
-            key,
-            Entry {
-                statistics,
-                usage: 1.0,
-            },
-        );
+        let mut entries = shard.lock();
+        if entries.len() >= SHARD_ENTRIES_MAX {
+            evict(&mut entries);
+        }
+        let usage = 1.0;
+        entries
+            .entry(key)
+            .and_modify(add_to)
+            .or_insert(Entry { statistics, usage });
     }
 
     fn count_more(&self, key: Key, duration: Duration, rows: u64) {

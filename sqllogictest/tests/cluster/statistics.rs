@@ -35,6 +35,11 @@ fn count_statements([mut one, mut other]: [Client; 2]) {
         .query("CREATE EXTENSION pg_stat_statements")
         .unwrap_err();
     assert_eq!(again.code(), Some("42710"));
+    let create =
+        "CREATE EXTENSION IF NOT EXISTS pg_stat_statements WITH SCHEMA public VERSION '1.10'";
+    one.query(&format!("{create} CASCADE")).unwrap();
+    let mistyped = one.query(&format!("{create} CASCAD")).unwrap_err();
+    assert_eq!(mistyped.code(), Some("42601"));
     let version = "SELECT extversion FROM pg_extension WHERE extname = 'pg_stat_statements'";
     assert_eq!(value(&mut other, version), "1.10");
     one.query("CREATE TABLE counted (k int PRIMARY KEY, v text)")
