@@ -34,6 +34,10 @@ pub trait LogEngine: Send + Sync + 'static {
     /// What has been done since the log was opened.
     fn stats(&self) -> LogStats;
 
+    /// Gives files back to the file system soon, for a disk that runs low: packs entries that lie far
+    /// apart, and removes unused segments. Does not block, and drops no entry.
+    fn shrink(&self);
+
     /// Writes and syncs what is queued, then stops. Later calls fail.
     fn shutdown(&self);
 }

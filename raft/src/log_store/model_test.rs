@@ -220,6 +220,7 @@ impl Run {
                 self.now[group].purge(upto);
                 log.purge(upto);
             }
+            92..94 => return self.log.shrink(),
             _ => {
                 self.log.pump();
                 return;
@@ -457,6 +458,38 @@ fn an_idle_group_does_not_pin_the_segments_of_a_busy_one() {
     disk.crash();
     let (_, logs) = open(&disk).unwrap();
     assert_eq!(read_back(&logs[0]), idle);
+}
+
+#[test]
+fn a_shrink_frees_filled_blocks_and_purged_entries_without_an_append() {
+    let disk = SimDisk::new(1);
+    let (log, logs) = open(&disk).unwrap();
+    let position = |index| LogPosition { term: 1, index };
+    for index in 1..=2_000 {
+        let entry = Entry {
+            position: position(index),
+            payload: EntryPayload::Command(Bytes::from(vec![index as u8; 20])),
+        };
+        logs[0].append(vec![entry], Box::new(|_| {}));
+        log.pump();
+    }
+    let files_after_shrink = || {
+        let before = read_back(&logs[0]);
+        log.shrink();
+        log.pump();
+        let copy = disk.duplicate(2);
+        copy.crash();
+        assert_eq!(read_back(&open(&copy).unwrap().1[0]), before);
+        disk.names().len()
+    };
+    assert!(disk.names().len() > 60);
+    assert!(files_after_shrink() < 20);
+    let syncs = disk.syncs();
+    files_after_shrink();
+    assert_eq!(disk.syncs(), syncs, "a packed log is left alone");
+    logs[0].purge(position(1_990));
+    // The manifest, two spares, and one or two segments.
+    assert!(files_after_shrink() <= 5);
 }
 
 #[test]

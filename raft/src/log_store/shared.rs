@@ -89,6 +89,8 @@ pub(super) struct Shared {
     pub(super) queue: Mutex<Queue>,
     /// True while `queue.urgent` is; read without the lock.
     pub(super) pending: AtomicBool,
+    /// The log thread shrinks the log after its next batch.
+    pub(super) shrink_due: AtomicBool,
     pub(super) wake: Condvar,
     pub(super) wake_task: Notify,
     /// Not set where callers never write.
@@ -110,6 +112,7 @@ impl Shared {
         Arc::new(Self {
             queue: Mutex::new(Queue::default()),
             pending: AtomicBool::new(false),
+            shrink_due: AtomicBool::new(false),
             wake: Condvar::new(),
             wake_task: Notify::new(),
             here: OnceLock::new(),

@@ -18,6 +18,14 @@ pub(super) struct Spare {
     pub(super) length: u64,
 }
 
+impl Spare {
+    fn remove(self, disk: &dyn Disk) {
+        if let Err(error) = disk.remove(&slot_name(self.slot)) {
+            tracing::warn!("could not remove an unused file of the Raft log: {error}");
+        }
+    }
+}
+
 /// Segment files that are not in use.
 pub(super) struct Spares {
     state: Mutex<State>,
@@ -30,6 +38,12 @@ struct State {
     free: Vec<Spare>,
     next_slot: u64,
     making: bool,
+}
+
+impl State {
+    fn bytes(&self) -> u64 {
+        self.free.iter().map(|spare| spare.length).sum()
+    }
 }
 
 impl Spares {
@@ -75,8 +89,23 @@ impl Spares {
         let mut state = self.state.lock();
         if state.free.len() < keep {
             state.free.push(spare);
-        } else if let Err(error) = disk.remove(&slot_name(spare.slot)) {
-            tracing::warn!("could not remove an unused file of the Raft log: {error}");
+        } else {
+            spare.remove(disk);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.state.lock().bytes()
+    }
+
+    /// Removes the longest files until the others have at most `bytes_max` bytes.
+    pub(super) fn trim(&self, disk: &dyn Disk, bytes_max: u64) {
+        let mut state = self.state.lock();
+        state.free.sort_by_key(|spare| spare.length);
+        while state.bytes() > bytes_max
+            && let Some(longest) = state.free.pop()
+        {
+            longest.remove(disk);
         }
     }
 

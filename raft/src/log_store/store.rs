@@ -26,6 +26,8 @@ const FRAME_BYTES: usize = 4 << 20;
 const SEGMENTS_KEPT: usize = 4;
 /// Unused files kept for reuse.
 const SPARES_MAX: usize = 4;
+/// Those that a shrink leaves: the log goes on in them when the disk is full.
+const SPARES_MIN: u64 = 2;
 
 /// Something to be written.
 pub(super) enum Command {
@@ -57,7 +59,9 @@ struct Segment {
     slot: u64,
     file: Arc<dyn DiskFile>,
     length: u64,
-    /// Bytes of the entries written to it.
+    /// Bytes of the frames written to it, in whole blocks, once it has ended; its length if it was recovered.
+    frames: u64,
+    /// Bytes of the entries in them.
     entries: u64,
     /// Those of them that are still needed.
     live: u64,
@@ -145,6 +149,7 @@ impl Store {
                 slot: found.slot,
                 file: found.file,
                 length: found.length,
+                frames: found.length,
                 entries: found.entry_bytes,
                 live: 0,
             };
@@ -243,8 +248,13 @@ impl Store {
         }
         self.fill(commands)?;
         self.flush(Patience::Endless)?;
-        if self.compaction_due {
-            self.compact()?;
+        if std::mem::take(&mut self.compaction_due) {
+            // The filling of blocks does not count here: a client that commits alone would have each of its
+            // entries written twice.
+            self.compact(SEGMENTS_KEPT, |segment| segment.entries)?;
+        }
+        if self.shared.shrink_due.swap(false, Ordering::AcqRel) {
+            self.shrink()?;
         }
         Ok(())
     }
@@ -510,21 +520,11 @@ impl Store {
         let Spare { slot, file, length } =
             taken.map_err(failed("extend raft log in", &*self.disk, ""))?;
 
-        self.release();
-        let oldest = self.segments.keys().next().copied().unwrap_or(sequence);
-        self.manifest = Manifest {
-            generation: self.manifest.generation + 1,
-            oldest,
-            highest: sequence,
-            slot,
-            slot_length: length,
-            ..self.manifest
-        };
-        let written = self.with_room(|| self.manifest.write(&self.manifest_file));
-        written.map_err(failed("write", &*self.disk, manifest::NAME))?;
-        for spare in std::mem::take(&mut self.released) {
-            self.spares.put(&*self.disk, spare, SPARES_MAX);
+        if let Some(ended) = self.segments.get_mut(&self.current) {
+            ended.frames = self.tail as u64;
         }
+        self.release();
+        self.write_manifest(sequence, slot, length)?;
 
         let mut head = Vec::with_capacity(HEAD);
         Head {
@@ -548,6 +548,7 @@ impl Store {
                 slot,
                 file,
                 length,
+                frames: 0,
                 entries: 0,
                 live: 0,
             },
@@ -561,6 +562,30 @@ impl Store {
         self.compaction_due = true;
         self.count_segments();
         self.spares.prepare(&self.disk, self.options.segment_bytes);
+        Ok(())
+    }
+
+    /// Writes a manifest that ends with segment `highest`, in the file `slot`, and makes spares of the
+    /// released files.
+    fn write_manifest(
+        &mut self,
+        highest: u64,
+        slot: u64,
+        slot_length: u64,
+    ) -> Result<(), StorageError> {
+        self.manifest = Manifest {
+            generation: self.manifest.generation + 1,
+            oldest: self.segments.keys().next().copied().unwrap_or(highest),
+            highest,
+            slot,
+            slot_length,
+            ..self.manifest
+        };
+        let written = self.with_room(|| self.manifest.write(&self.manifest_file));
+        written.map_err(failed("write", &*self.disk, manifest::NAME))?;
+        for spare in std::mem::take(&mut self.released) {
+            self.spares.put(&*self.disk, spare, SPARES_MAX);
+        }
         Ok(())
     }
 
@@ -589,18 +614,32 @@ impl Store {
         }
     }
 
-    /// Writes what is left in the oldest segments again while more than half of the entries is
-    /// dead, so that a group that does nothing does not keep the segments of the others. What
-    /// fills blocks does not count: writing that again frees nothing.
-    fn compact(&mut self) -> Result<(), StorageError> {
-        self.compaction_due = false;
-        while self.segments.len() > SEGMENTS_KEPT {
-            let written: u64 = self.segments.values().map(|segment| segment.entries).sum();
+    /// See [`super::LogEngine::shrink`].
+    fn shrink(&mut self) -> Result<(), StorageError> {
+        self.release();
+        self.compact(1, |segment| segment.frames.max(segment.entries))?;
+        let spare_bytes = SPARES_MIN * self.options.segment_bytes;
+        if (!self.released.is_empty() || self.spares.bytes() > spare_bytes)
+            && let Some(&Segment { slot, length, .. }) = self.segments.get(&self.current)
+        {
+            // Also with nothing released: a recovered manifest may name a spare as the next segment.
+            self.write_manifest(self.current, slot, length)?;
+            self.spares.trim(&*self.disk, spare_bytes);
+        }
+        Ok(())
+    }
+
+    /// Writes what is left in the oldest segments again, while there are more than `kept` and at most
+    /// half of their `bytes` is live. So an idle group does not keep the segments of the others.
+    fn compact(&mut self, kept: usize, bytes: fn(&Segment) -> u64) -> Result<(), StorageError> {
+        let newest = self.current;
+        while self.segments.len() > kept {
+            let written: u64 = self.segments.values().map(bytes).sum();
             let live: u64 = self.segments.values().map(|segment| segment.live).sum();
             let Some(oldest) = self.segments.keys().next().copied() else {
                 break;
             };
-            if live * 2 > written || oldest == self.current {
+            if live * 2 > written || oldest >= newest {
                 break;
             }
             self.rewrite(oldest)?;

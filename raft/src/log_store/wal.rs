@@ -438,6 +438,15 @@ impl LogEngine for RaftLog {
         }
     }
 
+    fn shrink(&self) {
+        self.shared.shrink_due.store(true, Ordering::Release);
+        let mut queue = self.shared.queue.lock();
+        queue.urgent = true;
+        self.shared.pending.store(true, Ordering::Release);
+        drop(queue);
+        self.shared.wake_writer();
+    }
+
     fn shutdown(&self) {
         self.shared.queue.lock().stopped = true;
         self.shared.wake.notify_all();
