@@ -18,6 +18,7 @@
 //! nothing before it is to be done.
 //!
 //! Absent on purpose: a range never gives up votes because nodes have died; it waits for new ones.
+//! Only range 1 goes from five votes back to three.
 
 mod balance;
 mod exchange;

@@ -245,9 +245,13 @@ impl Members {
         let takes = |spot: &&Spot<'_>| spot.takes && plan.admits(range, spot.status);
         let takers = plan.spots.values().filter(takes).count();
         let possible = odd(wanted.min(takers));
-        // Votes are not given up because nodes are gone.
-        let now = self.good.len() + self.bad.len();
-        possible.max(odd(now.min(wanted)))
+        // Votes are not given up because nodes are gone, but for the additional ones of range 1: those
+        // follow the size of the cluster.
+        let mut kept = self.good.len() + self.bad.len();
+        if range.descriptor.range == SYSTEM_RANGE {
+            kept = kept.min(self.good.len().max(plan.wishes.replicas));
+        }
+        possible.max(odd(kept.min(wanted)))
     }
 
     /// How many votes are missing.
@@ -527,8 +531,8 @@ impl<'a> Plan<'a> {
         members.keys().any(is_lost).then_some(*node)
     }
 
-    /// Which vote a range can do without: one near to others, on a node with many replicas; not one
-    /// that has just come, nor the only one where the range should be led.
+    /// Which vote a range can do without: a silent one, or one near to others on a node with many replicas;
+    /// not one that has just come, nor the only one where the range should be led.
     pub(super) fn surplus(
         &self,
         range: &RangeReport,
@@ -552,7 +556,16 @@ impl<'a> Plan<'a> {
                 let many = spot.map_or(usize::MAX, |spot| spot.replicas);
                 let follows = **replica != range.leader.replica;
                 let seat = self.is_only_seat(range, voters, **replica);
-                (bad, !seat, near(**replica), many, follows, **replica)
+                let silent = spot.is_none_or(|spot| !spot.status.alive);
+                (
+                    bad,
+                    silent,
+                    !seat,
+                    near(**replica),
+                    many,
+                    follows,
+                    **replica,
+                )
             })
             .copied()
     }

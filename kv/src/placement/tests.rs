@@ -345,6 +345,34 @@ fn a_node_that_leaves_gives_up_everything() {
 }
 
 #[test]
+fn five_nodes_become_three_and_no_fewer() {
+    let mut model = Model::new(5, 12);
+    model.settle();
+    assert_eq!(model.votes(), BTreeSet::from([3, 5]));
+    for leaving in 1..=3 {
+        model.node(leaving).0.row.state = NodeState::Leaving;
+        model.settle();
+        assert_eq!(model.counts().contains_key(&leaving), leaving == 3);
+        assert_eq!(model.votes(), BTreeSet::from([3]));
+    }
+}
+
+#[test]
+fn range_1_gives_up_the_vote_of_a_dead_node_and_that_of_a_silent_one_with_it() {
+    for silent in 2..=4 {
+        let mut model = Model::of(5, &[]);
+        model.node(silent).0.alive = false;
+        model.node(5).0.alive = false;
+        model.settle();
+        assert_eq!(model.votes(), BTreeSet::from([5]), "they may come back");
+        model.node(5).1 = Duration::from_secs(600);
+        model.settle();
+        let living = (1..=4).filter(|node| *node != silent);
+        assert!(model.counts().into_keys().eq(living), "{silent}");
+    }
+}
+
+#[test]
 fn leaders_that_are_used_much_are_spread() {
     let mut model = Model::new(3, 10);
     model.settle();
