@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use pontoon_raft::{GroupId, SnapshotSpool, SpooledSnapshot, StorageError};
 
+use super::disk::is_full;
+
 /// The largest piece that is read back; they are written with about a mebibyte.
 const PIECE_BYTES_MAX: usize = 1 << 30;
 
@@ -43,6 +45,10 @@ enum State {
 }
 
 fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
+    // Each attempt has a file of another name, and the log leaves out only equal lines.
+    if is_full(error) {
+        return StorageError::new("the disk has no room for it");
+    }
     StorageError::new(format!(
         "could not {action} the snapshot {}: {error}",
         path.display()
@@ -304,6 +310,6 @@ mod tests {
         let spool = FileSpool::open(directory.path(), u64::MAX).unwrap();
         let mut spooled = spool.begin(GROUP).unwrap();
         let error = spooled.append(Bytes::from("one")).unwrap_err();
-        assert!(error.message.contains("no storage space"), "{error}");
+        assert_eq!(error.message, "the disk has no room for it");
     }
 }

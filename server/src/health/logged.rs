@@ -1,7 +1,8 @@
 //! [`Logged`]: which changes of a diagnosis get a line in the log.
 //!
 //! Silent nodes and lost majorities get one at once. What follows from them, and the state of disks, changes
-//! back and forth while replicas move and files are merged, so it must last for some rounds first.
+//! back and forth while replicas move and files are merged, so it must last for some rounds first. The same
+//! state of full disks gets one line a minute.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +12,8 @@ use super::diagnosis::Diagnosis;
 
 /// Rounds for which a change that is not urgent must last.
 const ROUNDS_MIN: u32 = 5;
+/// Rounds after which a line about full disks may come again: a minute.
+const REPEATED_AFTER_ROUNDS: u32 = 60;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Kind {
@@ -27,6 +30,8 @@ pub(super) struct Logged {
     said: Kind,
     /// What the last rounds have found, and how many in a row.
     found: (Kind, u32),
+    /// What it has said of full disks lately, and how many rounds ago.
+    recent: Vec<(Kind, u32)>,
 }
 
 impl Logged {
@@ -44,13 +49,20 @@ impl Logged {
         } else {
             1
         };
+        self.recent.retain_mut(|(_, age)| {
+            *age += 1;
+            *age < REPEATED_AFTER_ROUNDS
+        });
         let said = &self.said;
-        let is_urgent = kind.silent != said.silent
-            || kind.lacks_majority != said.lacks_majority
-            || (said.full.is_empty() && !kind.full.is_empty());
-        let is_news = is_urgent || (kind != *said && rounds >= ROUNDS_MIN);
+        let is_urgent = kind.silent != said.silent || kind.lacks_majority != said.lacks_majority;
+        let is_due = rounds >= ROUNDS_MIN || (said.full.is_empty() && !kind.full.is_empty());
+        let repeats = self.recent.iter().any(|(recent, _)| *recent == kind);
+        let is_news = is_urgent || (kind != *said && is_due && !repeats);
         if is_news {
             self.said = kind.clone();
+            if !kind.full.is_empty() {
+                self.recent.push((kind.clone(), 0));
+            }
         }
         self.found = (kind, rounds);
         is_news
@@ -61,8 +73,8 @@ impl Logged {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_disk_that_is_full_now_and_then_is_logged_once() {
+    /// A letter for each round: `f` a full disk, `s` a silent node. Returns `!` for each line.
+    fn lines(rounds: &str) -> String {
         let mut logged = Logged::default();
         let round = |state: char| {
             let mut diagnosis = Diagnosis::default();
@@ -72,7 +84,18 @@ mod tests {
                 .extend((state == 's').then_some((NodeId(2), 0)));
             if logged.is_news(&diagnosis) { '!' } else { ' ' }
         };
-        let lines: String = ".f..ff.f......s.".chars().map(round).collect();
-        assert_eq!(lines, " !          ! !!");
+        rounds.chars().map(round).collect()
+    }
+
+    #[test]
+    fn a_disk_that_is_full_now_and_then_is_logged_once() {
+        assert_eq!(lines(".f..ff.f......s."), " !          ! !!");
+    }
+
+    #[test]
+    fn a_disk_that_is_full_again_is_logged_after_a_minute() {
+        let lines = lines(&format!("f.....{}", "f".repeat(100)));
+        let rounds: Vec<usize> = lines.match_indices('!').map(|(at, _)| at).collect();
+        assert_eq!(rounds, [0, 5, 60]);
     }
 }
