@@ -30,6 +30,8 @@ pub struct DbConfig {
     pub patience_ms: u64,
     /// Bytes of the newest entries that each Raft log keeps although they are applied.
     pub log_bytes_kept: u64,
+    /// Bytes of a file of the Raft log.
+    pub log_segment_bytes: u64,
     /// Keys at which what SQL transactions touch is parted into ranges when a cluster is founded, in
     /// order. None: one range.
     pub founding_splits: Vec<Bytes>,
@@ -74,12 +76,15 @@ impl DbConfig {
     }
 
     /// Makes what lies on the disk for a while smaller on a small file system: 1/16 of it for each
-    /// Raft log, 1/8 for the journal of the engine, 1/64 for a memtable (merges take several).
+    /// Raft log and 1/128 for one of its files, 1/8 for the journal of the engine, 1/64 for a memtable
+    /// (merges take several).
     pub(crate) fn fit(&mut self, volume_bytes: u64) {
         let fit = |now: &mut u64, part: u64, least: u64| {
             *now = (*now).min((volume_bytes / part).max(least));
         };
         fit(&mut self.log_bytes_kept, 16, 16 << 20);
+        fit(&mut self.log_segment_bytes, 128, 4 << 20);
+        self.log_segment_bytes = self.log_segment_bytes.next_multiple_of(1 << 20);
         fit(&mut self.engine.journal_bytes_max, 8, 64 << 20);
         fit(&mut self.engine.memtable_bytes, 64, 4 << 20);
     }
@@ -97,6 +102,7 @@ impl Default for DbConfig {
             persist_interval_ms: 1_000,
             patience_ms: 10_000,
             log_bytes_kept: 256 << 20,
+            log_segment_bytes: 16 << 20,
             founding_splits: Vec::new(),
             split_bytes: 512 << 20,
             // A few processors' worth. Parts cost every transaction that touches both.

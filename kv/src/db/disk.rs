@@ -51,6 +51,9 @@ impl Node {
         // Gone only when the runtime is shutting down.
         let _ = self.runtime.blocking(look).await;
         self.host.keep_logs_short(self.room.stats().is_short);
+        if self.room.is_low() {
+            self.reclaim.ask_to_trim();
+        }
         self.exchange_full_notices();
     }
 }

@@ -10,7 +10,7 @@ use crate::db::node::Node;
 
 /// The interval between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Less is not worth the small table that a release writes.
+/// Less waits for the next flush.
 const STALE_BYTES_MIN: u64 = 8 << 20;
 /// An engine whose stale bytes change by more between two checks is written to, and flushes soon.
 const STEADY_BYTES_MAX: u64 = 1 << 20;
@@ -21,9 +21,6 @@ pub(super) async fn release_stale_memory(node: Weak<Node>) {
     while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {
         runtime.sleep(CHECK_EVERY).await;
         let Some(node) = node.upgrade() else { return };
-        if node.room.is_tight() {
-            continue;
-        }
         let engine = Arc::clone(&node.engine);
         let check = move || {
             let stale = engine.stale_bytes();

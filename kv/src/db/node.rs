@@ -336,6 +336,7 @@ impl Node {
             node.look_at_disk(&volume).await;
             let watch = disk::watch(Arc::downgrade(&node), volume);
             tasks.push(runtime.spawn(watch));
+            tasks.push(runtime.spawn(reclaim::trim_files(Arc::downgrade(&node))));
             tasks.push(runtime.spawn(reclaim::while_short(Arc::downgrade(&node))));
         }
         *node.tasks.lock() = tasks;

@@ -246,6 +246,7 @@ fn open_log(
     directory: &DataDirectory,
     engine: &dyn Engine,
     place: Place,
+    segment_bytes: u64,
 ) -> Result<Arc<RaftLog>, Error> {
     let path = directory.join("raftlog");
     if !path.is_dir() && has_applied(engine)? {
@@ -258,7 +259,10 @@ fn open_log(
     }
     let log = RaftLog::open(
         &path,
-        LogOptions::new(place.store),
+        LogOptions {
+            segment_bytes,
+            ..LogOptions::new(place.store)
+        },
         Box::new(|error| abort(&error.message)),
     );
     log.map_err(|error| Error::Storage {
@@ -425,7 +429,7 @@ pub(super) async fn open(
     let log = {
         let engine = Arc::clone(&engine);
         let within = Arc::clone(&directory);
-        let opened = move || open_log(&within, &*engine, place);
+        let opened = move || open_log(&within, &*engine, place, config.log_segment_bytes);
         runtime.blocking(opened).await.ok_or_else(stopping)??
     };
     let me = Peer {

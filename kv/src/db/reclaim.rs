@@ -1,5 +1,5 @@
-//! The background jobs that give room back to the file system: that of discarded keys, and that of expired
-//! history while the disk is short of room.
+//! The background jobs that give room back to the file system: that of unused files while the disk runs low,
+//! that of expired history while it is short of room, and that of discarded keys.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,6 +28,7 @@ pub(super) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
     asked: Mutex<BTreeMap<Span, Timestamp>>,
     wake: Notify,
+    trim: Notify,
     /// The jobs that run.
     running: AtomicUsize,
     /// Held while the engine shrinks: the spare room suffices for one rewrite.
@@ -41,9 +42,28 @@ impl Reclaim {
         self.wake.notify_one();
     }
 
+    /// Has the unused files of the Raft log and of the engine removed soon.
+    pub(super) fn ask_to_trim(&self) {
+        self.trim.notify_one();
+    }
+
     /// Whether a job runs, which may use the ballast.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Acquire) > 0
+    }
+}
+
+/// Runs for as long as the node lives. The log and the engine free their files in the course of later writes,
+/// and a full disk admits none.
+pub(super) async fn trim_files(node: Weak<Node>) {
+    while let Some(reclaim) = node.upgrade().map(|node| Arc::clone(&node.reclaim)) {
+        reclaim.trim.notified().await;
+        let Some(node) = node.upgrade() else { return };
+        node.log.shrink();
+        let engine = Arc::clone(&node.engine);
+        if let Some(Err(error)) = node.runtime.blocking(move || engine.release_stale()).await {
+            tracing::warn!("the room of unused files is not freed yet: {error}");
+        }
     }
 }
 

@@ -163,7 +163,8 @@ pub trait Engine: Send + Sync + 'static {
         0
     }
 
-    /// Frees those of the [`Self::stale_bytes`] that no snapshot reads. Blocks on the disk.
+    /// Frees those of the [`Self::stale_bytes`] that no snapshot reads, and the files of merged tables likewise.
+    /// Writes nothing, so it works on a full disk. Blocks on the disk.
     fn release_stale(&self) -> Result<(), Error> {
         Ok(())
     }

@@ -9,8 +9,8 @@
 //! that would set off a flush waits ([`FlushRoom`]).
 //!
 //! Memory: the block cache is capped; each keyspace has one active memtable of the configured size
-//! and few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory until
-//! the next one is sealed, or until [`Engine::release_stale`].
+//! and few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory, and a
+//! merged table on the disk, until the next memtable is sealed or until [`Engine::release_stale`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -119,6 +119,9 @@ const META_MEMTABLE_BYTES: u64 = 16 << 20;
 const MEMTABLE_SLACK: u64 = 256 << 10;
 /// fjall merges the new tables of a keyspace when there are so many.
 const NEW_TABLES_MERGED: usize = 4;
+
+/// fjall looks for its oldest open snapshot each time that so many were closed.
+const SNAPSHOTS_PER_WATERMARK: usize = 10_000;
 
 /// A span with less in files is measured by reading it: the estimate is too coarse.
 const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
@@ -315,6 +318,18 @@ impl FjallEngine {
         }
     }
 
+    /// A sequence number below which no open or future snapshot reads.
+    fn oldest_snapshot(&self) -> u64 {
+        // fjall renews its watermark when it seals a memtable, which takes room on the disk, or after so many
+        // snapshots. Only it has the lock that excludes a snapshot which is just being opened.
+        for _ in 0..SNAPSHOTS_PER_WATERMARK {
+            drop(self.database.snapshot());
+        }
+        // The watermark is one less.
+        let snapshots = &self.database.supervisor.snapshot_tracker;
+        snapshots.get_seqno_safe_to_gc() + 1
+    }
+
     /// Writes the memtables to tables, and waits for that.
     fn flush_memtables(&self) -> Result<(), Error> {
         let Spaces { kv, history, meta } = &self.spaces;
@@ -437,13 +452,16 @@ impl Engine for FjallEngine {
     }
 
     fn release_stale(&self) -> Result<(), Error> {
-        // fjall drops former versions of all keyspaces when it seals a memtable, which must not be
-        // empty, and only those that were replaced before the last write.
-        let mut batch = WriteBatch::default();
-        batch.remove(Space::Meta, keys::meta::UNUSED);
-        self.write(batch)?;
-        let sealed = self.spaces.meta.rotate_memtable().map(drop);
-        sealed.map_err(|error| storage_error(&self.path, "flush", &error))
+        let Spaces { kv, history, meta } = &self.spaces;
+        let has_former = |space: &&Keyspace| space.tree.version_free_list_len() > 0;
+        for space in [kv, history, meta].into_iter().filter(has_former) {
+            let oldest = self.oldest_snapshot();
+            // It keeps the version that a snapshot at `oldest` reads, and all later ones.
+            let mut versions = space.tree.get_version_history_lock();
+            let dropped = versions.maintenance(space.path(), oldest);
+            dropped.map_err(|error| storage_error(&self.path, "clean", &error.into()))?;
+        }
+        Ok(())
     }
 
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
@@ -612,6 +630,31 @@ mod tests {
                 assert_eq!(found.is_some(), key < KEYS, "{space:?} {key}");
             }
         }
+    }
+
+    #[test]
+    fn merged_tables_are_deleted_without_a_write_once_no_snapshot_reads_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        let rows = &engine.spaces.kv;
+        let files = || rows.path().join("tables").read_dir().unwrap().count();
+        for value in [1, 2] {
+            let mut batch = WriteBatch::default();
+            batch.put(Space::Kv, vec![7], vec![value]);
+            engine.write(batch).unwrap();
+            engine.flush().unwrap();
+        }
+        let before = engine.snapshot();
+        rows.major_compact().unwrap();
+        let (after, next_write) = (engine.snapshot(), engine.database.seqno());
+        engine.release_stale().unwrap();
+        assert_eq!(files(), 3);
+        assert_eq!(before.get(Space::Kv, &[7]).unwrap().unwrap(), vec![2]);
+        drop(before);
+        engine.release_stale().unwrap();
+        assert!(wait_for(Duration::from_secs(30), || files() == 1));
+        assert_eq!(after.get(Space::Kv, &[7]).unwrap().unwrap(), vec![2]);
+        assert_eq!(engine.database.seqno(), next_write);
     }
 
     #[test]

@@ -49,8 +49,8 @@ const DELETE_AMPLIFICATION: u64 = 2;
 const FORGOTTEN_PART: u64 = 256;
 /// With less free, another program has filled the disk: the node's own writes stop far above.
 const LAST_BYTES: u64 = 1 << 20;
-/// So many samples must find the reserve used up: a flush counts twice for a moment.
-const USED_UP_SAMPLES: u64 = 10;
+/// So many samples must find the reserve used up: a flush or merge counts twice until its input is freed.
+const USED_UP_SAMPLES: u64 = 30;
 
 /// A commit that a full disk admits, because room is made by it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -352,6 +352,12 @@ impl Room {
         BallastMove::Keep
     }
 
+    /// Whether commits are refused, or will be once they have taken as much as the reserve.
+    pub fn is_low(&self) -> bool {
+        self.limit.load(Ordering::Relaxed) <= self.reserve.bytes
+            || self.wanted.load(Ordering::Relaxed) > 0
+    }
+
     /// Whether background work that writes must wait: half of the soft reserve is gone, or the flushes
     /// and merges that a write may set off do not fit. The engine does not survive one that fails.
     pub fn is_tight(&self) -> bool {
@@ -525,6 +531,15 @@ mod tests {
         assert!(room.stats().is_short && !room.stats().refuses);
         room.observe(sample(60 * MIB));
         assert!(!room.stats().is_short);
+    }
+
+    #[test]
+    fn room_is_low_before_a_commit_is_refused() {
+        let room = room();
+        for (free, is_low) in [(97, false), (96, true), (0, true), (97, false)] {
+            room.observe(sample(free * MIB));
+            assert_eq!(room.is_low(), is_low, "{free}");
+        }
     }
 
     #[test]

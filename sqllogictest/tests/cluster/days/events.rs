@@ -132,9 +132,12 @@ fn drain(day: &mut Day<'_>) {
 fn fill_one_disk(day: &mut Day<'_>) {
     let chosen = day.choose();
     let machine = &day.site.machines[chosen];
-    machine.disk.fill().unwrap();
     let sentence = format!("the disk of {} is full, and writes go on", machine.name);
-    day.site.machines[0].wait_for_status(&sentence);
+    crate::wait_for(&sentence, || {
+        // The program also takes what the node frees meanwhile.
+        machine.disk.fill().unwrap();
+        day.site.machines[0].ask(&["node", "status"])
+    });
     day.write_on();
     day.site.machines[chosen].disk.free().unwrap();
 }
