@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CopyOption;
-use crate::session::variables::parse_bool;
+use crate::session::variables::option_flag;
 
 /// How rows are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,19 +73,12 @@ fn text(name: &str, value: &CopyOption) -> Result<String, SqlError> {
 }
 
 fn flag(name: &str, value: &CopyOption) -> Result<bool, SqlError> {
-    match value {
-        CopyOption::On => Ok(true),
-        CopyOption::Text(text) => parse_bool(text).ok_or_else(|| {
-            SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("{name} requires a Boolean value"),
-            )
-        }),
-        _ => Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("{name} requires a Boolean value"),
-        )),
-    }
+    let text = match value {
+        CopyOption::On => None,
+        CopyOption::Text(text) => Some(text.as_str()),
+        CopyOption::All | CopyOption::Columns(_) => Some("*"),
+    };
+    option_flag(name, text)
 }
 
 fn columns(name: &str, value: &CopyOption) -> Result<Columns, SqlError> {

@@ -4,7 +4,7 @@
 //! A change is visible to its own transaction at once and to others after the commit; whatever it
 //! leaves behind in the store is marked in the same transaction and removed after it.
 
-mod alter;
+pub(crate) mod alter;
 mod alter_column;
 mod change;
 mod comment;

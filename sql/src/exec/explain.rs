@@ -35,13 +35,24 @@ pub struct ExplainOptions {
     pub no_costs: bool,
     /// Show which nodes do which parts.
     pub dist: bool,
+    /// Show the measured time in the first line.
+    pub timing: bool,
+    /// Show the times of planning and execution at the end.
+    pub summary: bool,
+    /// Show the planner's settings that were changed.
+    pub settings: bool,
+    /// Counts of buffers are asked for. There are none, which the session says in a notice.
+    pub buffers: bool,
+    /// Counts of WAL records are asked for, likewise.
+    pub wal: bool,
 }
 
-/// The lines of EXPLAIN.
+/// The lines of EXPLAIN. `settings` is the line of that option.
 pub async fn explain(
     executable: &Executable,
     mut cx: ExecContext,
     options: ExplainOptions,
+    settings: Option<String>,
 ) -> Result<Vec<String>, SqlError> {
     if options.dist {
         cx.account = Some(Account::new(!options.analyze));
@@ -53,7 +64,7 @@ pub async fn explain(
         names: HashMap::new(),
         lines: Vec::new(),
     };
-    let statement = &executable.statement;
+    let (statement, started) = (&executable.statement, Instant::now());
     let point = executable.point().filter(|_| cx.fast_path);
     let (verb, table, rel, wanted) = match statement {
         BoundStatement::Query(q) => (None, None, &q.rel, q.columns.clone()),
@@ -65,6 +76,7 @@ pub async fn explain(
         BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
     };
     let plan = build::plan(rel, &wanted, &|storage| cx.runtime.rows_of(storage))?;
+    let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
     out.learn(&plan);
     let mut depth = 0;
     if let (Some(verb), Some(table)) = (verb, table) {
@@ -74,9 +86,13 @@ pub async fn explain(
     out.plan(&plan, depth);
     out.engine(point, &plan);
     let mut lines = out.lines;
+    lines.extend(settings);
+    if options.summary {
+        lines.push(format!("Planning Time: {planning_ms:.3} ms"));
+    }
     let alone = explain_dist::alone(&cx);
     if options.analyze {
-        analyze(executable, &cx, &mut lines).await?;
+        analyze(executable, &cx, options, &mut lines).await?;
     }
     if let Some(account) = &cx.account {
         if !options.analyze {
@@ -91,6 +107,7 @@ pub async fn explain(
 async fn analyze(
     executable: &Executable,
     cx: &ExecContext,
+    options: ExplainOptions,
     lines: &mut Vec<String>,
 ) -> Result<(), SqlError> {
     let started = Instant::now();
@@ -113,9 +130,14 @@ async fn analyze(
     }
     let elapsed = started.elapsed().as_secs_f64() * 1_000.0;
     if let Some(first) = lines.first_mut() {
-        let _ = write!(first, " (actual time={elapsed:.3} rows={rows} loops=1)");
+        let _ = match options.timing {
+            true => write!(first, " (actual time={elapsed:.3} rows={rows} loops=1)"),
+            false => write!(first, " (actual rows={rows} loops=1)"),
+        };
     }
-    lines.push(format!("Execution Time: {elapsed:.3} ms"));
+    if options.summary {
+        lines.push(format!("Execution Time: {elapsed:.3} ms"));
+    }
     Ok(())
 }
 

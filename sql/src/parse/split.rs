@@ -385,8 +385,8 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
         } else {
             Some(p.column_id()?.value)
         }),
-        "vacuum" => Statement::Vacuum(utility::maintenance(p)?),
-        "analyze" | "analyse" => Statement::Analyze(utility::maintenance(p)?),
+        "vacuum" => utility::maintenance(p, true)?,
+        "analyze" | "analyse" => utility::maintenance(p, false)?,
         "discard" => Statement::Discard(if p.eat(&["all"]) {
             super::statement::DiscardWhat::All
         } else if p.eat(&["plans"]) {

@@ -160,10 +160,8 @@ pub enum Statement {
     Copy(Box<Copy>),
     /// EXPLAIN.
     Explain(Box<Explain>),
-    /// VACUUM.
-    Vacuum(Vec<Name>),
-    /// ANALYZE.
-    Analyze(Vec<Name>),
+    /// VACUUM or ANALYZE.
+    Maintenance(Box<Maintenance>),
     /// DISCARD.
     Discard(DiscardWhat),
     /// LOCK TABLE.
@@ -437,6 +435,24 @@ pub struct Explain {
     pub options: Vec<(String, Option<String>)>,
     /// The statement.
     pub statement: Statement,
+}
+
+/// VACUUM or ANALYZE.
+#[derive(Debug, Clone)]
+pub struct Maintenance {
+    /// Which of the two.
+    pub is_vacuum: bool,
+    /// Options: name (folded) and value.
+    pub options: Vec<(String, Option<String>)>,
+    /// The tables, each with its list of columns.
+    pub tables: Vec<(Name, Vec<Ident>)>,
+}
+
+impl Maintenance {
+    /// The command tag.
+    pub fn command(&self) -> &'static str {
+        if self.is_vacuum { "VACUUM" } else { "ANALYZE" }
+    }
 }
 
 /// DISCARD.

@@ -7,7 +7,7 @@ use super::cursor::{Cursor, Parse};
 use super::expr::expr;
 use super::statement::{
     Copy, CopyOption, CopySubject, DeclareCursor, Execute, Explain, Fetch, FetchDirection,
-    Isolation, LockTable, Name, Set, SetValue, Statement, TransactionModes,
+    Isolation, LockTable, Maintenance, Set, SetValue, Statement, TransactionModes,
 };
 use super::type_name::interval_fields;
 
@@ -467,16 +467,7 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
 pub(crate) fn explain_options(p: &mut Parser<'_>) -> Parse<Vec<(String, Option<String>)>> {
     let mut options = Vec::new();
     if matches!(p.peek_token_ref().token, Token::LParen) && !super::query::paren_is_query(p) {
-        return p.parens(|p| {
-            p.commas(|p| {
-                let name = p.label()?.value;
-                let value = match p.peek_token_ref().token {
-                    Token::Comma | Token::RParen => None,
-                    _ => Some(set_value(p)?.text().to_owned()),
-                };
-                Ok((name, value))
-            })
-        });
+        return p.parens(|p| p.commas(utility_option));
     }
     if p.eat(&["analyze"]) || p.eat(&["analyse"]) {
         options.push(("analyze".to_owned(), None));
@@ -492,27 +483,49 @@ pub(crate) fn explain(options: Vec<(String, Option<String>)>, statement: Stateme
     Statement::Explain(Box::new(Explain { options, statement }))
 }
 
-/// Tables behind VACUUM or ANALYZE and their options.
-pub(crate) fn maintenance(p: &mut Parser<'_>) -> Parse<Vec<Name>> {
+/// An option in the parentheses of EXPLAIN, VACUUM or ANALYZE.
+fn utility_option(p: &mut Parser<'_>) -> Parse<(String, Option<String>)> {
+    let name = option_name(p)?;
+    let value = match p.peek_token_ref().token {
+        Token::Comma | Token::RParen => None,
+        _ => Some(set_value(p)?.text().to_owned()),
+    };
+    Ok((name, value))
+}
+
+fn option_name(p: &mut Parser<'_>) -> Parse<String> {
+    match p.eat(&["analyse"]) {
+        true => Ok("analyze".to_owned()),
+        false => Ok(p.label()?.value),
+    }
+}
+
+/// VACUUM or ANALYZE behind the word.
+pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statement> {
+    let (mut options, mut tables) = (Vec::new(), Vec::new());
     if matches!(p.peek_token_ref().token, Token::LParen) {
-        p.parens(|p| p.commas(copy_option))?;
+        options = p.parens(|p| p.commas(utility_option))?;
     }
-    while p.eat(&["full"])
-        || p.eat(&["freeze"])
-        || p.eat(&["verbose"])
-        || p.eat(&["analyze"])
-        || p.eat(&["analyse"])
-    {}
-    if p.finished() {
-        return Ok(Vec::new());
+    while matches!(
+        p.word(),
+        Some("full" | "freeze" | "verbose" | "analyze" | "analyse")
+    ) {
+        options.push((option_name(p)?, None));
     }
-    p.commas(|p| {
-        let name = p.qualified()?;
-        if matches!(p.peek_token_ref().token, Token::LParen) {
-            p.column_list()?;
-        }
-        Ok(name)
-    })
+    if !p.finished() {
+        tables = p.commas(|p| {
+            let name = p.qualified()?;
+            match p.peek_token_ref().token {
+                Token::LParen => Ok((name, p.column_list()?)),
+                _ => Ok((name, Vec::new())),
+            }
+        })?;
+    }
+    Ok(Statement::Maintenance(Box::new(Maintenance {
+        is_vacuum,
+        options,
+        tables,
+    })))
 }
 
 /// LOCK behind the word.

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::api::TransactionStatus;
 use super::eval::{Shared, now_micros};
+use super::explain::explain_options;
 use super::settings::LoggedStatements;
 use super::state::Session;
-use super::statement::{ddl_name, explain_options};
+use super::statement::ddl_name;
 use crate::parse::{Parsed, Statement};
 use crate::types::backend::{Backend, BackendState};
 

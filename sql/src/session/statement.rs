@@ -10,15 +10,15 @@ use super::prepared::{Prepared, is_bindable};
 use super::run::ReadyRows;
 use super::state::{Session, Work, read_only};
 use super::variables;
-use crate::bind::tree::{BoundStatement, OutputColumn};
+use crate::bind::tree::OutputColumn;
+use crate::catalog::desc::TableDesc;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::{self, ExplainOptions};
 use crate::parse::statement::{
-    DatabaseCommand, DiscardWhat, Execute, Explain, LockTable, Name, Prepare, Set, SetValue,
+    DatabaseCommand, DiscardWhat, Execute, LockTable, Name, Prepare, Set, SetValue,
 };
 use crate::parse::{Parsed, Statement, normal};
-use crate::place;
 use crate::types::{Datum, Oid, PgType};
+use crate::{exec, place};
 
 /// A column of a result that is not a table's.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
@@ -166,16 +166,8 @@ impl Session {
             Statement::Close(name) => self.close_cursor(name.as_deref()),
             Statement::Copy(copy) => self.copy(copy, alone).await,
             Statement::Explain(explain) => self.explain(explain, &work, params).await,
-            Statement::Vacuum(tables) => {
-                self.outside_block("VACUUM")?;
-                self.check_tables(tables).await?;
-                done("VACUUM")
-            }
+            Statement::Maintenance(statement) => self.maintain(statement).await,
             Statement::SplitAt(split) => self.split_at(split).await,
-            Statement::Analyze(tables) => {
-                self.check_tables(tables).await?;
-                done("ANALYZE")
-            }
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Unlisten(_) => done("UNLISTEN"),
@@ -335,7 +327,7 @@ impl Session {
     }
 
     /// Computes the arguments of EXECUTE.
-    async fn arguments(
+    pub(super) async fn arguments(
         &mut self,
         prepared: &Prepared,
         args: &[sqlparser::ast::Expr],
@@ -382,65 +374,20 @@ impl Session {
         }
     }
 
-    async fn explain(
-        &mut self,
-        explain: &Explain,
-        work: &Work<'_>,
-        mut params: Arc<[Datum]>,
-    ) -> Result<Outcome, SqlError> {
-        let options = explain_options(explain)?;
-        let (inner, prepared);
-        match &explain.statement {
-            Statement::Execute(execute) => {
-                prepared = self.statement_named(&execute.name)?;
-                params = self.arguments(&prepared, &execute.args).await?;
-                inner = Work::Prepared(Arc::clone(&prepared));
-                if !is_bindable(&prepared.parsed.statement) {
-                    return Err(SqlError::unsupported("EXPLAIN of this statement"));
-                }
-            }
-            statement if is_bindable(statement) => inner = work.inner(statement),
-            _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
-        }
-        let (txn, catalog) = self.begin_work().await?;
-        let runner = self.runner(txn);
-        let bounds = runner.bounds.clone();
-        let bound = inner.bound(&runner, &catalog)?.statement;
-        if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
-            self.shared.catalog.hold(&runner.txn);
-        }
-        let context = runner.context(&catalog, params);
-        let lines = bounds
-            .run(Box::pin(exec::explain(&bound, context, options)))
-            .await?;
-        self.transaction().statements += 1;
-        let rows = lines.into_iter().map(|l| vec![Datum::text(l)]).collect();
-        Ok(Outcome::Rows {
-            columns: Arc::from([text_column("QUERY PLAN")]),
-            source: Box::new(ReadyRows(Some(rows))),
-            tag: RowsTag::Fixed("EXPLAIN"),
-        })
-    }
-
-    async fn check_tables(&mut self, tables: &[Name]) -> Result<(), SqlError> {
-        if tables.is_empty() {
-            return Ok(());
-        }
+    /// A table that a utility statement names. As in PostgreSQL, an error has no position.
+    pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
-        for name in tables {
-            crate::ddl::names::table(&catalog, &runner.values.search_path, name).map_err(
-                |mut e| {
-                    e.0.position = None;
-                    e
-                },
-            )?;
-        }
-        Ok(())
+        crate::ddl::names::table(&catalog, &runner.values.search_path, name).map_err(|mut error| {
+            error.0.position = None;
+            error
+        })
     }
 
     async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
         self.inside_block("LOCK TABLE")?;
-        self.check_tables(&lock.tables).await?;
+        for name in &lock.tables {
+            self.table_named(name).await?;
+        }
         match lock.mode.to_ascii_lowercase().as_str() {
             // These exclude nothing but schema changes, which the commit finds by itself.
             "access share" | "row share" | "row exclusive" => done("LOCK TABLE"),
@@ -589,29 +536,4 @@ fn transaction_mode(
         });
     }
     Ok(modes)
-}
-
-/// The options of an EXPLAIN. Of one that is given twice the last counts.
-pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlError> {
-    let syntax = |message| SqlError::new(SqlState::SYNTAX_ERROR, message);
-    let mut options = ExplainOptions::default();
-    for (name, value) in &explain.options {
-        let on = value.as_deref().map_or(Some(true), variables::parse_bool);
-        let on = || on.ok_or_else(|| syntax(format!("{name} requires a Boolean value")));
-        match name.as_str() {
-            "analyze" => options.analyze = on()?,
-            "dist" => options.dist = on()?,
-            "verbose" => options.verbose = on()?,
-            "costs" => options.no_costs = !on()?,
-            "summary" | "timing" | "buffers" | "settings" | "wal" => {
-                on()?;
-            }
-            "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
-                Some("text") => {}
-                _ => return Err(SqlError::unsupported("EXPLAIN in a format but text")),
-            },
-            other => return Err(syntax(format!("unrecognized EXPLAIN option \"{other}\""))),
-        }
-    }
-    Ok(options)
 }

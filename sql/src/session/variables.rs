@@ -127,6 +127,14 @@ pub(crate) fn parse_bool(value: &str) -> Option<bool> {
     }
 }
 
+/// The Boolean option `name` of a statement; without a value it is on.
+pub(crate) fn option_flag(name: &str, value: Option<&str>) -> Result<bool, SqlError> {
+    value.map_or(Some(true), parse_bool).ok_or_else(|| {
+        let message = format!("{name} requires a Boolean value");
+        SqlError::new(SqlState::SYNTAX_ERROR, message)
+    })
+}
+
 /// How many of the smallest unit of its family a unit is.
 fn unit_size(unit: &str) -> Option<(char, f64)> {
     Some(match unit {

@@ -1,0 +1,137 @@
+//! The statement EXPLAIN: its options, and the binding of what it explains. [`crate::exec`] writes the plan.
+
+use std::sync::Arc;
+
+use super::api::{Outcome, RowsTag};
+use super::known::VARIABLES;
+use super::prepared::is_bindable;
+use super::run::ReadyRows;
+use super::settings::Values;
+use super::state::{Session, Work};
+use super::statement::text_column;
+use super::variables::{Variable, option_flag};
+use crate::bind::tree::BoundStatement;
+use crate::error::{Severity, SqlError, SqlState};
+use crate::exec::{self, ExplainOptions};
+use crate::parse::Statement;
+use crate::parse::statement::Explain;
+use crate::types::Datum;
+
+/// What the option SETTINGS shows in PostgreSQL besides the category "Query Tuning".
+const OTHER_PLANNER_SETTINGS: [&str; 10] = [
+    "effective_io_concurrency",
+    "force_parallel_mode",
+    "hash_mem_multiplier",
+    "maintenance_io_concurrency",
+    "max_parallel_workers",
+    "max_parallel_workers_per_gather",
+    "parallel_leader_participation",
+    "search_path",
+    "temp_buffers",
+    "work_mem",
+];
+
+impl Session {
+    pub(super) async fn explain(
+        &mut self,
+        explain: &Explain,
+        work: &Work<'_>,
+        mut params: Arc<[Datum]>,
+    ) -> Result<Outcome, SqlError> {
+        let options = explain_options(explain)?;
+        let (inner, prepared);
+        match &explain.statement {
+            Statement::Execute(execute) => {
+                prepared = self.statement_named(&execute.name)?;
+                params = self.arguments(&prepared, &execute.args).await?;
+                inner = Work::Prepared(Arc::clone(&prepared));
+                if !is_bindable(&prepared.parsed.statement) {
+                    return Err(SqlError::unsupported("EXPLAIN of this statement"));
+                }
+            }
+            statement if is_bindable(statement) => inner = work.inner(statement),
+            _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
+        }
+        if options.analyze && (options.buffers || options.wal) {
+            let message = "EXPLAIN does not count buffers or WAL";
+            let notice =
+                SqlError::notice(Severity::Notice, SqlState::FEATURE_NOT_SUPPORTED, message);
+            self.shared
+                .notice(notice.with_hint("The option DIST shows the requests to each range."));
+        }
+        let settings = options
+            .settings
+            .then(|| settings_line(&self.shared.values()))
+            .flatten();
+        let (txn, catalog) = self.begin_work().await?;
+        let runner = self.runner(txn);
+        let bounds = runner.bounds.clone();
+        let bound = inner.bound(&runner, &catalog)?.statement;
+        if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
+            self.shared.catalog.hold(&runner.txn);
+        }
+        let context = runner.context(&catalog, params);
+        let lines = bounds
+            .run(Box::pin(exec::explain(&bound, context, options, settings)))
+            .await?;
+        self.transaction().statements += 1;
+        let rows = lines.into_iter().map(|l| vec![Datum::text(l)]).collect();
+        Ok(Outcome::Rows {
+            columns: Arc::from([text_column("QUERY PLAN")]),
+            source: Box::new(ReadyRows(Some(rows))),
+            tag: RowsTag::Fixed("EXPLAIN"),
+        })
+    }
+}
+
+/// The planner's settings that differ from their defaults; `None` when none does.
+fn settings_line(values: &Values) -> Option<String> {
+    let shown = |variable: &Variable| {
+        let name = variable.name;
+        let is_tuning =
+            variable.category.starts_with("Query Tuning") && name != "default_statistics_target";
+        let is_shown = is_tuning || OTHER_PLANNER_SETTINGS.contains(&name);
+        if !is_shown || values.value(name)? == variable.default {
+            return None;
+        }
+        Some(format!("{name} = '{}'", values.show(name)?))
+    };
+    let changed: Vec<String> = VARIABLES.iter().filter_map(shown).collect();
+    (!changed.is_empty()).then(|| format!("Settings: {}", changed.join(", ")))
+}
+
+/// The options of an EXPLAIN. Of one that is given twice the last counts.
+pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlError> {
+    let (mut options, mut timing, mut summary) = (ExplainOptions::default(), None, None);
+    for (name, value) in &explain.options {
+        let on = || option_flag(name, value.as_deref());
+        match name.as_str() {
+            "analyze" => options.analyze = on()?,
+            "dist" => options.dist = on()?,
+            "verbose" => options.verbose = on()?,
+            "costs" => options.no_costs = !on()?,
+            "summary" => summary = Some(on()?),
+            "timing" => timing = Some(on()?),
+            "settings" => options.settings = on()?,
+            "buffers" => options.buffers = on()?,
+            "wal" => options.wal = on()?,
+            "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
+                Some("text") => {}
+                _ => return Err(SqlError::unsupported("EXPLAIN in a format but text")),
+            },
+            other => {
+                let message = format!("unrecognized EXPLAIN option \"{other}\"");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+        }
+    }
+    options.timing = timing.unwrap_or(options.analyze);
+    options.summary = summary.unwrap_or(options.analyze);
+    for (name, is_on) in [("WAL", options.wal), ("TIMING", options.timing)] {
+        if is_on && !options.analyze {
+            let message = format!("EXPLAIN option {name} requires ANALYZE");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    }
+    Ok(options)
+}
