@@ -169,7 +169,7 @@ impl Cluster {
 }
 
 /// Waits until a page, a log or a command says something, and returns all that it says.
-fn wait_for(what: &str, read: impl Fn() -> String) -> String {
+fn wait_for(what: &str, mut read: impl FnMut() -> String) -> String {
     let since = Instant::now();
     loop {
         let said = read();

@@ -80,8 +80,13 @@ fn one_full_node_of_three_has_a_way_out_by_drop_and_by_a_fourth() {
         "{refusal}"
     );
     assert!(refusal.hint.unwrap().contains("add a node"));
+    let (mut client, mut batches) = (site.machines[0].client(), 1_000..);
     for machine in &site.machines {
-        machine.wait_for_status("writes are refused: the disk of n3 is full\n");
+        wait_for("writes are refused: the disk of n3 is full\n", || {
+            // A full node frees its journal meanwhile, and has room for more.
+            insert(&mut client, batches.next().unwrap());
+            machine.ask(&["node", "status"])
+        });
     }
     drop_and_insert_again(&site.machines[0]);
     site.wait_until_well();

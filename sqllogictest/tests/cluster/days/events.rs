@@ -171,3 +171,20 @@ fn renew_certificates(day: &mut Day<'_>) {
         crate::wait_for("true", || (fs::read(&path).unwrap() != before).to_string());
     }
 }
+
+#[test]
+fn five_nodes_become_three() {
+    let Some(mut site) = Site::start(&[DISK_MB; 5]) else {
+        return;
+    };
+    let votes = "SELECT count(*) FROM pontoon_internal.replicas WHERE range_id = 1 AND is_voter";
+    crate::wait_for("5", || {
+        crate::retry(|| site.machines[0].client().scalar(votes)).unwrap()
+    });
+    for last in [4, 3] {
+        decommission(&site, &site.machines[last].name);
+        assert_eq!(site.take(last).node.wait_for_end().unwrap(), Some(0));
+        site.wait_until_well();
+    }
+    site.finish();
+}
