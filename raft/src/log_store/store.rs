@@ -626,6 +626,8 @@ impl Store {
             self.write_manifest(self.current, slot, length)?;
             self.spares.trim(&*self.disk, spare_bytes);
         }
+        // Repeated shrinks leave the log thread no rest, after which it would mark the end.
+        self.mark();
         Ok(())
     }
 
