@@ -25,8 +25,8 @@ const LOOK: Duration = Duration::from_secs(3);
 /// Changes of members that are begun in one round.
 const BEGUN_MAX: usize = 8;
 
-/// A change that has failed so often in a row is logged. Single failures come of reports that are late.
-const FAILURES_LOGGED: u32 = 10;
+/// A change that has failed for so long is logged. Late reports and restarts cause shorter series.
+const FAILING_LOGGED: Duration = Duration::from_secs(60);
 
 /// Runs for as long as the node lives.
 pub(in crate::db) async fn coordinate(node: Weak<Node>) {
@@ -257,12 +257,14 @@ impl Node {
         };
         self.runtime.spawn(async move {
             let done = strong.have_done(node, call).await;
-            let failures = range.map(|range| strong.roll.count_failures(range, done.is_ok()));
-            match (done.map_err(plain), range.zip(failures)) {
+            let now = strong.runtime.monotonic();
+            let failing = range.map(|range| strong.roll.note_outcome(range, done.is_ok(), now));
+            match (done.map_err(plain), range.zip(failing)) {
                 (Ok(_), _) => {}
-                (Err(error), Some((range, FAILURES_LOGGED..))) => {
+                (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {
                     tracing::warn!(
-                        "{node} cannot change range {range}, and is asked again: {}",
+                        "a change of range {range} on {node} has failed for over a minute, and is tried \
+                         again: {}. See: pontoon range status {range}",
                         error.reason()
                     );
                 }

@@ -11,6 +11,9 @@ use crate::db::cluster::used::Used;
 use crate::db::cluster::wish::Wanting;
 use crate::placement;
 
+/// Failures that lie further apart belong to different changes.
+const FAILURES_APART: Duration = Duration::from_secs(120);
+
 /// What one leadership of range 1 has heard.
 #[derive(Debug, Default)]
 pub(crate) struct Roll {
@@ -31,8 +34,8 @@ struct Heard {
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// What is being changed about the members of ranges, and since when.
     changing: BTreeMap<u64, (Move, Duration)>,
-    /// How many changes of a range have failed in a row.
-    failures: BTreeMap<u64, u32>,
+    /// The first and the last of the consecutive failures to change a range.
+    failures: BTreeMap<u64, (Duration, Duration)>,
     /// Replicas that their ranges do not know, and since when.
     strays: BTreeMap<Stray, Duration>,
     /// Replicas that nodes do not hold though they are members, and since when.
@@ -211,14 +214,16 @@ impl Roll {
         begun.chain(wanted).collect()
     }
 
-    /// Notes whether a change of a range has succeeded; returns how many have failed in a row.
-    pub(super) fn count_failures(&self, range: u64, is_done: bool) -> u32 {
+    /// Notes whether a change of a range has succeeded; returns for how long it has been failing.
+    pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
         let failures = &mut self.heard.lock().failures;
-        let before = failures.remove(&range).unwrap_or_default();
-        if is_done {
-            return 0;
-        }
-        *failures.entry(range).or_insert(before.saturating_add(1))
+        let first = match failures.remove(&range) {
+            _ if is_done => return Duration::ZERO,
+            Some((first, last)) if now <= last + FAILURES_APART => first,
+            _ => now,
+        };
+        failures.insert(range, (first, now));
+        now.saturating_sub(first)
     }
 
     /// It is over.
@@ -355,6 +360,18 @@ impl Heard {
 mod tests {
     use super::*;
     use crate::db::cluster::used::tests::report;
+
+    #[test]
+    fn a_success_or_a_pause_ends_a_series_of_failures() {
+        let roll = Roll::default();
+        let note = |is_done, now| roll.note_outcome(7, is_done, Duration::from_secs(now));
+        assert_eq!(note(false, 10), Duration::ZERO);
+        assert_eq!(note(false, 100).as_secs(), 90);
+        assert_eq!(note(false, 200).as_secs(), 190);
+        assert_eq!(note(false, 400), Duration::ZERO);
+        assert_eq!(note(true, 401), Duration::ZERO);
+        assert_eq!(note(false, 402), Duration::ZERO);
+    }
 
     #[test]
     fn of_two_leaders_the_newer_one_counts() {
