@@ -52,7 +52,7 @@ impl Session {
             statement if is_bindable(statement) => inner = work.inner(statement),
             _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
         }
-        if options.analyze && (options.buffers || options.wal) {
+        if options.buffers || options.wal {
             let message = "EXPLAIN does not count buffers or WAL";
             let notice =
                 SqlError::notice(Severity::Notice, SqlState::FEATURE_NOT_SUPPORTED, message);
