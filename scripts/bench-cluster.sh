@@ -6,10 +6,6 @@
 # node 1, whichever nodes lead.
 
 nodes=3
-sql_ports=("$pn_port") rpc_ports=("$rpc_port") admin_ports=("$admin_port")
-for _ in $(seq 2 $nodes); do
-  sql_ports+=("$(free_port)") rpc_ports+=("$(free_port)") admin_ports+=("$(free_port)")
-done
 standby_port=$(free_port)
 
 # page NODE: what the node (from 0) tells of the cluster.
@@ -36,6 +32,23 @@ until_replicated() {
   done
 }
 
+# start_nodes SERVER SQL_PORT VARIABLE: starts a cluster, and adds its processes to the variable. The
+# functions above ask the cluster that was started last.
+start_nodes() {
+  local -n pids=$3
+  local node first_rpc
+  first_rpc=$(free_port) sql_ports=("$2") admin_ports=("$(free_port)")
+  pn_node "$1" "$2" "$first_rpc" "${admin_ports[0]}"
+  pids+=" $!"
+  until_answer "$1"
+  for node in $(seq 1 $((nodes - 1))); do
+    sql_ports+=("$(free_port)") admin_ports+=("$(free_port)")
+    pn_node "$1$node" "${sql_ports[$node]}" "$(free_port)" "${admin_ports[$node]}" --join "127.0.0.1:$first_rpc"
+    pids+=" $!"
+  done
+  until_replicated
+}
+
 say "starting PostgreSQL with a standby, and $nodes nodes"
 init_pg
 pg_server pg "$pg_port"
@@ -50,15 +63,11 @@ sql "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'"
 sql 'SELECT pg_reload_conf()' >/dev/null
 until [ "$(sql "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")" = 1 ]; do sleep 0.1; done
 
-pn_node pn "$pn_port" "$rpc_port" "$admin_port"
-pn_pid=$!
-until_answer pn
-for node in $(seq 1 $((nodes - 1))); do
-  pn_node "pn$node" "${sql_ports[$node]}" "${rpc_ports[$node]}" "${admin_ports[$node]}" --join "127.0.0.1:$rpc_port"
-  pn_more+=" $!"
-done
-until_replicated
-load_both
+if [ -n "$against" ]; then
+  pontoon=$against start_nodes base "$base_port" base_pids
+fi
+start_nodes pn "$pn_port" pn_more
+load_all
 until_replicated
 
 # name clients script target
@@ -100,9 +109,9 @@ if [ -z "$only" ] || [[ idle == *$only* ]]; then
   # Ranges that nobody uses fall silent after ten seconds; what was loaded before is put in order
   # within a minute.
   sleep 60
-  before=$(ticks $pn_pid $pn_more)
+  before=$(ticks $pn_more)
   sleep $((idle_s * 4))
-  echo "idle: $(idle_share "$before" "$(ticks $pn_pid $pn_more)" $((idle_s * 4))) % of a core, all nodes, $(range_lines | wc -l) ranges (target 3)"
-  for node in $pn_pid $pn_more; do echo "resident memory of a node: $(rss_mb "$node") MB"; done
+  echo "idle: $(idle_share "$before" "$(ticks $pn_more)" $((idle_s * 4))) % of a core, all nodes, $(range_lines | wc -l) ranges (target 3)"
+  for node in $pn_more; do echo "resident memory of a node: $(rss_mb "$node") MB"; done
 fi
 echo "load average at the end: $(cut -d' ' -f1 /proc/loadavg)"

@@ -1,5 +1,5 @@
-# What the benchmarks share: two servers, the tables, the loads, the table of results. Sourced with
-# `rounds`, `seconds` and `only` set, never run.
+# What the benchmarks share: the servers, the tables, the loads, the table of results. Sourced with
+# `rounds`, `seconds`, `only` and `against` set, never run.
 
 work=$(mktemp -d "${BENCH_DIR:-${TMPDIR:-/tmp}}/pontoon-bench.XXXXXX")
 chmod 755 "$work"
@@ -7,6 +7,9 @@ mkdir "$work/pg" "$work/results"
 pg_pid='' pn_pid=''
 # Processes that belong to a server beside the first.
 pg_more='' pn_more=''
+# The servers in the order of a round: PostgreSQL, Pontoon, and the build of --against.
+servers=(pg pn ${against:+base})
+base_pids=''
 
 # Programs of PostgreSQL refuse to run as root.
 as_pg=()
@@ -14,7 +17,7 @@ as_pg=()
 
 finish() {
   local pid
-  for pid in $pn_more $pn_pid; do kill -TERM "$pid" 2>/dev/null || true; done
+  for pid in $base_pids $pn_more $pn_pid; do kill -TERM "$pid" 2>/dev/null || true; done
   for pid in $pg_more $pg_pid; do kill -INT "$pid" 2>/dev/null || true; done
   wait 2>/dev/null || true
   rm -rf "$work"
@@ -25,12 +28,13 @@ free_port() {
   python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
 }
 now_ms() { date +%s%3N; }
-pg_port=$(free_port) pn_port=$(free_port) rpc_port=$(free_port) admin_port=$(free_port)
+pg_port=$(free_port) pn_port=$(free_port) rpc_port=$(free_port) admin_port=$(free_port) base_port=$(free_port)
 
-# on pg|pn: makes libpq's variables name that server.
+# on SERVER: makes libpq's variables name that server.
 on() {
   export PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=postgres PGSSLMODE=disable PGCONNECT_TIMEOUT=10
-  if [ "$1" = pg ]; then export PGPORT=$pg_port; else export PGPORT=$pn_port; fi
+  local port=$1_port
+  export PGPORT=${!port}
 }
 sql() { psql -XqAt -v ON_ERROR_STOP=1 -c "$1"; }
 
@@ -51,7 +55,7 @@ pn_node() {
   "$pontoon" start --data-dir "$work/$name" --listen-sql "127.0.0.1:$sql_port" --insecure \
     --listen-rpc "127.0.0.1:$rpc" --listen-admin "127.0.0.1:$admin" "$@" >"$work/$name.log" 2>&1 &
 }
-# until_answer pg|pn: waits for the first answer to a query.
+# until_answer SERVER: waits for the first answer to a query.
 until_answer() {
   on "$1"
   local tries=0
@@ -77,7 +81,13 @@ ticks() {
   done
   echo "$total"
 }
-pids_of() { if [ "$1" = pg ]; then echo "$pg_pid $pg_more"; else echo "$pn_pid $pn_more"; fi; }
+pids_of() {
+  case $1 in
+    pg) echo "$pg_pid $pg_more" ;;
+    pn) echo "$pn_pid $pn_more" ;;
+    base) echo "$base_pids" ;;
+  esac
+}
 
 # idle_share BEFORE AFTER SECONDS: percent of one core.
 idle_share() {
@@ -133,7 +143,7 @@ load_of() {
   esac
 }
 
-# measure pg|pn NAME CLIENTS SCRIPT: appends "tps cpu_us transactions failures" to the results of that
+# measure SERVER NAME CLIENTS SCRIPT: appends "tps cpu_us transactions failures" to the results of that
 # workload. A failed transaction is not tried again.
 measure() {
   local who=$1 name=$2 clients=$3 script=$4 threads=2 before after tps done failed load isolation
@@ -181,10 +191,20 @@ report() {
         name, pn, pg, mid, lo, hi, target, verdict, pnc, pgc, pnf, pgf }'
 }
 
-# load_both: the same tables on both servers.
-load_both() {
+# compare NAME: the build of --against in ratio to PostgreSQL, and this build in ratio to it.
+compare() {
+  local results=$work/results/$1 ratios=$work/results/$1.against
+  paste -d' ' "$results".{pn,base,pg} |
+    awk 'function ratio(a, b) { return b > 0 ? a / b : 0 } {print ratio($5, $9), ratio($1, $5), ratio($2, $6)}' >"$ratios"
+  LC_ALL=C printf '%-22s %14.2f   %5.2f (%.2f-%.2f)   %14.2f\n' "$1" "$(stat_of "$ratios" 1 median)" \
+    "$(stat_of "$ratios" 2 median)" "$(stat_of "$ratios" 2 min)" "$(stat_of "$ratios" 2 max)" \
+    "$(stat_of "$ratios" 3 median)"
+}
+
+# load_all: the same tables on each server.
+load_all() {
   local who began
-  for who in pg pn; do
+  for who in "${servers[@]}"; do
     began=$(now_ms)
     load "$who"
     echo "  $who loaded in $((($(now_ms) - began))) ms"
@@ -205,8 +225,8 @@ run_rounds() {
   local stolen_before
   stolen_before=$(stolen)
   for round in $(seq 1 "$rounds"); do
-    order='pg pn'
-    [ $((round % 2)) = 1 ] || order='pn pg'
+    order=${servers[*]}
+    [ $((round % 2)) = 1 ] || order=$(printf '%s\n' "${servers[@]}" | tac)
     while read -r name clients script _; do
       for who in $order; do
         sleep "$rest_s"
@@ -218,6 +238,10 @@ run_rounds() {
   printf '\n%-22s %10s %10s   %-18s   %6s %-8s %9s %9s   %8s %8s\n' \
     workload pontoon/s postgres/s 'ratio (min-max)' target '' 'cpu us' 'pg cpu us' 'failed %' 'pg'
   while read -r name _ _ target; do report "$name" "$target"; done <<<"$workloads"
+  if [ -n "$against" ]; then
+    printf '\n%-22s %14s   %-17s   %14s\n' workload other/postgres this/other 'cpu this/other'
+    while read -r name _; do compare "$name"; done <<<"$workloads"
+  fi
   echo "$stolen_before $(stolen)" |
     awk '{printf "processor time that the machine was not given: %.1f %%\n", 100 * ($3 - $1) / ($4 - $2)}'
 }
