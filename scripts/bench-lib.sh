@@ -225,8 +225,12 @@ run_rounds() {
   local stolen_before
   stolen_before=$(stolen)
   for round in $(seq 1 "$rounds"); do
-    order=${servers[*]}
-    [ $((round % 2)) = 1 ] || order=$(printf '%s\n' "${servers[@]}" | tac)
+    # A server works in the background after its turn, so each follows the others equally often.
+    case $((round % 2))${against:+-against} in
+      0) order='pn pg' ;;
+      0-against) order='pg base pn' ;;
+      *) order=${servers[*]} ;;
+    esac
     while read -r name clients script _; do
       for who in $order; do
         sleep "$rest_s"
