@@ -1,8 +1,11 @@
 //! [`RecentWrites`]: when keys were last written, as far as memory goes back.
 //!
 //! Validation asks whether anything in a span was written after a timestamp. For timestamps that
-//! this memory covers the answer costs a look into a map, however wide the span; for older ones
-//! the store has to be read.
+//! this memory covers the answer does not depend on the width of the span; for older ones the store has
+//! to be read.
+//!
+//! Most transactions are short, so a scan of the last few writes answers. Each write adds to a budget for
+//! such scans. Once that is spent, the writes are sorted into a map.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,13 +20,30 @@ const KEYS_MAX: usize = 65_536;
 const BYTES_MAX: usize = 4 << 20;
 /// A commit with more keys is not remembered key by key.
 const COMMIT_KEYS_MAX: usize = 4_096;
+/// Steps of a scan that each write adds to the budget; they cost less than sorting it. Tests take both ways.
+const STEPS_PER_KEY: usize = if cfg!(test) { 4 } else { 512 };
+/// The largest budget: some milliseconds.
+const STEPS_MAX: usize = 1 << 19;
+
+/// A write of one key.
+#[derive(Debug)]
+struct Written {
+    key: Bytes,
+    /// Of the key, so that a scan need not load it.
+    hash: u32,
+    commit: Timestamp,
+    /// Invariant: no write up to this one has a later commit. The log is not in the order of commits.
+    ceiling: Timestamp,
+}
 
 /// The keys written lately.
 #[derive(Debug, Default)]
 pub(crate) struct RecentWrites {
     /// What of `order` has been looked for so far.
     newest: BTreeMap<Bytes, Timestamp>,
-    order: VecDeque<(Bytes, Timestamp)>,
+    order: VecDeque<Written>,
+    /// Steps that scans of `order` may still take.
+    budget: usize,
     /// Bytes of the keys in `order`.
     bytes: usize,
     /// So many at the front of `order` are in `newest`: who commits only notes, and who asks puts
@@ -53,13 +73,19 @@ impl RecentWrites {
             self.since = Some(since.max(commit));
             return;
         }
+        self.budget = STEPS_MAX.min(self.budget + keys.len() * STEPS_PER_KEY);
         for key in keys {
             self.bytes += key.len();
-            // Copied: a key is a part of its command, which would stay in memory with it.
-            self.order.push_back((Bytes::copy_from_slice(key), commit));
+            self.order.push_back(Written {
+                // Copied: a key is a part of its command, which would stay in memory with it.
+                key: Bytes::copy_from_slice(key),
+                hash: crc32c::crc32c(key),
+                commit,
+                ceiling: self.last,
+            });
         }
         while self.order.len() > KEYS_MAX || self.bytes > BYTES_MAX {
-            let Some((key, commit)) = self.order.pop_front() else {
+            let Some(Written { key, commit, .. }) = self.order.pop_front() else {
                 break;
             };
             self.bytes -= key.len();
@@ -73,8 +99,21 @@ impl RecentWrites {
         }
     }
 
+    /// Whether a write after `at` matches; `None` when the budget ends first.
+    fn scan(&mut self, at: Timestamp, matches: impl Fn(&Written) -> bool) -> Option<bool> {
+        let newest_first = self.order.iter().rev();
+        for written in newest_first.take_while(|written| written.ceiling > at) {
+            debug_assert!(written.commit <= written.ceiling);
+            self.budget = self.budget.checked_sub(1)?;
+            if written.commit > at && matches(written) {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+
     fn sort(&mut self) {
-        for (key, commit) in self.order.range(self.sorted..) {
+        for Written { key, commit, .. } in self.order.range(self.sorted..) {
             let newest = self.newest.entry(key.clone()).or_default();
             *newest = (*newest).max(*commit);
         }
@@ -105,6 +144,16 @@ impl RecentWrites {
         }
         if self.since.is_none_or(|since| at < since) {
             return None;
+        }
+        let scanned = match read {
+            ReadSpan::Point(key) => {
+                let hash = crc32c::crc32c(key);
+                self.scan(at, |written| written.hash == hash && written.key == key)
+            }
+            ReadSpan::Range(span) => self.scan(at, |written| span.contains(&written.key)),
+        };
+        if scanned.is_some() {
+            return scanned;
         }
         self.sort();
         Some(match read {
@@ -149,6 +198,19 @@ mod tests {
         assert_eq!(recent.written_after(&point, Timestamp(1)), Some(true));
         drop(point);
         assert!(command.is_unique(), "the command is held by its key");
+    }
+
+    #[test]
+    fn a_scan_passes_an_earlier_commit_and_gives_way_to_the_map() {
+        let mut recent = RecentWrites::default();
+        recent.begin(Timestamp(1));
+        note(&mut recent, 9, &[1]);
+        note(&mut recent, 3, &[2]);
+        let point = ReadSpan::Point(key(1));
+        for asked in 0..=STEPS_PER_KEY {
+            assert_eq!(recent.written_after(&point, Timestamp(5)), Some(true));
+            assert_eq!(recent.newest.is_empty(), asked < STEPS_PER_KEY);
+        }
     }
 
     #[test]
