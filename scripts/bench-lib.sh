@@ -5,7 +5,7 @@ work=$(mktemp -d "${BENCH_DIR:-${TMPDIR:-/tmp}}/pontoon-bench.XXXXXX")
 chmod 755 "$work"
 mkdir "$work/pg" "$work/results"
 pg_pid='' pn_pid=''
-# Processes that belong to a server beside the first.
+# Processes of --cluster: the standby, and all nodes.
 pg_more='' pn_more=''
 # The servers in the order of a round: PostgreSQL, Pontoon, and the build of --against.
 servers=(pg pn ${against:+base})

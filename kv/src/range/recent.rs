@@ -1,7 +1,7 @@
 //! [`RecentWrites`]: when keys were last written, as far as memory goes back.
 //!
 //! Validation asks whether anything in a span was written after a timestamp. For timestamps that
-//! this memory covers the answer does not depend on the width of the span; for older ones the store has
+//! this memory covers the cost does not depend on the width of the span; for older ones the store has
 //! to be read.
 //!
 //! Most transactions are short, so a scan of the last few writes answers. Each write adds to a budget for
@@ -214,6 +214,20 @@ mod tests {
     }
 
     #[test]
+    fn the_map_keeps_a_key_whose_older_write_is_evicted() {
+        let long = |n: u8| Bytes::from(vec![n; BYTES_MAX / 2]);
+        let mut recent = RecentWrites::default();
+        recent.begin(Timestamp(0));
+        recent.note(Timestamp(1), [long(1)].iter());
+        for (commit, n) in [(2, 1), (3, 2)] {
+            recent.note(Timestamp(commit), [long(n)].iter());
+            recent.budget = 0;
+            let point = ReadSpan::Point(long(1));
+            assert_eq!(recent.written_after(&point, Timestamp(1)), Some(true));
+        }
+    }
+
+    #[test]
     fn long_keys_are_limited_by_their_bytes() {
         let long = |n: u8| Bytes::from(vec![n; BYTES_MAX / 100]);
         let mut recent = RecentWrites::default();
@@ -278,7 +292,9 @@ mod tests {
 
         /// What is forgotten for want of room is not known any more, and nothing else is.
         #[test]
-        fn only_what_is_remembered_is_answered(first in 1..40_usize, asks in any::<bool>()) {
+        fn only_what_is_remembered_is_answered(
+            first in 1..40_usize, asks in any::<bool>(), scans in any::<bool>()
+        ) {
             let mut recent = RecentWrites::default();
             recent.begin(Timestamp(1));
             let many: Vec<Bytes> = (0..COMMIT_KEYS_MAX as u64)
@@ -287,6 +303,9 @@ mod tests {
             let commits = KEYS_MAX / COMMIT_KEYS_MAX + first;
             for n in 0..commits as u64 {
                 recent.note(Timestamp(10 + n), many.iter());
+                if !scans {
+                    recent.budget = 0;
+                }
                 if asks {
                     let read = ReadSpan::Point(many[0].clone());
                     prop_assert_eq!(recent.written_after(&read, Timestamp(9 + n)), Some(true));
