@@ -8,8 +8,9 @@
 //! Invariant: numbers of replicas end as equal as they were, and numbers of leaders within
 //! [`LEADERS_APART`]. Where what moves would make them less so, something that is used less goes the
 //! other way. Therefore it comes to an end: each step makes the loads more alike by a part of their
-//! difference, and [`super::balance`] takes none of them back. What is measured varies; so only much
-//! counts, and to copy a replica takes a better reason than to change a leader.
+//! difference, and [`super::balance`] takes none of them back. A move that only makes room changes no
+//! load; it begins when nothing else moves, so a step that does follows it. What is measured varies; so
+//! only much counts, and to copy a replica takes a better reason than to change a leader.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -221,6 +222,10 @@ impl<'a> Plan<'a> {
             if !planned.is_empty() {
                 return planned;
             }
+        }
+        // Invariant: room is made on one node at a time. A second such move could take the room of the first.
+        if !under_way.is_empty() {
+            return Vec::new();
         }
         let mut room = tried
             .iter()

@@ -103,6 +103,46 @@ fn something_makes_room_for_what_is_used_much() {
     );
 }
 
+/// Two nodes need room, and each is the best place for what leaves the other.
+#[test]
+fn moves_that_make_room_do_not_take_it_from_each_other() {
+    let shapes = [
+        (vec![2, 7, 8], 20),
+        (vec![4, 1, 3], 8_000),
+        (vec![2, 3, 8], 140),
+        (vec![4, 3, 7], 8_000),
+        (vec![3, 5, 1], 7_000),
+        (vec![2, 1, 7], 120),
+        (vec![2, 1, 5], 60),
+        (vec![6, 4, 3], 190),
+        (vec![2, 4, 5], 90),
+        (vec![3, 5, 1], 170),
+        (vec![2, 3, 6], 70),
+        (vec![1, 7, 2], 6_000),
+        (vec![4, 6, 7], 5_000),
+        (vec![5, 7, 8], 60),
+        (vec![2, 6, 8], 3_000),
+        (vec![2, 8, 6], 1_000),
+        (vec![7, 8, 4], 20),
+        (vec![3, 1, 4], 110),
+        (vec![7, 8, 6], 60),
+        (vec![3, 4, 2], 2_000),
+        (vec![1, 7, 6], 30),
+        (vec![6, 7, 5], 160),
+        (vec![5, 3, 2], 130),
+        (vec![3, 7, 6], 1_000),
+        (vec![5, 3, 6], 70),
+        (vec![2, 1, 4], 0),
+        (vec![4, 7, 5], 30),
+        (vec![8, 7, 2], 50),
+        (vec![7, 1, 5], 140),
+    ];
+    let mut model = Model::used(8, &shapes);
+    let steps = model.settle();
+    assert!(steps <= 100, "{steps} steps");
+    model.assert_even();
+}
+
 #[test]
 fn one_range_alone_is_nobodys_to_spread_and_little_is_left() {
     let mut model = Model::new(5, 31);
