@@ -16,6 +16,7 @@ mod from;
 mod generator;
 mod group;
 mod mistake;
+mod nan;
 mod operations;
 mod pair;
 mod query;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::nan;
 use crate::wire::{Address, Client, Column, ServerError, WireError, message, row_description};
 
 /// The name of the prepared statement, with its closing zero.
@@ -119,11 +120,16 @@ impl Session {
     fn answer(&mut self) -> Result<Answer, WireError> {
         let mut answer = Answer::default();
         loop {
-            let frame = self.client.next_frame()?;
+            let mut frame = self.client.next_frame()?;
             match frame.kind {
                 b't' => answer.parameters = frame.body,
                 b'T' => answer.columns = Some(row_description(&frame.body)),
-                b'D' => answer.rows.push(frame.body),
+                b'D' => {
+                    let columns = answer.columns.as_deref().unwrap_or_default();
+                    // A malformed row shows in the comparison.
+                    nan::clear_signs(&mut frame.body, columns);
+                    answer.rows.push(frame.body);
+                }
                 b'C' => {
                     let tag = frame.body.strip_suffix(b"\0").unwrap_or(&frame.body);
                     answer.tag = String::from_utf8_lossy(tag).into_owned();
