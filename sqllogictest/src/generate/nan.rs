@@ -3,10 +3,8 @@
 //! IEEE 754 leaves the sign of a computed NaN open: that of `-NaN + NaN` depends on the order in which the
 //! compiler passes the operands. The text form has no sign.
 
+use super::types::Type;
 use crate::wire::Column;
-
-const FLOAT4_OID: u32 = 700;
-const FLOAT8_OID: u32 = 701;
 
 /// Changes the body of a DataRow in place; `None` where it ends too early.
 pub(super) fn clear_signs(row: &mut [u8], columns: &[Column]) -> Option<()> {
@@ -25,9 +23,9 @@ pub(super) fn clear_signs(row: &mut [u8], columns: &[Column]) -> Option<()> {
 }
 
 fn is_nan(value: &[u8], type_oid: u32) -> bool {
-    match (type_oid, value.try_into(), value.try_into()) {
-        (FLOAT4_OID, Ok(bytes), _) => f32::from_be_bytes(bytes).is_nan(),
-        (FLOAT8_OID, _, Ok(bytes)) => f64::from_be_bytes(bytes).is_nan(),
+    match (value.try_into(), value.try_into()) {
+        (Ok(bytes), _) if type_oid == Type::Float4.oid() => f32::from_be_bytes(bytes).is_nan(),
+        (_, Ok(bytes)) if type_oid == Type::Float8.oid() => f64::from_be_bytes(bytes).is_nan(),
         _ => false,
     }
 }
@@ -36,14 +34,12 @@ fn is_nan(value: &[u8], type_oid: u32) -> bool {
 mod tests {
     use super::*;
 
-    const INT8_OID: u32 = 20;
-
     /// Whether a value that follows a NULL keeps its sign.
-    fn stays_negative(value: &[u8], type_oid: u32) -> bool {
+    fn stays_negative(value: &[u8], of: Type) -> bool {
         let length = u8::try_from(value.len()).unwrap();
         let head = [0, 2, 255, 255, 255, 255, 0, 0, 0, length];
         let mut row = [&head, value].concat();
-        let name = String::new();
+        let (name, type_oid) = (String::new(), of.oid());
         let column = Column { name, type_oid };
         clear_signs(&mut row, &[column.clone(), column]).unwrap();
         row[head.len()] >= 0x80
@@ -51,10 +47,13 @@ mod tests {
 
     #[test]
     fn only_a_nan_loses_its_sign() {
-        assert!(!stays_negative(&(-f32::NAN).to_be_bytes(), FLOAT4_OID));
-        assert!(!stays_negative(&(-f64::NAN).to_be_bytes(), FLOAT8_OID));
-        assert!(stays_negative(&(-0.0_f64).to_be_bytes(), FLOAT8_OID));
-        assert!(stays_negative(&f64::NEG_INFINITY.to_be_bytes(), FLOAT8_OID));
-        assert!(stays_negative(&(-1_i64).to_be_bytes(), INT8_OID));
+        assert!(!stays_negative(&(-f32::NAN).to_be_bytes(), Type::Float4));
+        assert!(!stays_negative(&(-f64::NAN).to_be_bytes(), Type::Float8));
+        assert!(stays_negative(&(-0.0_f64).to_be_bytes(), Type::Float8));
+        assert!(stays_negative(
+            &f64::NEG_INFINITY.to_be_bytes(),
+            Type::Float8
+        ));
+        assert!(stays_negative(&(-1_i64).to_be_bytes(), Type::Int8));
     }
 }
