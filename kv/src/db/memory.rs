@@ -1,7 +1,7 @@
-//! The background job that has the engine free the memory of flushed writes.
+//! The background job that maintains the engine's memtables between flushes.
 //!
-//! The engine frees it when it begins its next flush. After a large transaction on a node that is then
-//! idle there is no next flush.
+//! The engine frees the memory of flushed writes, and drops overwritten entries that slow scans down, at its
+//! next flush. On a node that is written to little, that may never come.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,13 +16,16 @@ const STALE_BYTES_MIN: u64 = 8 << 20;
 const STEADY_BYTES_MAX: u64 = 1 << 20;
 
 /// Runs for as long as the node lives.
-pub(super) async fn release_stale_memory(node: Weak<Node>) {
+pub(super) async fn maintain_memtables(node: Weak<Node>) {
     let mut stale_before = 0;
     while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {
         runtime.sleep(CHECK_EVERY).await;
         let Some(node) = node.upgrade() else { return };
         let engine = Arc::clone(&node.engine);
         let check = move || {
+            if let Err(error) = engine.flush_shadowed() {
+                tracing::warn!("could not flush overwritten rows, so scans stay slow: {error}");
+            }
             let stale = engine.stale_bytes();
             if stale >= STALE_BYTES_MIN
                 && stale.abs_diff(stale_before) < STEADY_BYTES_MAX

@@ -317,7 +317,7 @@ impl Node {
             runtime.spawn(oracle.keep_filled()),
             runtime.spawn(keep_durable(Arc::downgrade(&node))),
             runtime.spawn(gc::keep_clean(Arc::downgrade(&node))),
-            runtime.spawn(memory::release_stale_memory(Arc::downgrade(&node))),
+            runtime.spawn(memory::maintain_memtables(Arc::downgrade(&node))),
             runtime.spawn(reclaim::erase_discarded(Arc::downgrade(&node))),
             runtime.spawn(intents::keep_settled(Arc::downgrade(&node))),
             runtime.spawn(locks::forget_old_ones(Arc::downgrade(&node))),

@@ -169,6 +169,12 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Starts a flush where scans lose much time on overwritten entries; returns whether it has. Blocks on the
+    /// disk.
+    fn flush_shadowed(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     /// Removes the tables that hold only keys from `start` to `end`, without writing. Other keys of the span
     /// stay, older values of them may come to light, and a restart may bring some back from the journal: it is
     /// for keys that nobody reads or writes again. Blocks on the disk.

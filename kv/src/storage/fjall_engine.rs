@@ -35,6 +35,7 @@ use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
 use crate::storage::estimate;
+use crate::storage::shadowed::Shadowed;
 
 /// How much memory and how many threads the database may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,6 +72,8 @@ impl Default for FjallConfig {
 pub struct FjallEngine {
     database: Database,
     spaces: Spaces,
+    /// For [`Space::Kv`], where rows are overwritten in place.
+    shadowed: Arc<Shadowed>,
     synced: SyncedMark,
     path: PathBuf,
     journal: JournalRoom,
@@ -232,6 +235,7 @@ impl FjallEngine {
         Ok(Self {
             database,
             spaces,
+            shadowed: Arc::default(),
             synced,
             path: path.to_path_buf(),
             journal: JournalRoom::new(path),
@@ -370,6 +374,7 @@ impl Engine for FjallEngine {
         Box::new(Snapshot {
             snapshot: self.database.snapshot(),
             spaces: self.spaces.clone(),
+            shadowed: Arc::clone(&self.shadowed),
         })
     }
 
@@ -464,6 +469,17 @@ impl Engine for FjallEngine {
         Ok(())
     }
 
+    fn flush_shadowed(&self) -> Result<bool, Error> {
+        let rows = &self.spaces.kv;
+        if !self.shadowed.is_worth_a_flush(rows) || self.may_stall() || self.is_behind() {
+            return Ok(false);
+        }
+        // The flush drops entries below the watermark, and may start before fjall has renewed that.
+        self.oldest_snapshot();
+        let sealed = rows.rotate_memtable();
+        sealed.map_err(|error| storage_error(&self.path, "flush", &error))
+    }
+
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
         if self.flushes.is_lacking() {
             // The list of the remaining tables is written first.
@@ -534,6 +550,7 @@ impl Engine for FjallEngine {
 struct Snapshot {
     snapshot: fjall::Snapshot,
     spaces: Spaces,
+    shadowed: Arc<Shadowed>,
 }
 
 impl EngineSnapshot for Snapshot {
@@ -548,10 +565,16 @@ impl EngineSnapshot for Snapshot {
     fn scan(&self, space: Space, start: &[u8], end: &[u8], reverse: bool) -> Box<dyn Cursor> {
         let span = bounds(start, end);
         let rows = self.snapshot.range::<&[u8], _>(self.spaces.of(space), span);
-        Box::new(FjallCursor {
+        let rows = Box::new(FjallCursor {
             rows: Mutex::new(rows),
             reverse,
-        })
+        });
+        match space {
+            Space::Kv => self
+                .shadowed
+                .sample(rows, &self.spaces.kv, (start, end), reverse),
+            Space::History | Space::Meta => rows,
+        }
     }
 }
 

@@ -19,6 +19,7 @@ mod memory_engine;
 mod room;
 mod row_cache;
 mod scratch;
+mod shadowed;
 
 pub use engine::{Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 pub use fjall_engine::{FjallConfig, FjallEngine};
