@@ -20,7 +20,7 @@ use super::access::{self, UNKNOWN_ROWS};
 use super::free;
 use super::join::{equality, group, join};
 use super::node::{JoinKey, JoinType, Op, Plan, TableScan};
-use super::{prune, semi};
+use super::{empty, prune, semi};
 
 /// Subqueries of one condition that become joins; each makes the plan a level deeper.
 const SEMI_JOINS_MAX: usize = 100;
@@ -34,6 +34,7 @@ pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 /// Those of [`interrupt::check`]: to order hundreds of joins takes seconds.
 pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, SqlError> {
     let mut plan = interrupt::caught(|| build(rel, Vec::new(), sizes))?;
+    empty::remove_empty_joins(&mut plan);
     let needed = wanted.iter().map(|c| c.id).collect();
     prune::prune(&mut plan, &needed);
     super::order::remove_sorts(&mut plan);
