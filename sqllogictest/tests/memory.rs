@@ -257,3 +257,31 @@ fn set_operations_hold_only_the_rows_that_differ() {
     let sql = format!("SELECT n * 100.0 + k FROM a, b EXCEPT {many}");
     assert_eq!(client.query(&sql).unwrap_err().code(), Some("53200"));
 }
+
+#[test]
+fn a_write_to_many_indexes_holds_the_entries_of_few_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with_limit(folder.path());
+    let mut client = connect(&node);
+    let indexes = "CREATE INDEX ON t (n);".repeat(100);
+    let table = format!("CREATE TABLE t (id int PRIMARY KEY, n int); {indexes}");
+    client.simple(&table).unwrap();
+    // The entries of all rows take about 1 GB. The first piece fails, so none is buffered.
+    let values = format!("VALUES (1, 1){}", ", (1, 1)".repeat(60_000));
+    for rows in [&values, "SELECT 1, 1 FROM generate_series(1, 60000)"] {
+        let error = client.query(&format!("INSERT INTO t {rows}")).unwrap_err();
+        assert_eq!(error.code(), Some("23505"), "{error}");
+        let peak = node.resident_kib_max().unwrap() / 1024;
+        assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+    }
+    // Each of these takes two pieces.
+    let error = client.query("INSERT INTO t SELECT i % 700, 0 FROM generate_series(0, 700) i");
+    assert_eq!(error.unwrap_err().code(), Some("23505"));
+    for sql in [
+        "INSERT INTO t SELECT i, 1 FROM generate_series(1, 700) i",
+        "UPDATE t SET n = n + 1",
+        "DELETE FROM t WHERE n = 2",
+    ] {
+        assert_eq!(client.query(sql).unwrap().affected(), 700, "{sql}");
+    }
+}

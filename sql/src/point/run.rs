@@ -11,7 +11,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::interp::{NoRow, eval, holds};
 use crate::exec::rows::{Env, Slots};
-use crate::exec::write::{Change, Returned, apply, check_row, insert_all, outcome};
+use crate::exec::write::{Change, Returned, apply, check_row, insert_all, outcome, rows_together};
 use crate::plan::access::{Keys, resolve};
 use crate::session::api::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::table::key;
@@ -72,6 +72,7 @@ pub async fn run(plan: &PointPlan, cx: &ExecContext) -> Result<Option<Outcome>, 
                 tag: RowsTag::Counted("SELECT"),
             }))
         }
+        PointPlan::Insert { rows, insert } if rows.len() > rows_together(&insert.table) => Ok(None),
         PointPlan::Insert { rows, insert } => {
             let mut values = Vec::with_capacity(rows.len());
             for row in rows {

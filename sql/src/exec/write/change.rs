@@ -15,6 +15,16 @@ use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
+/// Keys of rows and index entries that are changed together, where a write can be divided.
+const KEYS_TOGETHER: usize = 1 << 16;
+/// The memory of a short key with its value.
+const SHORT_KEY_BYTES: usize = 64;
+
+/// How many rows of a table [`apply`] should be given at a time.
+pub fn rows_together(table: &TableDesc) -> usize {
+    KEYS_TOGETHER.div_ceil(1 + table.indexes.len())
+}
+
 /// A row before and after, by position in the descriptor. Neither is no change.
 #[derive(Debug, Default)]
 pub struct Change {
@@ -71,10 +81,12 @@ struct KeyChanges<'a> {
 impl<'a> KeyChanges<'a> {
     fn of(table: &'a TableDesc, changes: &'a [Change], cx: &ExecContext) -> Result<Self, SqlError> {
         let layout = cx.layout(table)?;
+        let added_max = changes.len() * (1 + table.indexes.len());
+        let _room = room::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
         let mut keys = Self {
             rows: Vec::with_capacity(changes.len()),
             removed: HashMap::with_capacity(changes.len()),
-            added: Vec::with_capacity(changes.len() * (1 + table.indexes.len())),
+            added: Vec::with_capacity(added_max),
             removes_keys: false,
         };
         let mut steps = Steps::default();
@@ -176,7 +188,9 @@ pub async fn apply(
                 .filter_map(|(k, v)| v.map(|_| k)),
         );
     }
+    let mut steps = Steps::default();
     for a in &added {
+        steps.step()?;
         if let Some((index, row)) = a.exclusive
             && !taken.insert(a.key.clone())
         {
@@ -185,6 +199,7 @@ pub async fn apply(
         }
     }
     for a in added {
+        steps.step()?;
         cx.txn.make_room().await?;
         match removed.remove(&a.key) {
             // The entry stays as it is.
@@ -193,6 +208,7 @@ pub async fn apply(
         }
     }
     for (k, _) in removed {
+        steps.step()?;
         cx.txn.make_room().await?;
         cx.txn.delete(k)?;
     }

@@ -12,6 +12,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::interp::{eval, holds};
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
+use crate::interrupt::Steps;
 use crate::session::api::Outcome;
 use crate::table::key;
 use crate::types::Datum;
@@ -37,7 +38,7 @@ pub async fn insert(
     let whole = insert.on_conflict.is_some();
     let mut pieces = Pieces::start(plan, &wanted, &cx, whole).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next().await? {
+    while let Some(sources) = pieces.next(&insert.table).await? {
         let changes = changes_of(insert, sources, &cx).await?;
         pieces.apply(&insert.table, &changes).await?;
         returned.count += changes.len();
@@ -74,7 +75,9 @@ async fn changes_of(
     let checks = cx.runtime.checks(table, cx)?;
     let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
     let mut rows = Vec::with_capacity(sources.len());
+    let mut steps = Steps::default();
     for source in sources {
+        steps.steps(source.len())?;
         let mut row = vec![Datum::Null; table.columns.len()];
         for (value, (position, _)) in source.into_iter().zip(&insert.columns) {
             if let Some(place) = row.get_mut(*position) {
@@ -199,7 +202,9 @@ impl<'a> Arbiter<'a> {
             .map(|i| (!key::is_primary(&i)).then_some(i))
             .collect();
         let mut keys = Vec::with_capacity(rows.len() * indexes.len());
+        let mut steps = Steps::default();
         for row in rows {
+            steps.steps(indexes.len())?;
             for index in &indexes {
                 keys.extend(arbiter_key(table, index.as_deref(), row)?);
             }
@@ -248,7 +253,9 @@ impl<'a> Arbiter<'a> {
         // What the rows before have done to arbiter keys.
         let mut written: HashMap<Key, Written> = HashMap::new();
         let mut changes = Vec::with_capacity(rows.len());
+        let mut steps = Steps::default();
         for row in rows {
+            steps.steps(row.len() + self.indexes.len())?;
             let keys = self.keys_of(&row)?;
             let own = keys
                 .iter()

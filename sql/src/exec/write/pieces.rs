@@ -23,9 +23,9 @@ use crate::session::api::{RowBatch, RowSource};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{Change, apply, lock};
+use super::change::{Change, apply, lock, rows_together};
 
-/// Rows that are changed together, unless they are long: somewhat more, as they are read many at a time.
+/// Rows that are read ahead, unless they are long: somewhat more, as they come many at a time.
 const PIECE_ROWS: usize = 16_384;
 
 /// Whether no row of a table can come twice out of a plan.
@@ -43,7 +43,7 @@ pub(super) struct Pieces<'a> {
     wanted: &'a [Column],
     /// `None`: all rows were read.
     source: Option<Box<dyn RowSource>>,
-    /// The rows of a plan that was run at once, as far as they were not given yet.
+    /// Rows that were read and not given yet.
     collected: std::vec::IntoIter<Vec<Datum>>,
     /// All rows are one piece.
     whole: bool,
@@ -83,14 +83,30 @@ impl<'a> Pieces<'a> {
         Ok(pieces)
     }
 
-    /// The next rows; `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
+    /// The next rows to be written to `table`; `None` at the end.
+    pub(super) async fn next(
+        &mut self,
+        table: &TableDesc,
+    ) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
+        if self.collected.len() == 0 {
+            self.collected = self.read_ahead().await?.into_iter();
+        }
         let count = match self.whole {
             true => self.collected.len(),
-            false => leading_rows(self.collected.as_slice(), usize::MAX),
+            false => leading_rows(self.collected.as_slice(), rows_together(table)),
         };
-        let mut piece: Vec<_> = self.collected.by_ref().take(count).collect();
-        let (mut counted, mut bytes) = (0, 0);
+        if count == 0 {
+            return Ok(None);
+        }
+        let has_more = self.source.is_some() || self.collected.len() > count;
+        if has_more && self.before.is_none() {
+            self.before = Some(self.cx.txn.savepoint());
+        }
+        Ok(Some(self.collected.by_ref().take(count).collect()))
+    }
+
+    async fn read_ahead(&mut self) -> Result<Vec<Vec<Datum>>, SqlError> {
+        let (mut piece, mut counted, mut bytes) = (Vec::new(), 0, 0);
         while piece.len() < PIECE_ROWS
             && bytes < BATCH_BYTES
             && let Some(source) = &mut self.source
@@ -106,14 +122,7 @@ impl<'a> Pieces<'a> {
             bytes += new.map(Datum::memory).sum::<usize>();
             counted = piece.len();
         }
-        if piece.is_empty() {
-            return Ok(None);
-        }
-        let has_more = self.source.is_some() || self.collected.len() > 0;
-        if has_more && self.before.is_none() {
-            self.before = Some(self.cx.txn.savepoint());
-        }
-        Ok(Some(piece))
+        Ok(piece)
     }
 
     /// Applies the changes that were made of a piece.

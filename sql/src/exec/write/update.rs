@@ -12,6 +12,7 @@ use crate::exec::context::{BoundCheck, ExecContext};
 use crate::exec::interp::eval;
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
+use crate::interrupt::Steps;
 use crate::session::api::Outcome;
 use crate::table::key;
 use crate::types::Datum;
@@ -81,7 +82,7 @@ pub async fn update(
     let checks = cx.runtime.checks(table, &cx)?;
     let mut pieces = Pieces::start(plan, &wanted, &cx, moves_keys(update)).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next().await? {
+    while let Some(sources) = pieces.next(table).await? {
         let (changes, kept) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
         pieces.apply(table, &changes).await?;
         returned.count += changes.len();
@@ -103,7 +104,9 @@ fn changes_of(
 ) -> Result<(Vec<Change>, Vec<Vec<Datum>>), SqlError> {
     let table: &Arc<TableDesc> = &update.table;
     let (mut changes, mut kept) = (Vec::with_capacity(sources.len()), Vec::new());
+    let mut steps = Steps::default();
     for source in sources {
+        steps.steps(source.len())?;
         let old = row_of(table, &update.old, slots, &source);
         if !seen.is_new(table, &old)? {
             continue;
@@ -172,7 +175,7 @@ pub async fn delete(
     let slots = Slots::new(&wanted);
     let mut pieces = Pieces::start(plan, &wanted, &cx, false).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next().await? {
+    while let Some(sources) = pieces.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());
         for source in sources {
             let old = row_of(table, &delete.old, &slots, &source);
