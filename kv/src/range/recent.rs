@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::concurrency::ReadSpan;
+use crate::keys::TABLE;
 use crate::timestamp::Timestamp;
 
 /// Keys remembered.
@@ -20,6 +21,8 @@ const KEYS_MAX: usize = 65_536;
 const BYTES_MAX: usize = 4 << 20;
 /// A commit with more keys is not remembered key by key.
 const COMMIT_KEYS_MAX: usize = 4_096;
+/// A commit with no more keys is small: its client expects an answer in milliseconds.
+const SMALL_KEYS_MAX: usize = 256;
 /// Steps of a scan that each write adds to the budget; they cost less than sorting it. Tests take both ways.
 const STEPS_PER_KEY: usize = if cfg!(test) { 4 } else { 512 };
 /// The largest budget: some milliseconds.
@@ -53,6 +56,8 @@ pub(crate) struct RecentWrites {
     since: Option<Timestamp>,
     /// The newest commit that was noted.
     last: Timestamp,
+    /// The newest small commit of rows of tables.
+    last_small: Timestamp,
     /// Every commit that was applied without being noted is at or below it.
     before: Option<Timestamp>,
 }
@@ -65,6 +70,10 @@ impl RecentWrites {
         keys: impl ExactSizeIterator<Item = &'a Bytes>,
     ) {
         self.last = self.last.max(commit);
+        let mut keys = keys.peekable();
+        if keys.len() <= SMALL_KEYS_MAX && keys.peek().and_then(|key| key.first()) == Some(&TABLE) {
+            self.last_small = self.last_small.max(commit);
+        }
         let Some(since) = self.since else { return };
         if keys.len() > COMMIT_KEYS_MAX {
             self.newest.clear();
@@ -128,6 +137,11 @@ impl RecentWrites {
     /// Nothing at all was written after this; `None` when that is not known.
     pub(crate) fn quiet_from(&self) -> Option<Timestamp> {
         self.before.map(|before| before.max(self.last))
+    }
+
+    /// Whether a small transaction has written rows of tables after `at`.
+    pub(crate) fn has_small_commit_after(&self, at: Timestamp) -> bool {
+        self.last_small > at
     }
 
     /// Begins to remember: every commit that has been applied so far is at or below `now`.

@@ -180,6 +180,15 @@ impl WriteBuffer {
         }
     }
 
+    /// The layers in memory. A key may be in several.
+    pub(crate) fn layers(&self) -> impl Iterator<Item = &Writes> {
+        self.frozen
+            .layers
+            .iter()
+            .map(Arc::as_ref)
+            .chain([&self.top])
+    }
+
     /// Whether some of it is in files.
     pub(crate) fn is_spilled(&self) -> bool {
         !self.frozen.runs.is_empty()

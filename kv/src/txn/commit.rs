@@ -7,7 +7,7 @@ use futures::FutureExt;
 use crate::db::{Node, Wish};
 use crate::error::Error;
 use crate::keys;
-use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
+use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::api::CommitInfo;
@@ -20,6 +20,10 @@ use crate::txn::transaction::Txn;
 /// Bytes of writes that are committed by one command for each range. It has to hold them and what goes with each
 /// row.
 const AT_ONCE_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
+/// The same while small transactions commit on the node. They wait while the store applies a command.
+const SHARED_BYTES_MAX: usize = 16 << 20;
+/// The keys of such a command: some tens of milliseconds.
+const SHARED_KEYS_MAX: usize = 16_384;
 
 impl State {
     /// What is to be validated, and what it rests on in the catalog. `base` says from when on the write
@@ -84,6 +88,10 @@ impl Txn {
     }
 
     async fn commit_under<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
+        if self.would_block_others() {
+            // Without room for a file the writes stay in memory, and one command may still be admitted.
+            let _ = self.spill().boxed().await;
+        }
         let most = self.inner.node.config.txn_bytes_max.min(AT_ONCE_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
@@ -122,6 +130,23 @@ impl Txn {
         Ok(CommitInfo { timestamp })
     }
 
+    /// Whether the writes should be committed in pieces though they fit into one command. Pieces are
+    /// written twice, as intents and as versions, so a bulk load that has the node to itself does without.
+    fn would_block_others(&self) -> bool {
+        let is_large = {
+            let writes = &self.inner.state.lock().writes;
+            let count: usize = writes.layers().map(Writes::len).sum();
+            let mut keys = writes.layers().flat_map(Writes::keys);
+            (count > SHARED_KEYS_MAX || writes.bytes() > SHARED_BYTES_MAX)
+                && keys.all(|key| keys::has_room(key))
+        };
+        is_large
+            && self.inner.node.replicas().iter().any(|replica| {
+                let recent = replica.state().recent.lock();
+                recent.has_small_commit_after(self.inner.start)
+            })
+    }
+
     /// Nothing more is done in the transaction; its locks are given back when they are dropped.
     fn finish(&self, state: &mut State) -> Result<HeldLocks<'_>, Error> {
         if std::mem::replace(&mut state.finished, true) {
@@ -131,7 +156,7 @@ impl Txn {
         Ok(HeldLocks::take(&self.inner, state))
     }
 
-    /// Commits what does not fit into memory.
+    /// Commits piece by piece.
     async fn commit_large<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
         self.spill().await?;
         let (writes, (reads, rests_on)) = {

@@ -1,5 +1,5 @@
-//! Commits of transactions whose writes do not fit into memory: their intents are written piece by
-//! piece, in the order of the keys, a few pieces at a time.
+//! Commits of transactions whose writes do not fit into memory, or would block others: their intents are
+//! written piece by piece, in the order of the keys, a few pieces at a time.
 //!
 //! That takes a while. Until all of them are there the intent at the primary key says that the
 //! transaction has no commit timestamp yet and when it will have one (*open*, then *closed*): whoever

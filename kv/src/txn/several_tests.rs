@@ -445,3 +445,34 @@ async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() 
     };
     assert_eq!(get(&begin(&db).await, "x").await.as_deref(), Some("intent"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_commit_goes_in_pieces_only_beside_small_ones() {
+    const ROWS: u64 = 20;
+    let db = split_at(&[]).await;
+    let replica = db.node().ranges.at(&key("a")).unwrap();
+    let entries = || replica.state().applied().position.map_or(0, |at| at.index);
+    for (letter, is_alone) in [("x", true), ("y", false)] {
+        let (value, large) = (letter.repeat(1 << 20), begin(&db).await);
+        for row in 0..ROWS {
+            large
+                .put(key(&row.to_string()), value.clone().into())
+                .unwrap();
+        }
+        if !is_alone {
+            put(&db, "small", "1").await;
+            // A read waits until the commit is applied.
+            assert_eq!(get(&begin(&db).await, "small").await.unwrap(), "1");
+        }
+        let before = entries();
+        large.commit().await.unwrap();
+        let reader = begin(&db).await;
+        for row in 0..ROWS {
+            assert!(get(&reader, &row.to_string()).await.as_ref() == Some(&value));
+        }
+        match is_alone {
+            true => assert_eq!(entries() - before, 1),
+            false => assert!(entries() - before > ROWS),
+        }
+    }
+}
