@@ -679,6 +679,10 @@ impl Store {
 
     /// Shows that the log ends here on purpose; not synced. Called when there is nothing to do.
     pub(super) fn mark(&mut self) {
+        // One long entry has grown the buffer to as much as twice its length.
+        if self.buffer.capacity() > FRAME_BYTES && !self.keeps_frame() {
+            self.buffer = Vec::new();
+        }
         if self.marked {
             return;
         }
