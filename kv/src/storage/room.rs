@@ -49,6 +49,8 @@ const DELETE_AMPLIFICATION: u64 = 2;
 const FORGOTTEN_PART: u64 = 256;
 /// With less free, another program has filled the disk: the node's own writes stop far above.
 const LAST_BYTES: u64 = 1 << 20;
+/// A program that has taken the last bytes counts as still writing for so many samples.
+const CONTESTED_SAMPLES: u64 = 100;
 /// So many samples must find the reserve used up: a flush or merge counts twice until its input is freed.
 const USED_UP_SAMPLES: u64 = 30;
 
@@ -161,6 +163,8 @@ pub struct Room {
     closed: AtomicBool,
     /// Another program has filled the disk since it was closed.
     overrun: AtomicBool,
+    /// Samples for which that program counts as still writing.
+    contested_for: AtomicU64,
     /// Samples in a row that have found the reserve used up.
     used_up_for: AtomicU64,
     /// Bytes above the floor that a refused commit has wanted; 0 since they were there.
@@ -207,6 +211,7 @@ impl Room {
             admitted: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             overrun: AtomicBool::new(false),
+            contested_for: AtomicU64::new(0),
             used_up_for: AtomicU64::new(0),
             wanted: AtomicU64::new(0),
             metadata: Allowance::default(),
@@ -320,6 +325,12 @@ impl Room {
         let order = Ordering::Relaxed;
         let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
         self.overrun.store(closed && overrun, order);
+        let contested_for = match closed {
+            true if sample.free < LAST_BYTES => CONTESTED_SAMPLES,
+            true => self.contested_for.load(order).saturating_sub(1),
+            false => 0,
+        };
+        self.contested_for.store(contested_for, order);
         let samples = self.used_up_for.load(order);
         let kept = self.soft() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
         let left = sample.free.saturating_add(sample.ballast);
@@ -332,7 +343,7 @@ impl Room {
     }
 
     fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
-        let needed = match sample.reclaims {
+        let needed = match sample.reclaims && !self.is_contested() {
             true => sample.headroom.saturating_add(self.soft() / 2),
             false if sample.busy => self.soft() / 2,
             false => 0,
@@ -361,13 +372,19 @@ impl Room {
     /// Whether background work that writes must wait: half of the soft reserve is gone, or the flushes
     /// and merges that a write may set off do not fit. The engine does not survive one that fails.
     pub fn is_tight(&self) -> bool {
-        self.free.load(Ordering::Relaxed) < self.needed_bytes()
+        self.is_contested() || self.free.load(Ordering::Relaxed) < self.needed_bytes()
     }
 
     /// Whether it would be so without the ballast too.
     pub fn is_tight_without_ballast(&self) -> bool {
         let free = self.free.load(Ordering::Relaxed);
-        free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
+        self.is_contested()
+            || free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
+    }
+
+    /// Whether another program would take what the node frees, from under a flush.
+    fn is_contested(&self) -> bool {
+        self.contested_for.load(Ordering::Relaxed) > 0
     }
 
     fn needed_bytes(&self) -> u64 {
@@ -420,6 +437,21 @@ mod tests {
             ballast: 32 * MIB,
             ..Sample::default()
         }
+    }
+
+    #[test]
+    fn no_job_writes_while_another_program_takes_what_is_freed() {
+        let room = room();
+        let reclaiming = Sample {
+            reclaims: true,
+            ..sample(0)
+        };
+        assert_eq!(room.observe(reclaiming), BallastMove::Keep);
+        for _ in 0..CONTESTED_SAMPLES {
+            assert!(room.is_tight() && room.is_tight_without_ballast());
+            room.observe(sample(20 * MIB));
+        }
+        assert!(room.stats().refuses && !room.is_tight());
     }
 
     #[test]
