@@ -32,17 +32,22 @@ const REPLICAS_MANY: usize = 48;
 
 /// Purges for which huge pages stay off because replicas are being opened.
 static OPENING_FOR: AtomicU32 = AtomicU32::new(0);
-/// Whether the process has held [`REPLICAS_MANY`].
-static HAS_MANY_REPLICAS: AtomicBool = AtomicBool::new(false);
+/// Whether the process has held [`REPLICAS_MANY`], or has freed its caches.
+static IS_SPARSE: AtomicBool = AtomicBool::new(false);
 
 /// Notes that the node holds `now` replicas, and held `before` a second ago.
 ///
 /// openraft allocates 2 MB of queues for each and touches little of them, so they must lie in small pages.
 pub(crate) fn note_replicas(before: usize, now: usize) {
     if now >= REPLICAS_MANY && now > before {
-        HAS_MANY_REPLICAS.store(true, Ordering::Relaxed);
+        IS_SPARSE.store(true, Ordering::Relaxed);
         expect_replicas();
     }
+}
+
+/// Notes that an idle node frees its caches, whose place huge pages must not fill.
+pub(crate) fn note_release() {
+    IS_SPARSE.store(true, Ordering::Relaxed);
 }
 
 /// Turns huge pages off for the next seconds, in which many replicas may be opened.
@@ -63,8 +68,9 @@ pub(crate) fn prepare() {
             let used = room::used_bytes().unwrap_or(0);
             let (order, less) = (Ordering::Relaxed, |left: u32| left.checked_sub(1));
             let is_opening = OPENING_FOR.fetch_update(order, order, less).is_ok();
-            huge_pages.has_many_replicas = HAS_MANY_REPLICAS.load(order);
-            let are_allowed = huge_pages.are_allowed(used, processor_time()) && !is_opening;
+            huge_pages.is_sparse = IS_SPARSE.load(order);
+            let are_allowed =
+                huge_pages.are_allowed(used, processor_time().unwrap_or_default()) && !is_opening;
             if are_allowed != were_allowed {
                 allow_huge_pages(are_allowed);
                 were_allowed = are_allowed;
@@ -115,8 +121,8 @@ fn purge() {
 struct HugePages {
     peak: usize,
     has_holes: bool,
-    /// Linux would fill their queues too, so an idle process has no huge pages.
-    has_many_replicas: bool,
+    /// Linux would fill unused queues and freed caches, so an idle process has no huge pages.
+    is_sparse: bool,
     processor_time: Duration,
     /// Purges for which the process still counts as working.
     busy_for: u32,
@@ -141,20 +147,20 @@ impl HugePages {
         self.processor_time = processor_time;
         match self.has_holes {
             true => self.busy_for > 0 && used < SMALL_BYTES.load(Ordering::Relaxed),
-            false => self.busy_for > 0 || !self.has_many_replicas,
+            false => self.busy_for > 0 || !self.is_sparse,
         }
     }
 }
 
 #[cfg(unix)]
-fn processor_time() -> Duration {
+pub(crate) fn processor_time() -> Option<Duration> {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    time.try_into().unwrap_or_default()
+    time.try_into().ok()
 }
 
 #[cfg(not(unix))]
-fn processor_time() -> Duration {
-    Duration::ZERO
+pub(crate) fn processor_time() -> Option<Duration> {
+    None
 }
 
 #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! The background job that maintains the engine's memtables between flushes.
+//! Maintains the engine's memory between flushes, and frees it on an idle node.
 //!
 //! The engine frees the memory of flushed writes, and drops overwritten entries that slow scans down, at its
 //! next flush. On a node that is written to little, that may never come.
@@ -14,6 +14,26 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 const STALE_BYTES_MIN: u64 = 8 << 20;
 /// An engine whose stale bytes change by more between two checks is written to, and flushes soon.
 const STEADY_BYTES_MAX: u64 = 1 << 20;
+
+/// An idle node keeps smaller memtables: each flush adds a table to merge.
+const IDLE_FLUSH_BYTES_MIN: u64 = 4 << 20;
+
+impl Node {
+    /// Frees the engine's memtables and caches, for a node that has become idle.
+    pub async fn release_memory(&self) {
+        let (engine, has_room) = (Arc::clone(&self.engine), !self.room.is_low());
+        let release = move || {
+            engine.clear_caches();
+            if has_room && engine.memtable_bytes() >= IDLE_FLUSH_BYTES_MIN {
+                engine.flush()?;
+            }
+            engine.release_stale()
+        };
+        if let Some(Err(error)) = self.runtime.blocking(release).await {
+            tracing::warn!("could not free the memory of recent writes: {error}");
+        }
+    }
+}
 
 /// Runs for as long as the node lives.
 pub(super) async fn maintain_memtables(node: Weak<Node>) {

@@ -175,6 +175,14 @@ pub trait Engine: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Frees the cached rows and blocks.
+    fn clear_caches(&self) {}
+
+    /// Bytes of the writes that wait for a flush.
+    fn memtable_bytes(&self) -> u64 {
+        0
+    }
+
     /// Removes the tables that hold only keys from `start` to `end`, without writing. Other keys of the span
     /// stay, older values of them may come to light, and a restart may bring some back from the journal: it is
     /// for keys that nobody reads or writes again. Blocks on the disk.

@@ -34,8 +34,8 @@ use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
-use crate::storage::estimate;
 use crate::storage::shadowed::Shadowed;
+use crate::storage::{block_cache, estimate};
 
 /// How much memory and how many threads the database may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -478,6 +478,14 @@ impl Engine for FjallEngine {
         self.oldest_snapshot();
         let sealed = rows.rotate_memtable();
         sealed.map_err(|error| storage_error(&self.path, "flush", &error))
+    }
+
+    fn clear_caches(&self) {
+        block_cache::clear(&self.database.config.cache);
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.database.write_buffer_size()
     }
 
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {

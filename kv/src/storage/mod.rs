@@ -11,6 +11,7 @@
 //! This module knows neither what a version is nor what a range is. It must not be called where
 //! blocking for long is not allowed, save for [`Engine::get`] and short scans.
 
+mod block_cache;
 mod engine;
 mod estimate;
 mod fjall_engine;

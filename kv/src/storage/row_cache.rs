@@ -223,6 +223,17 @@ impl Engine for RowCache {
         self.engine.release_stale()
     }
 
+    fn clear_caches(&self) {
+        for slot in &self.slots {
+            slot.lock().row = None;
+        }
+        self.engine.clear_caches();
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.engine.memtable_bytes()
+    }
+
     fn flush_shadowed(&self) -> Result<bool, Error> {
         self.engine.flush_shadowed()
     }

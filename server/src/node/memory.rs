@@ -1,5 +1,5 @@
 //! What the allocator is told of a node: how much memory the process may use before statements get no large
-//! values any more, and how many replicas it holds.
+//! values any more, how many replicas it holds, and when it is idle.
 
 use std::fs;
 use std::sync::Weak;
@@ -32,6 +32,33 @@ pub(super) async fn count_replicas(node: Weak<Node>) {
     while let Some(now) = node.upgrade().map(|node| node.replicas().len()) {
         allocator::note_replicas(std::mem::replace(&mut before, now), now);
         tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Runs for as long as the node lives. Frees the store's memory once after each period of work.
+pub(super) async fn release_when_idle(node: Weak<Node>) {
+    const SAMPLE_EVERY: Duration = Duration::from_secs(10);
+    /// Processor time between two samples from which on the node works.
+    const BUSY: Duration = Duration::from_millis(500);
+    /// The node is idle after so many samples with less.
+    const IDLE_SAMPLES: u32 = 3;
+
+    let (mut before, mut quiet) = (Duration::ZERO, 0_u32);
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        let (Some(node), Some(now)) = (node.upgrade(), allocator::processor_time()) else {
+            return;
+        };
+        let has_worked = now.saturating_sub(std::mem::replace(&mut before, now)) >= BUSY;
+        quiet = if has_worked {
+            0
+        } else {
+            quiet.saturating_add(1)
+        };
+        if quiet == IDLE_SAMPLES {
+            allocator::note_release();
+            node.release_memory().await;
+        }
     }
 }
 

@@ -207,6 +207,7 @@ async fn open(
         Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
         Err(source) => return Err(Failure::Store { path, source }),
     };
+    tokio::spawn(memory::release_when_idle(Arc::downgrade(db.node())));
     tokio::spawn(memory::count_replicas(Arc::downgrade(db.node())));
     if let Some(peers) = &peers {
         peers.certify(&db, shutdown.clone()).await?;
