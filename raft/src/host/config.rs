@@ -124,6 +124,8 @@ impl HostConfig {
             enable_elect: false,
             // What a peer has acknowledged and lost does not count any more: see `group::acknowledged`.
             allow_log_reversion: Some(true),
+            // openraft allocates these statistics for each group, also when it is built without them.
+            log_stage_capacity: Some(1),
             ..Config::default()
         }
         .validate()
