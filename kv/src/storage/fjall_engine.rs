@@ -266,6 +266,15 @@ fn storage_error(path: &Path, action: &str, error: &fjall::Error) -> Error {
             ),
         };
     }
+    if matches!(error, fjall::Error::Poisoned) {
+        return Error::Storage {
+            message: format!(
+                "could not {action} {}: an earlier write to its disk has failed. \
+                 Make room on the disk or repair it, then start the node again",
+                path.display()
+            ),
+        };
+    }
     Error::Storage {
         message: format!(
             "could not {action} {}: {error}; the store must not serve: \
