@@ -44,6 +44,8 @@ pub struct DbConfig {
     pub placement: Wishes,
     /// Bytes of the disk that commits leave free; `None`: by the size of the file system.
     pub disk_reserve_bytes: Option<u64>,
+    /// Called before a replica allocates its Raft group.
+    pub before_replica: fn(),
 }
 
 impl DbConfig {
@@ -109,6 +111,7 @@ impl Default for DbConfig {
             split_requests: 10_000,
             placement: Wishes::default(),
             disk_reserve_bytes: None,
+            before_replica: || {},
         }
     }
 }

@@ -226,6 +226,7 @@ impl Node {
             runtime: runtime.clone(),
             room: Arc::clone(&room),
             news,
+            before_replica: parts.config.before_replica,
         };
         // What the store says of a range counts, and what was split off is only there.
         let stored = replicas::stored(&*parts.engine)?;

@@ -41,6 +41,7 @@ pub(super) struct Opening {
     pub(super) runtime: Runtime,
     pub(super) room: Arc<Room>,
     pub(super) news: UnboundedSender<News>,
+    pub(super) before_replica: fn(),
 }
 
 /// What the store knows of a replica.
@@ -143,6 +144,7 @@ pub(super) async fn open(
     let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
         Ok(Box::new(RangeMachine::new(Arc::clone(&shared))?))
     };
+    (with.before_replica)();
     let group = if joined.is_some() {
         let state = Arc::clone(&state);
         let admits = move |first: &Bytes| {

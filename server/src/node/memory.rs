@@ -1,5 +1,4 @@
-//! What the allocator is told of a node: how much memory the process may use before statements get no large
-//! values any more, how many replicas it holds, and when it is idle.
+//! The memory of a node: its default limit, and its release when the node is idle.
 
 use std::fs;
 use std::sync::Weak;
@@ -26,15 +25,6 @@ pub(super) fn default_limit(engine: &EngineConfig) -> usize {
         .max(bounded.saturating_add(VALUES_BYTES_MIN))
 }
 
-/// Runs for as long as the node lives.
-pub(super) async fn count_replicas(node: Weak<Node>) {
-    let mut before = 0;
-    while let Some(now) = node.upgrade().map(|node| node.replicas().len()) {
-        allocator::note_replicas(std::mem::replace(&mut before, now), now);
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-}
-
 /// Runs for as long as the node lives. Frees the store's memory once after each period of work.
 pub(super) async fn release_when_idle(node: Weak<Node>) {
     const SAMPLE_EVERY: Duration = Duration::from_secs(10);
@@ -56,7 +46,6 @@ pub(super) async fn release_when_idle(node: Weak<Node>) {
             quiet.saturating_add(1)
         };
         if quiet == IDLE_SAMPLES {
-            allocator::note_release();
             node.release_memory().await;
         }
     }

@@ -208,7 +208,6 @@ async fn open(
         Err(source) => return Err(Failure::Store { path, source }),
     };
     tokio::spawn(memory::release_when_idle(Arc::downgrade(db.node())));
-    tokio::spawn(memory::count_replicas(Arc::downgrade(db.node())));
     if let Some(peers) = &peers {
         peers.certify(&db, shutdown.clone()).await?;
         peers.check_cluster(data_dir).await?;
@@ -245,12 +244,10 @@ async fn open_store(
             files_max: config.files.store,
             ..FjallConfig::default()
         },
+        before_replica: allocator::before_replica,
         ..DbConfig::default()
     };
     let path = data_dir.join("store");
-    if path.exists() {
-        allocator::expect_replicas();
-    }
     match peers {
         Some(peers) => Db::open_in_cluster(&path, settings, peers.belonging()).await,
         None => Db::open(&path, settings).await,

@@ -1,0 +1,87 @@
+//! The allocator, and the thread that has it return freed memory to the system.
+//!
+//! Statements are granted memory by what the process holds ([`room`]), so freed memory must not linger.
+//! mimalloc's functions that set options and purge are not safe code, hence the detours here.
+//!
+//! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
+//! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
+
+mod huge_pages;
+
+use std::thread;
+use std::time::Duration;
+
+use pontoon_sql::room;
+
+pub(crate) use huge_pages::before_replica;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The interval between two purges; a statement waits several times as long for memory.
+const PURGE_EVERY: Duration = Duration::from_millis(200);
+
+/// Sets what the process may use.
+pub(crate) fn limit(bytes: usize) {
+    room::limit(bytes);
+    huge_pages::limit(bytes);
+}
+
+/// Sets the allocator's options and starts the purges. The node uses more memory where that fails.
+pub(crate) fn prepare() {
+    #[cfg(unix)]
+    restart_with_options();
+    let purger = thread::Builder::new().name("pontoon-purge".to_owned());
+    let _ = purger.spawn(|| {
+        loop {
+            thread::sleep(PURGE_EVERY);
+            let used = room::used_bytes().unwrap_or(0);
+            huge_pages::sample(used, processor_time().unwrap_or_default());
+            purge();
+        }
+    });
+}
+
+/// Executes this program anew, as the same process: mimalloc reads the environment before `main`.
+#[cfg(unix)]
+fn restart_with_options() {
+    use std::env;
+    use std::os::unix::process::CommandExt;
+
+    /// Milliseconds for which freed memory is kept for reuse; 1,000 by default.
+    const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "200");
+    let (name, value) = PURGE_DELAY;
+    let (Ok(program), None) = (env::current_exe(), env::var_os(name)) else {
+        return;
+    };
+    let mut arguments = env::args_os();
+    let itself = arguments.next().unwrap_or_else(|| "pontoon".into());
+    // Returns only when it fails.
+    let _ = std::process::Command::new(program)
+        .arg0(itself)
+        .args(arguments)
+        .env(name, value)
+        .exec();
+}
+
+/// Returns the memory whose delay has passed. mimalloc has no timer for that; it purges all arenas when a
+/// thread ends that has allocated.
+fn purge() {
+    let allocate = || drop(std::hint::black_box(Box::new(0_u8)));
+    if let Ok(thread) = thread::Builder::new().spawn(allocate) {
+        // It cannot panic.
+        let _ = thread.join();
+    }
+}
+
+/// The processor time of this process, where the system tells it.
+#[cfg(unix)]
+pub(crate) fn processor_time() -> Option<Duration> {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    time.try_into().ok()
+}
+
+#[cfg(not(unix))]
+pub(crate) fn processor_time() -> Option<Duration> {
+    None
+}
