@@ -15,17 +15,14 @@ const STALE_BYTES_MIN: u64 = 8 << 20;
 /// An engine whose stale bytes change by more between two checks is written to, and flushes soon.
 const STEADY_BYTES_MAX: u64 = 1 << 20;
 
-/// An idle node keeps smaller memtables: each flush adds a table to merge.
-const IDLE_FLUSH_BYTES_MIN: u64 = 4 << 20;
-
 impl Node {
     /// Frees the engine's memtables and caches, for a node that has become idle.
     pub async fn release_memory(&self) {
         let (engine, has_room) = (Arc::clone(&self.engine), !self.room.is_low());
         let release = move || {
             engine.clear_caches();
-            if has_room && engine.memtable_bytes() >= IDLE_FLUSH_BYTES_MIN {
-                engine.flush()?;
+            if has_room {
+                engine.release_memtables()?;
             }
             engine.release_stale()
         };

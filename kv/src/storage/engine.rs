@@ -178,9 +178,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Frees the cached rows and blocks.
     fn clear_caches(&self) {}
 
-    /// Bytes of the writes that wait for a flush.
-    fn memtable_bytes(&self) -> u64 {
-        0
+    /// Writes the memtables to tables, unless they are small. Blocks on the disk.
+    fn release_memtables(&self) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Removes the tables that hold only keys from `start` to `end`, without writing. Other keys of the span

@@ -120,6 +120,8 @@ const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
 const META_MEMTABLE_BYTES: u64 = 16 << 20;
 /// A memtable with less left counts as full: other writes may be under way.
 const MEMTABLE_SLACK: u64 = 256 << 10;
+/// An idle node keeps smaller memtables: each flush adds a table to merge.
+const RELEASED_BYTES_MIN: u64 = 4 << 20;
 /// fjall merges the new tables of a keyspace when there are so many.
 const NEW_TABLES_MERGED: usize = 4;
 
@@ -493,8 +495,11 @@ impl Engine for FjallEngine {
         block_cache::clear(&self.database.config.cache);
     }
 
-    fn memtable_bytes(&self) -> u64 {
-        self.database.write_buffer_size()
+    fn release_memtables(&self) -> Result<(), Error> {
+        if self.database.write_buffer_size() < RELEASED_BYTES_MIN {
+            return Ok(());
+        }
+        self.flush_memtables()
     }
 
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {

@@ -230,8 +230,8 @@ impl Engine for RowCache {
         self.engine.clear_caches();
     }
 
-    fn memtable_bytes(&self) -> u64 {
-        self.engine.memtable_bytes()
+    fn release_memtables(&self) -> Result<(), Error> {
+        self.engine.release_memtables()
     }
 
     fn flush_shadowed(&self) -> Result<bool, Error> {
