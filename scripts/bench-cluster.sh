@@ -109,9 +109,13 @@ if [ -z "$only" ] || [[ idle == *$only* ]]; then
   # Ranges that nobody uses fall silent after ten seconds; what was loaded before is put in order
   # within a minute.
   sleep 60
-  before=$(ticks $pn_more)
+  before=()
+  for node in $pn_more; do before[node]=$(ticks "$node"); done
   sleep $((idle_s * 4))
-  echo "idle: $(idle_share "$before" "$(ticks $pn_more)" $((idle_s * 4))) % of a core, all nodes, $(range_lines | wc -l) ranges (target 3)"
-  for node in $pn_more; do echo "resident memory of a node: $(rss_mb "$node") MB"; done
+  for node in $pn_more; do
+    share=$(idle_share "${before[node]}" "$(ticks "$node")" $((idle_s * 4)))
+    echo "an idle node: $share % of a core (target 2), $(rss_mb "$node") MB (target 300)"
+  done
+  echo "$(range_lines | wc -l) ranges (target for all nodes together: 3 % of a core)"
 fi
 echo "load average at the end: $(cut -d' ' -f1 /proc/loadavg)"
