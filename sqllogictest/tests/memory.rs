@@ -169,6 +169,29 @@ fn an_idle_node_frees_the_memory_of_a_large_transaction() {
 }
 
 #[test]
+fn an_idle_node_frees_its_buffers_and_caches() {
+    /// The log's buffer, the block cache and the ranges' queues in huge pages would each take more.
+    const KEPT_MIB: u64 = 110;
+    let folder = tempfile::tempdir().unwrap();
+    let node = PontoonNode::start_with(folder.path(), &["--column-cache-bytes", "0"]).unwrap();
+    let mut client = connect(&node);
+    let tables =
+        "CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE parts (id int PRIMARY KEY)";
+    client.query(tables).unwrap();
+    let before_mib = node.resident_kib().unwrap() / 1024;
+    let rows = "INSERT INTO t SELECT i, repeat('x', 8000) FROM generate_series(1, 20000) i";
+    client.query(rows).unwrap();
+    for at in 0..80 {
+        let split = format!("ALTER TABLE parts SPLIT AT VALUES ({at})");
+        client.query(&split).unwrap();
+    }
+    let mut bytes = || client.scalar("SELECT sum(octet_length(v)) FROM t").unwrap();
+    assert_eq!(bytes().as_deref(), Some("160000000"));
+    wait_for_memory(&node, before_mib + KEPT_MIB);
+    assert_eq!(bytes().as_deref(), Some("160000000"));
+}
+
+#[test]
 fn a_long_value_that_many_rows_share_stays_within_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with_limit(folder.path());
