@@ -16,7 +16,7 @@ fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Pars
     Err(raise(&SqlError::new(state, message.into()).at(position)))
 }
 
-/// DEFERRABLE and INITIALLY, as far as they were written.
+/// DEFERRABLE and INITIALLY, where specified.
 #[derive(Default)]
 struct Attributes {
     deferrable: Option<bool>,
@@ -24,7 +24,7 @@ struct Attributes {
 }
 
 impl Attributes {
-    /// Takes one, if one comes.
+    /// Consumes one attribute, if present.
     fn eat(&mut self, p: &mut Parser<'_>) -> Parse<bool> {
         let position = p.position();
         let (attribute, value) = if p.eat(&["deferrable"]) {
@@ -58,14 +58,14 @@ impl Attributes {
     }
 }
 
-/// All of DEFERRABLE and INITIALLY that come.
+/// Parses any DEFERRABLE and INITIALLY attributes.
 pub(super) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
     let mut attributes = Attributes::default();
     while attributes.eat(p)? {}
     Ok(attributes.deferral())
 }
 
-/// Takes an attribute that follows no key of a column. Only those pass that state the default.
+/// Consumes a column attribute that does not follow a key constraint. Only the defaults are accepted.
 pub(super) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
     let (position, mut attributes) = (p.position(), Attributes::default());
     let found = attributes.eat(p)?;
@@ -77,7 +77,7 @@ pub(super) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
     fail(SqlState::SYNTAX_ERROR, message, position)
 }
 
-/// Whether NULLS NOT DISTINCT comes.
+/// Parses `NULLS [NOT] DISTINCT`; true for NOT DISTINCT.
 pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> bool {
     !p.eat(&["nulls", "distinct"]) && p.eat(&["nulls", "not", "distinct"])
 }
@@ -90,7 +90,7 @@ pub(super) fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
     }
 }
 
-/// A list of columns, if one comes.
+/// Parses an optional column list.
 pub(super) fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
     match p.peek_token_ref().token {
         Token::LParen => p.column_list(),
@@ -115,7 +115,7 @@ fn action(p: &mut Parser<'_>) -> Parse<(ReferentialAction, Vec<Ident>)> {
     })
 }
 
-/// What follows REFERENCES.
+/// Parses the rest of a REFERENCES clause.
 fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> {
     let parent = p.qualified()?;
     let parent_columns = optional_columns(p)?;
@@ -154,7 +154,7 @@ fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> 
     })))
 }
 
-/// PRIMARY KEY, UNIQUE, CHECK or REFERENCES of a column, if one comes.
+/// Parses an optional PRIMARY KEY, UNIQUE, CHECK or REFERENCES of a column.
 pub(super) fn of_column(
     p: &mut Parser<'_>,
     column: &Ident,
@@ -208,7 +208,7 @@ fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, D
     let deferral = attributes.deferral();
     let (what, mark) = match kind {
         ConstraintKind::Check(_) if deferral.is_deferrable() => ("CHECK", "DEFERRABLE"),
-        // Keys have an index, which holds all rows or none.
+        // A key cannot be NOT VALID: its index covers all rows.
         ConstraintKind::PrimaryKey { .. } | ConstraintKind::UsingIndex { primary: true, .. }
             if not_valid =>
         {

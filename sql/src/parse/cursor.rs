@@ -1,5 +1,4 @@
-//! Small steps over the token stream that all parsers of this folder share. Words are compared by
-//! their folded text.
+//! Token stream primitives shared by the parsers of this module. Words are compared case-folded.
 
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
 use sqlparser::parser::{Parser, ParserError};
@@ -10,10 +9,10 @@ use crate::error::SqlError;
 
 pub(crate) type Parse<T> = Result<T, ParserError>;
 
-/// Marks an error of ours within the text of a parser error.
+/// Marks an encoded `SqlError` in the text of a parser error.
 const MARK: char = '\u{1}';
 
-/// Carries an error of ours through the crate's parser.
+/// Encodes a `SqlError` as a sqlparser error.
 pub(crate) fn raise(e: &SqlError) -> ParserError {
     ParserError::ParserError(format!(
         "{MARK}{}{MARK}{}{MARK}{}{MARK}{}",
@@ -24,7 +23,7 @@ pub(crate) fn raise(e: &SqlError) -> ParserError {
     ))
 }
 
-/// The error that [`raise`] carried.
+/// Decodes an error that [`raise`] encoded.
 pub(crate) fn raised(text: &str) -> Option<SqlError> {
     let mut parts = text.strip_prefix(MARK)?.split(MARK);
     let mut state = [b'X'; 5];
@@ -42,7 +41,7 @@ pub(crate) fn raised(text: &str) -> Option<SqlError> {
     Some(e)
 }
 
-/// Steps over tokens.
+/// Peeks at and consumes tokens.
 pub(crate) trait Cursor {
     /// The next token's folded text if it is an unquoted word.
     fn word(&self) -> Option<&str>;
@@ -52,9 +51,9 @@ pub(crate) trait Cursor {
     fn ahead(&self, ahead: usize) -> &Token;
     /// Whether the next tokens are these words.
     fn at(&self, words: &[&str]) -> bool;
-    /// Takes these words if they come next.
+    /// Consumes these words if they are next.
     fn eat(&mut self, words: &[&str]) -> bool;
-    /// Takes these words or fails.
+    /// Consumes these words or fails.
     fn need(&mut self, words: &[&str]) -> Parse<()>;
     /// The syntax error at the next token.
     fn unexpected<T>(&self) -> Parse<T>;
@@ -74,11 +73,11 @@ pub(crate) trait Cursor {
     fn eat_number(&mut self) -> Option<String>;
     /// An integer with or without sign.
     fn integer(&mut self) -> Parse<i64>;
-    /// Things with commas between them.
+    /// A comma-separated list.
     fn commas<T>(&mut self, f: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>>;
-    /// A thing in parentheses.
+    /// An item in parentheses.
     fn parens<T>(&mut self, f: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T>;
-    /// Whether nothing is left.
+    /// Whether all tokens are consumed.
     fn finished(&self) -> bool;
 }
 

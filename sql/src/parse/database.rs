@@ -40,12 +40,12 @@ fn options(p: &mut Parser<'_>) -> Parse<Vec<DatabaseOption>> {
     Ok(options)
 }
 
-/// CREATE DATABASE behind DATABASE.
+/// Parses the rest of CREATE DATABASE.
 pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     statement(p.column_id()?.value, DatabaseCommand::Create(options(p)?))
 }
 
-/// ALTER DATABASE behind DATABASE.
+/// Parses the rest of ALTER DATABASE.
 pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
     let command = if p.eat(&["rename", "to"]) {
@@ -73,7 +73,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     statement(name, command)
 }
 
-/// DROP DATABASE behind DATABASE.
+/// Parses the rest of DROP DATABASE.
 pub(super) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     let name = p.column_id()?.value;

@@ -18,7 +18,7 @@ const STACK_BYTES: usize = 64 << 20;
 /// Stack that must be left before a step of a recursion.
 const RED_ZONE_BYTES: usize = 256 << 10;
 
-/// Runs something that recurses over a syntax tree of any allowed depth.
+/// Runs `f` with enough stack to recurse over a syntax tree of any allowed depth.
 pub fn with_stack<R>(f: impl FnOnce() -> R) -> R {
     stacker::maybe_grow(RED_ZONE_BYTES, STACK_BYTES, f)
 }
@@ -48,7 +48,7 @@ pub fn too_repetitive() -> SqlError {
 struct Level {
     operators: usize,
     chain: usize,
-    /// CASE that is open, JOINs and set operations seen: they do not end at a comma.
+    /// Open CASE expressions, JOINs and set operations; a comma does not reset this count.
     cases: usize,
 }
 

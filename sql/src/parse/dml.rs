@@ -37,7 +37,7 @@ fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
     }
 }
 
-/// A column that gets a value; parts of columns are refused.
+/// Parses an assignment target; subscripts and fields are rejected.
 fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
     let name = p.column_id()?;
     if matches!(p.peek_token_ref().token, Token::LBracket | Token::Period) {
@@ -48,7 +48,7 @@ fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
     Ok(name)
 }
 
-/// INSERT behind its WITH.
+/// Parses INSERT after its WITH clause.
 pub(crate) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["insert", "into"])?;
     let table = p.qualified()?;
@@ -105,7 +105,7 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
         let columns = p.parens(|p| {
             p.commas(|p| {
                 let e = expr(p)?;
-                // An operator class: without meaning here.
+                // An operator class is ignored.
                 if matches!(p.peek_token_ref().token, Token::Word(_)) {
                     p.qualified()?;
                 }
@@ -173,7 +173,7 @@ fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
     Ok(Some(expr(p)?))
 }
 
-/// UPDATE behind its WITH.
+/// Parses UPDATE after its WITH clause.
 pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["update"])?;
     p.eat(&["only"]);
@@ -200,7 +200,7 @@ pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
     })))
 }
 
-/// DELETE behind its WITH.
+/// Parses DELETE after its WITH clause.
 pub(crate) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["delete", "from"])?;
     p.eat(&["only"]);

@@ -1,11 +1,11 @@
-//! Expressions by PostgreSQL's grammar and precedence (gram.y), as sqlparser syntax.
+//! Parses expressions by PostgreSQL's grammar and precedence (gram.y) into sqlparser's AST.
 //!
-//! A Pratt parser of our own, because the crate's follows other precedences and backtracks. How
-//! PostgreSQL's forms lie in the crate's tree:
-//! - operators: `BinaryOp` with `PGCustomBinaryOperator([name, position])`, prefix operators as
-//!   `Prefixed` with the name as prefix; only AND, OR and NOT keep the crate's own;
-//! - LIKE, SIMILAR TO, AT TIME ZONE, EXTRACT, SUBSTRING, POSITION, OVERLAY, TRIM and the like
-//!   become the operators and functions that PostgreSQL's grammar makes of them;
+//! A custom Pratt parser, because sqlparser's has different precedences and backtracks. PostgreSQL's forms
+//! map to the AST as follows:
+//! - operators: `BinaryOp` with `PGCustomBinaryOperator([name, position])`, prefix operators as `Prefixed`
+//!   with the name as prefix; only AND, OR and NOT use sqlparser's variants;
+//! - LIKE, SIMILAR TO, AT TIME ZONE, EXTRACT, SUBSTRING, POSITION, OVERLAY, TRIM and the like are rewritten
+//!   to operators and functions, as in PostgreSQL's grammar;
 //! - typed literals and every type name: `DataType::Custom`; ROW(...): `Struct`; `(a, b)`: `Tuple`;
 //! - VARIADIC arguments: named arguments with the operator `Value`.
 
@@ -40,7 +40,7 @@ pub(crate) mod power {
     pub(crate) const UNARY_MINUS: u8 = 13;
 }
 
-/// An operator as it lies in the tree.
+/// The AST encoding of an operator.
 pub(crate) fn operator(name: &str, position: usize) -> BinaryOperator {
     BinaryOperator::PGCustomBinaryOperator(vec![name.to_owned(), position.to_string()])
 }
@@ -426,10 +426,10 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
     })
 }
 
-/// Fails when operands that are about to be copied are much longer than the statement up to `position`:
-/// they consist of copies then.
+/// Fails if operands about to be copied are much longer than the statement up to `position`, which means they
+/// already consist of copies.
 fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
-    /// Operands up to this length are copied whatever they consist of.
+    /// Operands up to this length may always be copied.
     const LETTERS_MAX: usize = 64 << 10;
     let letters: usize = operands.iter().map(|e| e.to_string().len()).sum();
     let copied = letters.saturating_sub(position.saturating_mul(8));

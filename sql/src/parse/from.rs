@@ -38,7 +38,7 @@ fn table(name: ObjectName, alias: Option<TableAlias>) -> TableFactor {
     }
 }
 
-/// Things in FROM with commas between them.
+/// Parses a comma-separated list of FROM items.
 pub(crate) fn table_list(p: &mut Parser<'_>) -> Parse<Vec<TableWithJoins>> {
     p.commas(joined)
 }

@@ -1,9 +1,9 @@
-//! From text to tokens by PostgreSQL's lexical rules (scan.l), as tokens of the sqlparser crate.
+//! Tokenizes by PostgreSQL's lexical rules (scan.l) into sqlparser tokens.
 //!
-//! Own lexer because the crate's splits operators, strings and numbers by other rules. Unquoted
-//! words arrive folded to lower case, strings with their escapes resolved, operators whole. A
-//! token's span holds character positions in the whole text: `line` is the position from 1 (the
-//! form in which errors report it), `column` is always 1.
+//! A custom lexer, because sqlparser's splits operators, strings and numbers differently. Unquoted words are
+//! folded to lower case, string escapes are resolved, and an operator is one token. A token's span holds
+//! character positions in the whole text: `line` is the 1-based position (as errors report it), `column` is
+//! always 1.
 
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
@@ -31,7 +31,7 @@ struct Lexer<'a> {
     at: usize,
 }
 
-/// Cuts a text into tokens; comments and blanks are dropped.
+/// Tokenizes a text; comments and whitespace are dropped.
 pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let count = text.chars().count();
     let granted = room::take(count * size_of::<(u32, char)>())?;
@@ -95,7 +95,7 @@ fn syntax(message: String, at: usize) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(at + 1)
 }
 
-/// Cuts an identifier at the longest length allowed.
+/// Truncates an identifier to the maximum length.
 fn truncate(mut name: String) -> String {
     if name.len() > IDENTIFIER_BYTES_MAX {
         let mut end = IDENTIFIER_BYTES_MAX;
@@ -181,8 +181,8 @@ impl Lexer<'_> {
             }
             'n' | 'N' if next == Some('\'') => {
                 self.at += 1;
-                // Its type is `character`, which changes a value only if that ends in blanks. Any other
-                // stays a literal without a type, which a column of any type accepts.
+                // `N'...'` has type `character`, which matters only if the value ends in blanks. Other values
+                // stay unknown-typed literals, which a column of any type accepts.
                 match self.quoted(start, false)? {
                     Token::SingleQuotedString(s) if s.ends_with(' ') => {
                         Token::NationalStringLiteral(s)
@@ -295,8 +295,7 @@ impl Lexer<'_> {
         Ok(Token::SingleQuotedString(out))
     }
 
-    /// The next character within quotes, where a doubled quote stands for one; `None` behind the
-    /// quote that closes.
+    /// The next character within quotes, with doubled quotes unescaped; `None` after the closing quote.
     fn in_quotes(
         &mut self,
         quote: char,
@@ -313,8 +312,8 @@ impl Lexer<'_> {
         Ok((c != quote || doubled).then_some(c))
     }
 
-    /// Whether the string goes on after blanks with a new line (then the position is behind the
-    /// quote that opens the next part).
+    /// Whether the string continues after whitespace with a newline; if so, advances past the opening quote
+    /// of the next part.
     fn continues(&mut self) -> bool {
         let mut at = self.at;
         let mut newline = false;
@@ -518,8 +517,8 @@ impl Lexer<'_> {
         Ok(Token::Number(self.slice(start, self.at).to_owned(), false))
     }
 
-    /// The longest operator, cut as PostgreSQL cuts it: never into a comment, and `+`/`-` at its
-    /// end only if it has one of the characters that no SQL operator has.
+    /// Scans the longest operator as PostgreSQL does: it stops at a comment, and ends in `+`/`-` only if it
+    /// contains a character that no standard SQL operator has.
     fn operator(&mut self) -> Token {
         let start = self.at;
         let mut text = String::new();

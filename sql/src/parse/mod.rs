@@ -1,5 +1,5 @@
-//! From text to syntax: PostgreSQL's lexical rules and grammar, with the trees of the sqlparser
-//! crate for queries and expressions and own structs for all other statements.
+//! The parser: PostgreSQL's lexical rules and grammar. Produces sqlparser's AST for queries and expressions,
+//! and this module's structs for all other statements.
 
 mod constraint;
 mod cursor;

@@ -1,7 +1,7 @@
-//! A statement without its constants, as `pg_stat_statements` counts and shows it.
+//! Normalizes statements for `pg_stat_statements` by removing their constants.
 //!
 //! It works on tokens, where PostgreSQL works on the analyzed tree: two tables of one name count as one, two
-//! spellings of one table as two, and NULL, TRUE and FALSE are no constants.
+//! spellings of one table as two, and NULL, TRUE and FALSE are not constants.
 
 use std::fmt::Write;
 

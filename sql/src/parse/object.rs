@@ -15,7 +15,7 @@ use super::storage::storage_options;
 use super::type_name::type_name;
 use crate::error::SqlError;
 
-/// One option of a sequence, if one comes.
+/// Parses one sequence option, if present.
 pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> Parse<bool> {
     match p.word() {
         Some("as") => {
@@ -88,14 +88,14 @@ pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
     Ok(true)
 }
 
-/// All options of a sequence that come.
+/// Parses any sequence options.
 pub(crate) fn sequence_options(p: &mut Parser<'_>) -> Parse<SequenceOptions> {
     let mut out = SequenceOptions::default();
     while sequence_option(p, &mut out)? {}
     Ok(out)
 }
 
-/// CREATE SEQUENCE behind SEQUENCE.
+/// Parses the rest of CREATE SEQUENCE.
 pub(crate) fn create_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
@@ -107,7 +107,7 @@ pub(crate) fn create_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     })))
 }
 
-/// ALTER SEQUENCE behind SEQUENCE.
+/// Parses the rest of ALTER SEQUENCE.
 pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     let name = p.qualified()?;
@@ -138,7 +138,7 @@ pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     })))
 }
 
-/// CREATE VIEW behind VIEW; the caller cuts out the text of the query.
+/// Parses the rest of CREATE VIEW; `text` extracts the source of the query.
 pub(crate) fn create_view(
     p: &mut Parser<'_>,
     replace: bool,
@@ -174,7 +174,7 @@ pub(crate) fn with_data(p: &mut Parser<'_>) -> bool {
     p.eat(&["with", "data"]) || !p.eat(&["with", "no", "data"])
 }
 
-/// CREATE MATERIALIZED VIEW behind VIEW.
+/// Parses the rest of CREATE MATERIALIZED VIEW.
 pub(crate) fn create_materialized(
     p: &mut Parser<'_>,
     text: &dyn Fn(usize, usize) -> String,
@@ -206,7 +206,7 @@ pub(crate) fn refresh(p: &mut Parser<'_>) -> Parse<Statement> {
     }))
 }
 
-/// CREATE SCHEMA behind SCHEMA.
+/// Parses the rest of CREATE SCHEMA.
 pub(crate) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let mut name = None;
@@ -250,7 +250,7 @@ pub(crate) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
     Some(kind)
 }
 
-/// DROP behind the kind of object.
+/// Parses DROP after the object kind.
 pub(crate) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     if kind == ObjectKind::Index {
         p.eat(&["concurrently"]);

@@ -1,8 +1,8 @@
-//! `AS OF SYSTEM TIME expression`: reads as of the past, which PostgreSQL's grammar does not have.
+//! `AS OF SYSTEM TIME expression`: historical reads, an extension of PostgreSQL's grammar.
 //!
-//! The clause says something of a whole statement. It stands behind FROM, or behind what begins a
-//! transaction, and is taken out before the grammar sees the rest. No statement of PostgreSQL has
-//! these four words in a row.
+//! The clause applies to the whole statement. It follows the FROM clause or the command that begins a
+//! transaction, and is removed from the tokens before the rest is parsed. No PostgreSQL statement has these
+//! four words in a row.
 
 use sqlparser::ast::Expr;
 use sqlparser::tokenizer::Token;
@@ -25,7 +25,7 @@ fn find(tokens: &[Lexed]) -> Option<(usize, bool)> {
         match &lexed.token.token {
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
-            // Seldom another word than the second, so one look a token does.
+            // OF is rare, so testing for it first costs one comparison per token.
             Token::Word(_) if at > 0 && word(at) == Some(WORDS[1]) => {
                 let begin = at - 1;
                 if (0..WORDS.len()).all(|i| word(begin + i) == Some(WORDS[i])) {
@@ -38,7 +38,7 @@ fn find(tokens: &[Lexed]) -> Option<(usize, bool)> {
     None
 }
 
-/// Takes the clause out of the tokens of a statement: what is left, and the expression.
+/// Removes the clause from a statement's tokens; returns the remaining tokens and the expression.
 pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Expr)>, SqlError> {
     let Some((at, inner)) = find(tokens) else {
         return Ok(None);
@@ -63,7 +63,7 @@ pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Ex
     Ok(Some(([before, behind].concat(), when)))
 }
 
-/// SET TRANSACTION with nothing but the clause, which has no grammar without it.
+/// Recognizes SET TRANSACTION with only this clause, which does not parse once the clause is removed.
 pub(super) fn alone(rest: &[Lexed]) -> Option<Statement> {
     let [set, transaction] = rest else {
         return None;
@@ -75,7 +75,7 @@ pub(super) fn alone(rest: &[Lexed]) -> Option<Statement> {
     })
 }
 
-/// Refuses statements of which the clause says nothing.
+/// Rejects statements to which the clause does not apply.
 pub(super) fn check(statement: &Statement) -> Result<(), SqlError> {
     match statement {
         Statement::Query(_)

@@ -1,5 +1,5 @@
-//! What operators stand between: constants, names, calls, subqueries, arrays, CASE, and the
-//! subscripts and fields behind them.
+//! Primary expressions: constants, names, calls, subqueries, arrays, CASE, and their subscripts and field
+//! selections.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
@@ -18,7 +18,7 @@ use super::query::{order_by_list, query, window_spec};
 use super::type_name::{interval_fields, type_name};
 use super::{keywords, special};
 
-/// Casts, subscripts and fields behind a primary expression.
+/// Parses casts, subscripts and fields after a primary expression.
 pub(super) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
     let mut chain = Vec::new();
     loop {
@@ -162,7 +162,7 @@ fn parenthesised(p: &mut Parser<'_>) -> Parse<Expr> {
     }
 }
 
-/// `type 'text'`, if that is what comes.
+/// Parses `type 'text'`, if present.
 fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
     let multi = matches!(
         word,
@@ -344,7 +344,7 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
     Ok(out)
 }
 
-/// ARRAY[...] behind the word, or a nested `[...]`.
+/// Parses the `[...]` after ARRAY, or a nested `[...]`.
 pub(crate) fn array(p: &mut Parser<'_>, named: bool) -> Parse<Expr> {
     if !p.consume_token(&Token::LBracket) {
         return p.unexpected();
@@ -362,7 +362,7 @@ pub(crate) fn array(p: &mut Parser<'_>, named: bool) -> Parse<Expr> {
     Ok(Expr::Array(Array { elem, named }))
 }
 
-/// CASE behind the word.
+/// Parses a CASE expression.
 pub(crate) fn case(p: &mut Parser<'_>) -> Parse<Expr> {
     let case_token = AttachedToken(p.next_token());
     let operand = if p.at(&["when"]) {

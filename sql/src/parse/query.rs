@@ -1,5 +1,5 @@
-//! Queries by PostgreSQL's grammar (select_no_parens and below), as sqlparser syntax. What the tree
-//! cannot hold is refused here.
+//! Parses queries by PostgreSQL's grammar (select_no_parens and below) into sqlparser's AST. Syntax that the
+//! AST cannot represent is rejected here.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
@@ -34,8 +34,8 @@ pub(crate) fn paren_is_query(p: &Parser<'_>) -> bool {
     paren_query(p, false)
 }
 
-/// Looks through further parentheses to SELECT, then from the inside out at what follows each;
-/// at what follows the first one too if `after`.
+/// Looks through nested parentheses for a query, then checks the token after each closing one from the inside
+/// out; includes the outermost if `after`.
 fn paren_query(p: &Parser<'_>, after: bool) -> bool {
     let start = p.index();
     let mut inner = start;
@@ -107,7 +107,7 @@ fn empty_query(with: Option<With>, body: SetExpr) -> Query {
     }
 }
 
-/// A query, with WITH and all that follows.
+/// Parses a query with its WITH and trailing clauses.
 pub(crate) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
     with_stack(|| {
         let with = with_clause(p)?;
@@ -115,7 +115,7 @@ pub(crate) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
     })
 }
 
-/// WITH, if it comes.
+/// Parses an optional WITH clause.
 pub(crate) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
     if !p.at(&["with"]) {
         return Ok(None);
@@ -463,7 +463,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
     Ok(out)
 }
 
-/// The select list behind RETURNING.
+/// Parses the select list after RETURNING.
 pub(crate) fn target_list(p: &mut Parser<'_>) -> Parse<Vec<SelectItem>> {
     p.commas(target)
 }
@@ -557,7 +557,7 @@ fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
     expr(p)
 }
 
-/// Keys behind ORDER BY.
+/// Parses the keys after ORDER BY.
 pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
     p.commas(|p| {
         let e = expr(p)?;
@@ -596,7 +596,7 @@ pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
     })
 }
 
-/// What follows OVER.
+/// Parses the window name or definition after OVER.
 pub(crate) fn window_spec(p: &mut Parser<'_>) -> Parse<WindowType> {
     if matches!(p.peek_token_ref().token, Token::LParen) {
         return Ok(WindowType::WindowSpec(p.parens(window_body)?));
@@ -681,7 +681,7 @@ fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {
     Ok(WindowFrameBound::Following(offset))
 }
 
-/// A table alias with column names or definitions, if it comes.
+/// Parses an optional table alias with column names or definitions.
 pub(crate) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<TableAlias>> {
     let explicit = p.eat(&["as"]);
     if explicit && function && matches!(p.peek_token_ref().token, Token::LParen) {
@@ -727,7 +727,7 @@ fn alias_columns(p: &mut Parser<'_>) -> Parse<Vec<TableAliasColumnDef>> {
     })
 }
 
-/// The single name that an object name is.
+/// The identifiers of an object name.
 pub(crate) fn parts(name: &ObjectName) -> Vec<&Ident> {
     name.0
         .iter()

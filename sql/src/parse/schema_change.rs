@@ -97,11 +97,11 @@ pub struct IdentityDef {
 pub struct Constraint {
     /// CONSTRAINT name.
     pub name: Option<Ident>,
-    /// What it is.
+    /// Its kind.
     pub kind: ConstraintKind,
     /// NOT VALID: existing rows are not checked.
     pub not_valid: bool,
-    /// WITH (...), of the index behind it.
+    /// WITH (...) of its index.
     pub options: Vec<StorageOption>,
     /// DEFERRABLE, INITIALLY.
     pub deferral: Deferral,
@@ -126,7 +126,7 @@ pub struct ForeignKeyDef {
     pub delete_sets: Vec<Ident>,
 }
 
-/// What a constraint is.
+/// The kind of a constraint.
 #[derive(Debug, Clone)]
 pub enum ConstraintKind {
     /// PRIMARY KEY.
@@ -161,7 +161,7 @@ pub enum ConstraintKind {
 /// REFRESH MATERIALIZED VIEW.
 #[derive(Debug, Clone)]
 pub struct Refresh {
-    /// Which.
+    /// The view.
     pub name: Name,
     /// CONCURRENTLY.
     pub concurrently: bool,
@@ -182,7 +182,7 @@ pub struct CreateTableAs {
     pub query: Box<Query>,
     /// WITH DATA (the default).
     pub with_data: bool,
-    /// Came as SELECT INTO (other command tag).
+    /// Written as SELECT INTO, which has a different command tag.
     pub select_into: bool,
     /// ON COMMIT.
     pub on_commit: Option<OnCommit>,
@@ -192,7 +192,7 @@ pub struct CreateTableAs {
     pub options: Vec<StorageOption>,
 }
 
-/// What DROP drops.
+/// The kind of object that a statement targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObjectKind {
     /// TABLE
@@ -212,9 +212,9 @@ pub enum ObjectKind {
 /// DROP.
 #[derive(Debug, Clone)]
 pub struct Drop {
-    /// What.
+    /// The kind of the objects.
     pub kind: ObjectKind,
-    /// Which.
+    /// Their names.
     pub names: Vec<Name>,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -227,7 +227,7 @@ pub struct Drop {
 pub struct AlterTable {
     /// TABLE, VIEW, INDEX, SEQUENCE.
     pub kind: ObjectKind,
-    /// Which.
+    /// The relation.
     pub name: Name,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -235,21 +235,21 @@ pub struct AlterTable {
     pub actions: Vec<AlterAction>,
 }
 
-/// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT: ranges shall begin, or need not any more, where rows
-/// or entries with these leading key columns would stand.
+/// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT: adds or removes manual range boundaries at values of the
+/// leading key columns.
 #[derive(Debug, Clone)]
 pub struct SplitAt {
     /// TABLE, INDEX.
     pub kind: ObjectKind,
-    /// Which.
+    /// The table or index.
     pub name: Name,
     /// IF EXISTS.
     pub if_exists: bool,
-    /// Where.
+    /// The split points.
     pub points: SplitPoints,
 }
 
-/// Where ranges shall begin, or need not any more.
+/// The split points to add or remove.
 #[derive(Debug, Clone)]
 pub enum SplitPoints {
     /// SPLIT AT: values of the leading key columns, a row for each range.
@@ -272,7 +272,7 @@ pub enum AlterAction {
     },
     /// DROP COLUMN.
     DropColumn {
-        /// Which.
+        /// The column.
         name: Ident,
         /// IF EXISTS.
         if_exists: bool,
@@ -289,7 +289,7 @@ pub enum AlterAction {
     AddConstraint(Constraint),
     /// DROP CONSTRAINT.
     DropConstraint {
-        /// Which.
+        /// The constraint.
         name: Ident,
         /// IF EXISTS.
         if_exists: bool,
@@ -306,7 +306,7 @@ pub enum AlterAction {
     DropNotNull(Ident),
     /// ALTER COLUMN TYPE.
     SetType {
-        /// Which.
+        /// The column.
         name: Ident,
         /// The new type.
         ty: DataType,
@@ -319,7 +319,7 @@ pub enum AlterAction {
     AddIdentity(Ident, IdentityDef),
     /// ALTER COLUMN SET GENERATED (always) and sequence options.
     SetIdentity {
-        /// Which.
+        /// The column.
         name: Ident,
         /// SET GENERATED ALWAYS / BY DEFAULT.
         always: Option<bool>,
@@ -344,7 +344,7 @@ pub enum AlterAction {
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
     ResetOptions(Vec<StorageOption>),
-    /// Something without effect here (statistics target, CLUSTER ...).
+    /// An action that is accepted and ignored (statistics target, CLUSTER ...).
     Storage,
 }
 
@@ -355,7 +355,7 @@ pub enum Triggers {
     All,
     /// USER: those of CREATE TRIGGER.
     User,
-    /// One of these.
+    /// One trigger, by name.
     Named(Ident),
 }
 
@@ -399,7 +399,7 @@ pub struct IndexElement {
     pub nulls_first: Option<bool>,
 }
 
-/// Options of CREATE and ALTER SEQUENCE; what is not given is `None`.
+/// Options of CREATE and ALTER SEQUENCE; omitted ones are `None`.
 #[derive(Debug, Clone, Default)]
 pub struct SequenceOptions {
     /// AS type.
@@ -438,7 +438,7 @@ pub struct CreateSequence {
 /// ALTER SEQUENCE.
 #[derive(Debug, Clone)]
 pub struct AlterSequence {
-    /// Which.
+    /// The sequence.
     pub name: Name,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -483,7 +483,7 @@ pub struct Truncate {
     pub cascade: bool,
 }
 
-/// What COMMENT comments on.
+/// The object of COMMENT ON.
 #[derive(Debug, Clone)]
 pub enum CommentTarget {
     /// TABLE, VIEW, INDEX, SEQUENCE, SCHEMA.
@@ -499,13 +499,13 @@ pub enum CommentTarget {
 /// COMMENT ON.
 #[derive(Debug, Clone)]
 pub struct Comment {
-    /// On what.
+    /// The object.
     pub target: CommentTarget,
     /// The text; `None` removes it.
     pub text: Option<String>,
 }
 
-/// What is done to a database.
+/// A command on a database.
 #[derive(Debug, Clone)]
 pub enum DatabaseCommand {
     /// CREATE DATABASE.
@@ -536,6 +536,6 @@ pub struct DatabaseOption {
     pub name: String,
     /// `None` for DEFAULT.
     pub value: Option<String>,
-    /// Where it stands in the statement.
+    /// Its position in the statement.
     pub position: usize,
 }

@@ -1,5 +1,5 @@
-//! Expressions that start with a keyword of their own: constants, CASE, CAST, EXISTS, and the
-//! functions that SQL gives a syntax of their own (`func_expr_common_subexpr` of gram.y).
+//! Expressions that start with a keyword: constants, CASE, CAST, EXISTS, and functions with special SQL
+//! syntax (`func_expr_common_subexpr` of gram.y).
 
 use sqlparser::ast::{
     CastKind, Expr, Function, FunctionArguments, Ident, ObjectName, ObjectNamePart, Value,
@@ -36,7 +36,7 @@ fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
     })
 }
 
-/// The expression that this word starts, if it starts one; else nothing is taken.
+/// Parses the expression that this word starts, if any; otherwise consumes nothing.
 pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
     let value = |value: Value| Some(Expr::Value(ValueWithSpan { value, span }));
     let paren = matches!(p.ahead(1), Token::LParen);

@@ -1,5 +1,5 @@
-//! From a query string to its statements: cut at semicolons, checked for depth, parsed; errors of
-//! the parser become PostgreSQL's, with positions counted in the whole string.
+//! Splits a query string at semicolons, checks the nesting depth and parses each statement. Parser errors are
+//! translated to PostgreSQL's, with positions relative to the whole string.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use super::{database, dml, normal, object, past, storage, table, utility};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::room;
 
-/// Statements of one query string, at most.
+/// Maximum number of statements in one query string.
 const STATEMENTS_MAX: usize = 1_000_000;
 
-/// What the role `postgres` has. pg_dumpall restates it; there is no other form of ALTER ROLE.
+/// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
 const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
     "superuser",
     "inherit",
@@ -30,7 +30,7 @@ const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
     "bypassrls",
 ];
 
-/// Parses a query string. Empty statements are dropped; of an empty string nothing is left.
+/// Parses a query string. Empty statements are dropped, so an empty string yields none.
 pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     if sql.contains('\0') {
         return Err(SqlError::new(
@@ -76,12 +76,12 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     Ok(out)
 }
 
-/// PostgreSQL's notice of an identifier that was cut off, if this is one.
+/// PostgreSQL's truncation notice, if the token is an overlong identifier.
 fn truncated(sql: &str, lexed: &Lexed) -> Option<SqlError> {
     let Token::Word(word) = &lexed.token.token else {
         return None;
     };
-    // Its text is at least as long as what it stands for.
+    // The source text is at least as long as the identifier.
     let text = sql.get(lexed.start..lexed.end)?;
     if text.len() <= IDENTIFIER_BYTES_MAX {
         return None;
@@ -99,21 +99,21 @@ fn truncated(sql: &str, lexed: &Lexed) -> Option<SqlError> {
     })
 }
 
-/// Parses an expression that stands alone (a stored default, a check).
+/// Parses a standalone expression (a stored default, a check).
 pub fn expression(sql: &str) -> Result<Expr, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
     run(sql, &tokens, |p, _| super::expr::expr(p))
 }
 
-/// Parses a query that stands alone (a view's).
+/// Parses a standalone query, such as a view's.
 pub fn query_text(sql: &str) -> Result<Box<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
     run(sql, &tokens, |p, _| super::query::query(p))
 }
 
-/// Parses the name of a type that stands alone (`regtype` input and the like).
+/// Parses a standalone type name, such as `regtype` input.
 pub fn type_text(sql: &str) -> Result<sqlparser::ast::DataType, SqlError> {
     let tokens = lex(sql)?;
     run(sql, &tokens, |p, _| super::type_name::type_name(p))
@@ -137,7 +137,7 @@ fn run<T>(
     })
 }
 
-/// Runs a parser that need not take all tokens.
+/// Runs a parser that need not consume all tokens.
 pub(super) fn run_some<T>(
     sql: &str,
     tokens: &[Lexed],
@@ -158,7 +158,7 @@ pub(super) fn run_some<T>(
     parsed.map_err(|e| translate(sql, tokens, &e))
 }
 
-/// PostgreSQL's error for the parser's.
+/// Translates a sqlparser error to PostgreSQL's.
 fn translate(sql: &str, tokens: &[Lexed], e: &ParserError) -> SqlError {
     let text = match e {
         ParserError::RecursionLimitExceeded => return depth::too_deep(),
@@ -206,7 +206,7 @@ fn translate(sql: &str, tokens: &[Lexed], e: &ParserError) -> SqlError {
     }
 }
 
-/// Takes all that is left.
+/// Consumes the remaining tokens of an unsupported statement.
 fn rest(p: &mut Parser<'_>, what: &'static str) -> Statement {
     while !p.finished() {
         p.advance_token();

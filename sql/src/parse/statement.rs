@@ -1,5 +1,5 @@
-//! Statements as syntax: queries and expressions in the tree of the sqlparser crate, everything
-//! else in own structs with their names unresolved. No logic.
+//! The statement AST: sqlparser's for queries and expressions, and structs with unresolved names for
+//! everything else. No logic.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ pub struct Parsed {
     pub text: Arc<str>,
     /// Equal for statements that differ only in their constants, case and spacing.
     pub fingerprint: i64,
-    /// What it says.
+    /// Its AST.
     pub statement: Statement,
-    /// The expression behind AS OF SYSTEM TIME: as of when it reads.
+    /// The expression of AS OF SYSTEM TIME, which gives the read timestamp.
     pub as_of: Option<Expr>,
     /// Characters of the whole string before it. Positions in errors are already counted from
     /// the start of the whole string, as PostgreSQL counts them.
     pub offset: usize,
-    /// What the client is told about its text.
+    /// Notices from parsing, for the client.
     pub notices: Vec<SqlError>,
 }
 
@@ -125,7 +125,7 @@ pub enum Statement {
         /// IF NOT EXISTS.
         if_not_exists: bool,
     },
-    /// ALTER ROLE postgres, with attributes that it has.
+    /// ALTER ROLE postgres that restates its existing attributes.
     KeepFirstRole,
     /// ALTER SCHEMA name OWNER TO role.
     SchemaOwner(Ident, String),
@@ -133,7 +133,7 @@ pub enum Statement {
     Refresh(Refresh),
     /// SET CONSTRAINTS.
     SetConstraints {
-        /// Which; empty for ALL.
+        /// The constraints; empty for ALL.
         names: Vec<Name>,
         /// DEFERRED rather than IMMEDIATE.
         deferred: bool,
@@ -174,7 +174,7 @@ pub enum Statement {
     Unlisten(Option<String>),
     /// CHECKPOINT.
     Checkpoint,
-    /// A statement that PostgreSQL has and we refuse, by its name ("CREATE FUNCTION").
+    /// An unsupported PostgreSQL statement, by name ("CREATE FUNCTION").
     Unsupported(&'static str),
 }
 
@@ -183,7 +183,7 @@ pub enum Statement {
 pub struct Insert {
     /// WITH.
     pub with: Option<With>,
-    /// Into which table.
+    /// The target table.
     pub table: Name,
     /// Its alias.
     pub alias: Option<Ident>,
@@ -211,7 +211,7 @@ pub enum Overriding {
 /// ON CONFLICT.
 #[derive(Debug, Clone)]
 pub struct OnConflict {
-    /// What conflicts.
+    /// The conflict target.
     pub target: Option<ConflictTarget>,
     /// DO UPDATE; `None`: DO NOTHING.
     pub update: Option<(Vec<SetClause>, Option<Expr>)>,
@@ -286,7 +286,7 @@ pub enum Isolation {
     Serializable,
 }
 
-/// Modes of a transaction; what is not given is `None`.
+/// Modes of a transaction; omitted ones are `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TransactionModes {
     /// ISOLATION LEVEL.
@@ -346,7 +346,7 @@ pub struct Prepare {
 /// EXECUTE.
 #[derive(Debug, Clone)]
 pub struct Execute {
-    /// Which.
+    /// The prepared statement.
     pub name: String,
     /// Arguments.
     pub args: Vec<Expr>,
@@ -369,7 +369,7 @@ pub struct DeclareCursor {
     pub text: String,
 }
 
-/// Where FETCH goes.
+/// The direction and count of FETCH.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchDirection {
     /// FORWARD n (negative: backward); `i64::MAX` for ALL, `i64::MIN` for BACKWARD ALL.
@@ -385,25 +385,25 @@ pub enum FetchDirection {
 pub struct Fetch {
     /// The cursor.
     pub cursor: String,
-    /// Where to.
+    /// Direction and count.
     pub direction: FetchDirection,
     /// MOVE.
     pub moves: bool,
 }
 
-/// What COPY copies.
+/// The table or query of COPY.
 #[derive(Debug, Clone)]
 pub enum CopySubject {
     /// A table and columns.
     Table(Name, Vec<Ident>),
-    /// A query, with its text.
+    /// A query.
     Query(Box<Statement>),
 }
 
 /// COPY.
 #[derive(Debug, Clone)]
 pub struct Copy {
-    /// What.
+    /// The table or query.
     pub subject: CopySubject,
     /// FROM rather than TO.
     pub from: bool,
@@ -440,7 +440,7 @@ pub struct Explain {
 /// VACUUM or ANALYZE.
 #[derive(Debug, Clone)]
 pub struct Maintenance {
-    /// Which of the two.
+    /// VACUUM rather than ANALYZE.
     pub is_vacuum: bool,
     /// Options: name (folded) and value.
     pub options: Vec<(String, Option<String>)>,
@@ -471,7 +471,7 @@ pub enum DiscardWhat {
 /// LOCK TABLE.
 #[derive(Debug, Clone)]
 pub struct LockTable {
-    /// Which.
+    /// The tables.
     pub tables: Vec<Name>,
     /// The mode ("access exclusive").
     pub mode: String,

@@ -1,4 +1,4 @@
-//! Storage parameters, and what else is said of how a table is stored.
+//! Parses storage parameters and the other storage clauses of a table.
 
 use sqlparser::ast::ObjectNamePart;
 use sqlparser::parser::Parser;
@@ -36,7 +36,7 @@ pub(super) fn storage_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
     }
 }
 
-/// ON COMMIT, if it comes.
+/// Parses an optional ON COMMIT clause.
 pub(super) fn on_commit(p: &mut Parser<'_>) -> Parse<Option<OnCommit>> {
     Ok(if !p.eat(&["on", "commit"]) {
         None
@@ -50,7 +50,7 @@ pub(super) fn on_commit(p: &mut Parser<'_>) -> Parse<Option<OnCommit>> {
     })
 }
 
-/// TEMPORARY: what the statement creates goes into the temporary schema.
+/// TEMPORARY: places the created object in the temporary schema.
 pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
     let name = match &mut statement {
         Statement::CreateTable(create) => &mut create.name,
@@ -75,7 +75,7 @@ pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
     Ok(statement)
 }
 
-/// Options of an index, or of the one behind a constraint.
+/// Parses the options of an index or of a constraint's index.
 pub(super) fn index_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
     let mut out = Vec::new();
     if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {

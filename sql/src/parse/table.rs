@@ -23,7 +23,7 @@ pub(super) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
     Err(raise(&SqlError::unsupported(what).at(p.position())))
 }
 
-/// CREATE TABLE behind TABLE.
+/// Parses the rest of CREATE TABLE.
 pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
@@ -270,7 +270,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     Ok(())
 }
 
-/// CREATE INDEX behind INDEX.
+/// Parses the rest of CREATE INDEX.
 pub(crate) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
     let concurrently = p.eat(&["concurrently"]);
     let if_not_exists = p.eat(&["if", "not", "exists"]);
@@ -357,7 +357,7 @@ fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
     })
 }
 
-/// ALTER TABLE | VIEW | INDEX behind that word.
+/// Parses the rest of ALTER TABLE | VIEW | INDEX.
 pub(crate) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     p.eat(&["only"]);

@@ -11,7 +11,7 @@ use super::statement::{
 };
 use super::type_name::interval_fields;
 
-/// BEGIN, START TRANSACTION behind their words.
+/// Parses transaction modes, as after BEGIN or START TRANSACTION.
 pub(crate) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
     let mut out = TransactionModes::default();
     loop {
@@ -60,7 +60,7 @@ pub(crate) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
     Ok(!no)
 }
 
-/// ROLLBACK behind the word.
+/// Parses the rest of ROLLBACK.
 pub(crate) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.at(&["prepared"]) {
         return Ok(Statement::Unsupported("ROLLBACK PREPARED"));
@@ -73,7 +73,7 @@ pub(crate) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Rollback { chain: chain(p)? })
 }
 
-/// The name of a variable, of one or two parts.
+/// Parses a variable name, which may be qualified.
 fn variable(p: &mut Parser<'_>) -> Parse<String> {
     let mut name = p.column_id()?.value;
     while p.consume_token(&Token::Period) {
@@ -90,7 +90,7 @@ fn one(name: &str, local: bool, value: Option<SetValue>) -> Statement {
     })
 }
 
-/// SET behind the word.
+/// Parses the rest of SET.
 pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["transaction"]) {
         if p.eat(&["snapshot"]) {
@@ -200,7 +200,7 @@ pub(super) fn set_value(p: &mut Parser<'_>) -> Parse<SetValue> {
     })
 }
 
-/// RESET behind the word.
+/// Parses the rest of RESET.
 pub(crate) fn reset(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["all"]) {
         return Ok(Statement::Reset(None));
@@ -217,7 +217,7 @@ pub(crate) fn reset(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Reset(Some(variable(p)?)))
 }
 
-/// SHOW behind the word.
+/// Parses the rest of SHOW.
 pub(crate) fn show(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["all"]) {
         return Ok(Statement::Show("all".into()));
@@ -234,7 +234,7 @@ pub(crate) fn show(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Show(variable(p)?))
 }
 
-/// EXECUTE behind the word.
+/// Parses the rest of EXECUTE.
 pub(crate) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
     let args = match p.peek_token_ref().token {
@@ -244,7 +244,7 @@ pub(crate) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Execute(Execute { name, args }))
 }
 
-/// DECLARE behind the word; the caller cuts out the text of the query.
+/// Parses the rest of DECLARE; `text` extracts the source of the query.
 pub(crate) fn declare(
     p: &mut Parser<'_>,
     text: &dyn Fn(usize, usize) -> String,
@@ -283,7 +283,7 @@ pub(crate) fn declare(
     })))
 }
 
-/// FETCH, MOVE behind the word.
+/// Parses the rest of FETCH or MOVE.
 pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     let from = |p: &mut Parser<'_>| {
         if !p.eat(&["from"]) {
@@ -352,7 +352,7 @@ pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     }))
 }
 
-/// COPY behind the word.
+/// Parses the rest of COPY.
 pub(crate) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
     let mut options = Vec::new();
     if p.eat(&["binary"]) {
@@ -415,7 +415,7 @@ fn copy_option(p: &mut Parser<'_>) -> Parse<(String, CopyOption)> {
     Ok((name, value))
 }
 
-/// The options of COPY as they were before 9.0.
+/// Parses COPY options in the syntax of PostgreSQL before 9.0.
 fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>) -> Parse<()> {
     let text = |s: &str| CopyOption::Text(s.to_owned());
     loop {
@@ -463,7 +463,7 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
     }
 }
 
-/// EXPLAIN behind the word, but for the statement.
+/// Parses the options between EXPLAIN and its statement.
 pub(crate) fn explain_options(p: &mut Parser<'_>) -> Parse<Vec<(String, Option<String>)>> {
     let mut options = Vec::new();
     if matches!(p.peek_token_ref().token, Token::LParen) && !super::query::paren_is_query(p) {
@@ -500,7 +500,7 @@ fn option_name(p: &mut Parser<'_>) -> Parse<String> {
     }
 }
 
-/// VACUUM or ANALYZE behind the word.
+/// Parses the rest of VACUUM or ANALYZE.
 pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statement> {
     let (mut options, mut tables) = (Vec::new(), Vec::new());
     if matches!(p.peek_token_ref().token, Token::LParen) {
@@ -528,7 +528,7 @@ pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statemen
     })))
 }
 
-/// LOCK behind the word.
+/// Parses the rest of LOCK.
 pub(crate) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
     p.eat(&["table"]);
     let tables = p.commas(|p| {

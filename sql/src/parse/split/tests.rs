@@ -1,4 +1,4 @@
-//! What the parser accepts, refuses and says.
+//! Tests of accepted syntax, rejected syntax and error messages.
 
 use super::*;
 
