@@ -15,7 +15,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
 use crate::types::{Oid, PgType};
 
-/// Aggregates whose last arguments stand in WITHIN GROUP.
+/// Whether this is an ordered-set aggregate, which takes its last arguments from WITHIN GROUP.
 fn is_ordered_set(name: &str) -> bool {
     matches!(name, "percentile_cont" | "percentile_disc" | "mode")
 }
@@ -40,7 +40,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The same, with literals that have no type yet.
+    /// Like `plain_order`, but leaves unknown-typed literals unresolved.
     fn unsettled_order(
         &mut self,
         keys: &[OrderByExpr],
@@ -59,7 +59,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// One key; the type must have an order.
+    /// Builds a sort key; the type must have an ordering.
     pub(crate) fn sort_key(
         &self,
         expr: Expr,
@@ -108,14 +108,14 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// An aggregate call; its place is taken by a column that the aggregation makes.
+    /// Binds an aggregate call and returns a reference to the aggregation's output column.
     pub(crate) fn aggregate_call(
         &mut self,
         parts: &Parts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let position = parts.position;
-        // Where no aggregate may stand, what may not stand there either is refused first.
+        // In a clause that forbids aggregates, its restrictions on the arguments are reported first.
         let within = match level.clause.get() {
             outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
@@ -126,7 +126,7 @@ impl Binder<'_> {
         let refuse =
             |message: String| Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
         match clause {
-            // Within another aggregate: that one refuses it, once it is known to exist.
+            // A nested aggregate is rejected by the outer one, after that is resolved.
             Clause::Target | Clause::Grouped(_) | Clause::Window | Clause::Aggregate => {}
             Clause::Plain(what) => {
                 return refuse(format!("aggregate functions are not allowed in {what}"));
@@ -237,8 +237,8 @@ impl Binder<'_> {
                 self.must_equal(a.ty(), *p)?;
             }
             for (k, ast) in order.iter_mut().zip(parts.order) {
-                // The key may be an argument before its cast, but for a literal without a type: the
-                // argument has taken one.
+                // The key may match an argument without its implicit cast. An unknown-typed literal never
+                // matches, because the argument's type is already resolved.
                 let hit = args
                     .iter()
                     .find(|a| same(a, &k.expr) || same(uncast(a), &k.expr))
@@ -289,7 +289,7 @@ impl Binder<'_> {
             .map(Some)
     }
 
-    /// The aggregate of that name for these arguments.
+    /// Resolves an aggregate by name and argument types.
     pub(crate) fn resolve_aggregate(
         &mut self,
         name: &str,
@@ -346,7 +346,7 @@ impl Binder<'_> {
     }
 }
 
-/// Without the casts around it.
+/// Strips the outer implicit casts.
 pub(crate) fn uncast(e: &Expr) -> &Expr {
     match e {
         Expr::Cast {

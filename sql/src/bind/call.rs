@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::registry::{FunctionBody, registry};
 use crate::types::{Datum, OWN_BLANKS, Oid, PgType};
 
-/// A call's parts, all of them consumed or refused.
+/// The clauses of a call; each is either consumed or rejected.
 pub(crate) struct Parts<'q> {
     pub(crate) name: String,
     pub(crate) position: usize,
@@ -39,7 +39,7 @@ fn is_locale(name: &str) -> bool {
     name.ends_with("-x-icu") || name.split_once('_').is_some_and(is_posix)
 }
 
-/// Only byte order and the default, which is byte order here.
+/// Accepts only byte-order collations and the default, which is byte order here.
 pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
     let last = name.0.last().and_then(|p| p.as_ident());
     match last.map(|i| i.value.as_str()) {
@@ -150,7 +150,7 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<Parts<'q>, SqlError> {
     Ok(out)
 }
 
-/// Functions whose arguments have names, with the names; those left out are 0.
+/// Functions that accept named arguments, with the parameter names; omitted arguments are 0.
 const NAMED: &[(&str, &[&str])] = &[
     (
         "make_interval",
@@ -172,7 +172,7 @@ static ZERO: std::sync::LazyLock<Ast> = std::sync::LazyLock::new(|| {
     Ast::Value(sqlparser::ast::Value::Number("0".to_owned(), false).with_empty_span())
 });
 
-/// Puts a named argument in its place.
+/// Stores a named argument at its parameter's position.
 fn push_named<'q>(name: &str, e: &'q Ast, out: &mut Parts<'q>) -> Result<(), SqlError> {
     let missing = || {
         SqlError::new(
@@ -429,7 +429,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// CURRENT_DATE and its like.
+    /// Binds SQL value functions such as CURRENT_DATE.
     fn keyword_function(
         &mut self,
         f: &AstFunction,
@@ -508,17 +508,17 @@ impl Binder<'_> {
         let (left_ty, right_type) = (left.ty(), right.ty().oid);
         let copy = self.copy(&left)?;
         let test = self.apply_operator("=", Some(copy), right, [parts.position, pa, pb])?;
-        // The result is the left operand as the operator took it.
+        // The result is the left operand, coerced to the operator's input type.
         let value = match &test {
             Expr::Call { args, .. } => match args.first() {
-                // Only the comparison is without the blanks.
+                // Trailing blanks are trimmed for the comparison only.
                 Some(taken) if left_ty.typmod == OWN_BLANKS && taken.ty().oid == left_ty.oid => {
                     left
                 }
                 Some(taken) => taken.clone(),
                 None => left,
             },
-            // The call was computed already.
+            // The call was constant-folded.
             _ => match self
                 .operator("=", left_ty.oid, right_type, parts.position)?
                 .left
@@ -541,7 +541,7 @@ impl Binder<'_> {
     }
 }
 
-/// The arguments with a literal array at the end taken apart.
+/// Expands a trailing array literal into separate arguments.
 fn spread(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
     match args.pop() {
         Some(Expr::Array { items, ty }) if items.iter().any(|item| item.ty().oid == ty.oid) => {
@@ -564,8 +564,7 @@ fn spread(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
     Ok(args)
 }
 
-/// Set-returning functions make rows where they stand, which a branch that may not be taken
-/// cannot.
+/// Rejects set-returning functions in conditional expressions, since they are evaluated unconditionally.
 pub(crate) fn refuse_sets(
     args: &[Expr],
     what: &str,

@@ -6,7 +6,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::registry::{CastContext, CastMethod, registry};
 use crate::types::{Datum, OWN_BLANKS, Oid, PgType, format_type, io, typmod};
 
-/// When a cast is asked for.
+/// The context of a coercion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Context {
     Implicit,
@@ -24,7 +24,7 @@ impl Context {
     }
 }
 
-/// typcategory, `\0` for what the registry does not have.
+/// typcategory, or `\0` for a type that is not in the registry.
 pub(crate) fn category(oid: Oid) -> char {
     registry().type_info(oid).map_or('\0', |t| t.category)
 }
@@ -65,7 +65,7 @@ pub(crate) fn is_polymorphic(oid: Oid) -> bool {
     )
 }
 
-/// How a value of one type becomes one of another, if the context allows it.
+/// Finds the cast between two types, if the context allows one.
 fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     if from == to {
         return Some(CastKind::Binary);
@@ -88,7 +88,7 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     {
         return pathway(f, t, context).map(|k| CastKind::Array(Box::new(k)));
     }
-    // Text forms: to a string on assignment, from a string when written.
+    // I/O conversion: an assignment cast to a string, an explicit cast from a string.
     if context >= Context::Assignment && category(to) == 'S' && known(from) {
         return Some(CastKind::InOut);
     }
@@ -114,7 +114,7 @@ fn known(oid: Oid) -> bool {
 }
 
 impl Binder<'_> {
-    /// Whether a value of one type can become one of another.
+    /// Whether one type can be coerced to another in this context.
     pub(crate) fn can_coerce(&self, from: Oid, to: Oid, context: Context) -> bool {
         from == to
             || to == Oid::ANY
@@ -125,7 +125,7 @@ impl Binder<'_> {
             || pathway(from, to, context).is_some()
     }
 
-    /// Brings an expression to a type; fails with 42846 where no cast exists.
+    /// Coerces an expression to a type; fails with 42846 if no cast exists.
     pub(crate) fn coerce(
         &mut self,
         e: Expr,
@@ -183,7 +183,7 @@ impl Binder<'_> {
         self.apply_typmod(typed, target, explicit)
     }
 
-    /// Brings an expression to the type of the column that stores it.
+    /// Coerces an expression to the type of the column it is assigned to.
     pub(crate) fn coerce_assign(
         &mut self,
         e: Expr,
@@ -229,7 +229,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A cast node, computed now if that is possible and safe.
+    /// Builds a cast node, constant-folded where that is safe.
     pub(super) fn cast(&mut self, e: Expr, kind: CastKind, to: Oid, explicit: bool) -> Expr {
         let ty = PgType::new(to);
         if let (Expr::Const(datum, _), true) = (&e, self.fold) {
@@ -237,7 +237,7 @@ impl Binder<'_> {
                 return Expr::Const(Datum::Null, ty);
             }
             match &kind {
-                // The datum of the other type has the same form.
+                // Both types use the same `Datum` variant.
                 CastKind::Binary if same_form(e.ty().oid, to) => {
                     return Expr::Const(datum.clone(), ty);
                 }
@@ -260,7 +260,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A literal without a type of its own becomes a constant of the target type.
+    /// Converts an unknown-typed literal to a constant of the target type.
     fn literal(
         &mut self,
         datum: Datum,
@@ -280,7 +280,7 @@ impl Binder<'_> {
                 format_type(target)
             )));
         }
-        // Only an interval is read with its modifier: it says what a bare number counts.
+        // Only an interval is parsed with its typmod, which gives the unit of a bare number.
         let read_as = match target.oid {
             Oid::INTERVAL => target,
             oid => PgType::new(oid),
@@ -293,7 +293,7 @@ impl Binder<'_> {
             return Ok(Expr::Const(value, target));
         }
         if !self.fold {
-            // Text that is stored shows the modifier only if it was written.
+            // A stored expression shows the typmod only if it was explicit.
             let value = Expr::Const(value, PgType::new(target.oid));
             return self.apply_typmod(value, target, explicit);
         }
@@ -329,7 +329,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What is still without a type becomes text.
+    /// Coerces an expression of unknown type to text.
     pub(crate) fn settle_unknown(&mut self, e: Expr) -> Result<Expr, SqlError> {
         if e.ty().oid == Oid::UNKNOWN {
             return self.coerce(e, PgType::new(Oid::TEXT), Context::Implicit, 0);
@@ -337,7 +337,7 @@ impl Binder<'_> {
         Ok(e)
     }
 
-    /// The type that all of them can take (select_common_type).
+    /// Selects the common type, as select_common_type does.
     pub(crate) fn common_type(
         &self,
         types: &[Oid],
@@ -357,7 +357,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The same; the two types that do not match on failure.
+    /// Like `common_type`, but returns the two mismatched types on failure.
     pub(crate) fn try_common_type(&self, types: &[Oid]) -> Result<Oid, (Oid, Oid)> {
         let mut chosen = Oid::UNKNOWN;
         if let Some(first) = types.first()
@@ -410,7 +410,7 @@ impl Binder<'_> {
         out.unwrap_or(-1)
     }
 
-    /// Brings all of them to their common type.
+    /// Coerces the expressions to their common type.
     pub(crate) fn unify(
         &mut self,
         exprs: Vec<Expr>,
@@ -438,7 +438,7 @@ fn in_out(e: Expr, ty: PgType) -> Expr {
     }
 }
 
-/// The expression as others compare it: without blanks of its own.
+/// Trims the trailing blanks of an `OWN_BLANKS` expression for comparison.
 pub(crate) fn comparable(e: Expr) -> Expr {
     match e.ty() {
         ty if ty.typmod == OWN_BLANKS => in_out(e, PgType::new(ty.oid)),

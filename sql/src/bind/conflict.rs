@@ -1,4 +1,4 @@
-//! ON CONFLICT: which unique indexes arbitrate, and what becomes of the row that is there.
+//! ON CONFLICT: infers the arbiter indexes and binds the action on the existing row.
 
 use std::sync::Arc;
 
@@ -75,8 +75,8 @@ impl Binder<'_> {
         })
     }
 
-    /// The unique indexes that a target means. Its WHERE chooses among partial indexes, which do
-    /// not exist here; an index of all rows serves whatever it says, as in PostgreSQL.
+    /// Infers the unique indexes of a conflict target. Its WHERE selects among partial indexes, which are not
+    /// supported; a full index satisfies any predicate, as in PostgreSQL.
     fn arbiters(
         &mut self,
         t: &Arc<TableDesc>,
@@ -154,7 +154,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Checks the WHERE of a target: any type will do.
+    /// Checks the WHERE of a conflict target, which may have any type.
     fn index_predicate(&mut self, filter: &Ast, ns: Namespace) -> Result<(), SqlError> {
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain("index predicates"));

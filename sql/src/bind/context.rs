@@ -1,4 +1,4 @@
-//! The binder itself: what it is given, what it counts, and the doors for its callers.
+//! The binder's inputs, per-statement state and entry points.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
@@ -26,7 +26,7 @@ pub(crate) type RecordFields = Arc<[(Arc<str>, PgType)]>;
 /// Highest number of a parameter.
 const PARAMETERS_MAX: usize = 65_535;
 
-/// What names and constants are resolved against.
+/// The environment for resolving names and constants.
 #[derive(Clone, Copy)]
 pub struct BindContext<'a> {
     /// The catalog that the transaction sees.
@@ -38,7 +38,7 @@ pub struct BindContext<'a> {
     pub params: &'a [Oid],
     /// The session, for the input of constants.
     pub eval: &'a dyn EvalContext,
-    /// Look-up of computed tables by schema and name.
+    /// Looks up a virtual table by schema and name.
     pub virtual_table: fn(&str, &str) -> Option<&'static VirtualTable>,
 }
 
@@ -52,33 +52,33 @@ pub struct Binder<'a> {
     pub(crate) params: Vec<Option<Oid>>,
     /// Common table expressions in scope, innermost last.
     pub(crate) ctes: Vec<super::cte::CteEntry>,
-    /// Whether calls with constant arguments are computed now.
+    /// Whether constant folding is enabled.
     pub(crate) fold: bool,
     /// The items of the current FROM whose rows are locked.
     pub(crate) locked: LockedItems,
     /// The statement locks rows somewhere.
     pub(crate) takes_locks: bool,
-    /// Number of the last FROM.
+    /// Id of the most recent FROM clause.
     pub(crate) queries: u32,
-    /// What stored text must say in the place of what was written: start, end, text.
+    /// Replacements to apply to SQL text before it is stored: start, end, text.
     pub(crate) notes: Option<Vec<(usize, usize, String)>>,
     /// The `regclass` literals of stored text: relation, literal and position.
     pub(crate) named_relations: Vec<(Oid, String, usize)>,
-    /// Looks whether the statement must end, as long as it is being bound.
+    /// Checks for cancellation periodically during binding.
     pub(crate) steps: Steps,
-    /// A call is left in the statement whose function is long (`Function::is_long`).
+    /// The statement has an unfolded call of a long-running function (`Function::is_long`).
     pub(crate) is_long: Cell<bool>,
     /// How many views are being expanded.
     pub(crate) views: usize,
-    /// What was copied and expanded so far.
+    /// Counts copies and view expansions against their limits.
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
     pub(crate) records: HashMap<ColId, RecordFields>,
-    /// The columns `tableoid` that scans would have.
+    /// The `tableoid` columns reserved for scans.
     pub(crate) table_oids: TableOids,
-    /// The columns that tell whether an outer join has found a row.
+    /// Marker columns that show whether an outer join matched a row.
     pub(crate) presences: Presences,
-    /// Tables and views that were named, by whatever path; `None` when one of them shows the catalog.
+    /// Tables and views referenced, directly or indirectly; `None` if one of them exposes the catalog.
     pub(crate) named: RefCell<Option<BTreeSet<Oid>>>,
     /// The indexes of the primary keys that let a column stay out of GROUP BY.
     pub(crate) grouped_keys: BTreeSet<Oid>,
@@ -113,14 +113,14 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// The same, but calls are kept as written, for text that is stored.
+    /// Disables constant folding, for expressions that are stored as text.
     #[must_use]
     pub fn without_folding(mut self) -> Self {
         self.fold = false;
         self
     }
 
-    /// Binds a query or a write. Other statements are not the binder's.
+    /// Binds a query or DML statement. Other statements do not go through the binder.
     pub fn statement(&mut self, statement: &Statement) -> Result<BoundStatement, SqlError> {
         crate::parse::depth::with_stack(|| {
             let mut bound = match statement {
@@ -174,7 +174,7 @@ impl<'a> Binder<'a> {
             .collect()
     }
 
-    /// Binds an expression without columns and brings it to a type (EXECUTE arguments, DEFAULT).
+    /// Binds an expression without column references and coerces it (EXECUTE arguments, DEFAULT).
     pub fn standalone(
         &mut self,
         e: &ast::Expr,
@@ -212,7 +212,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// Brings an expression to boolean, as WHERE and CHECK want it.
+    /// Coerces an expression to boolean, for clauses such as WHERE and CHECK.
     pub(crate) fn coerce_to_bool(
         &mut self,
         e: Expr,
@@ -236,7 +236,7 @@ impl<'a> Binder<'a> {
         self.coerce(e, PgType::new(Oid::BOOL), Context::Assignment, position)
     }
 
-    /// A number for a new column.
+    /// Allocates a column id.
     pub(crate) fn new_id(&mut self) -> ColId {
         let id = ColId(self.next_column);
         self.next_column += 1;
@@ -252,7 +252,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// A number for a new subquery.
+    /// Allocates a subquery id.
     pub(crate) fn new_subquery(&mut self) -> SubqueryId {
         let id = SubqueryId(self.next_subquery);
         self.next_subquery += 1;

@@ -29,7 +29,7 @@ pub(crate) struct CteEntry {
 }
 
 impl Binder<'_> {
-    /// A use of a CTE of that name, if one is in scope.
+    /// Binds a reference to the named CTE, if one is in scope.
     pub(crate) fn cte_use(
         &mut self,
         name: &str,
@@ -68,7 +68,7 @@ impl Binder<'_> {
         Ok(Some((Rel::CteRef { cte: id, columns }, named)))
     }
 
-    /// Binds the expressions of WITH and puts them in scope; gives how many.
+    /// Binds the CTEs of a WITH clause, puts them in scope and returns their count.
     pub(crate) fn enter_with(
         &mut self,
         with: Option<&With>,
@@ -248,8 +248,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Takes `count` expressions out of scope and puts them around the query that used them:
-    /// one that is used once becomes part of it, an unused one is left out.
+    /// Takes `count` CTEs out of scope and wraps them around the query. A CTE that is used once is inlined
+    /// where possible; an unused one is dropped.
     pub(crate) fn leave_with(&mut self, count: usize, mut rel: Rel) -> Result<Rel, SqlError> {
         for _ in 0..count {
             let Some(entry) = self.ctes.pop() else { break };
@@ -257,7 +257,7 @@ impl Binder<'_> {
             // Each query costs a pass over the tree, and makes it deeper.
             crate::interrupt::check()?;
             super::size::check_depth(&rel)?;
-            // Not as often as it was named: expressions are copied, or fall away.
+            // Recount the references: expressions may have been copied or eliminated.
             let uses = uses_of(entry.id, &mut rel);
             if uses == 0 {
                 continue;
@@ -319,7 +319,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Brings a column of a bound query to a type.
+    /// Coerces an output column of a bound query.
     pub(crate) fn coerce_output(
         &mut self,
         bound: &mut Bound,
@@ -333,7 +333,7 @@ impl Binder<'_> {
         if column.ty == target {
             return Ok(());
         }
-        // In place where the expression is at hand: literals and parameters take the type.
+        // Coerce in place where possible, so that literals and parameters take the type.
         match &mut bound.rel {
             Rel::Project { exprs, .. } => {
                 if let Some((e, c)) = exprs.iter_mut().find(|(_, c)| c.id == column.id) {
@@ -398,7 +398,7 @@ fn uses_of(id: u32, rel: &mut Rel) -> usize {
     uses
 }
 
-/// Both sides of the UNION that a recursive query must be, and whether ALL.
+/// Splits a recursive query into both sides of its UNION and the ALL flag.
 fn recursive_parts(q: &Query) -> Option<(&SetExpr, &SetExpr, bool)> {
     if q.with.is_some() || q.order_by.is_some() || q.limit_clause.is_some() || q.fetch.is_some() {
         return None;

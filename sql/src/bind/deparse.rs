@@ -1,8 +1,8 @@
-//! Bound expressions as text, in the form in which PostgreSQL's pg_get_expr prints them.
+//! Deparses bound expressions in the format of PostgreSQL's pg_get_expr.
 //!
-//! A cast that nobody wrote is shown where PostgreSQL shows it: in the operands of operators and
-//! the arguments of calls, so that binding the text again finds the same operator whatever casts
-//! there are then; not at the top, nor where a boolean is wanted.
+//! Implicit casts are printed where PostgreSQL prints them: in operands and call arguments, so that rebinding
+//! the text resolves the same operator even if the available casts change. They are omitted at the top level
+//! and where a boolean is expected.
 
 use super::tree::{CastKind, ColId, Expr};
 use crate::error::SqlError;
@@ -64,7 +64,7 @@ impl Printer<'_> {
         Ok(format!("({})", parts.join(separator)))
     }
 
-    /// An expression with its cast, though nobody wrote it.
+    /// Prints an expression including its implicit cast.
     fn operand(&self, e: &Expr) -> Result<String, SqlError> {
         match e {
             Expr::Cast { arg, kind, ty, .. } => self.cast(arg, kind, *ty, true),
@@ -204,7 +204,7 @@ impl Printer<'_> {
             });
         }
         let name = identifier(function.name);
-        // Words with a syntax of their own are functions only by their qualified name.
+        // Keywords with special syntax parse as function names only when qualified.
         let name = if name.starts_with('"') {
             format!("pg_catalog.{name}")
         } else {
@@ -221,7 +221,7 @@ impl Printer<'_> {
         explicit: bool,
     ) -> Result<String, SqlError> {
         if !explicit {
-            // Nobody wrote it; binding again adds it again.
+            // The cast is implicit; rebinding restores it.
             return self.print(arg);
         }
         let mut inner = arg;
@@ -240,7 +240,7 @@ impl Printer<'_> {
             && from.typmod < 0
             && !datum.is_null()
         {
-            // A constant under its type modifier names the type once.
+            // A constant with a typmod cast prints its type once.
             let mut text = String::new();
             io::output(datum, *from, self.cx, &mut text);
             return Ok(format!("{}::{}", literal(&text), format_type(ty)));

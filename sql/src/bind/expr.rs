@@ -16,7 +16,7 @@ use crate::parse::depth::with_stack;
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType, check_dimensions, format_type};
 
-/// A constant that has no type of its own yet.
+/// A literal of unknown type.
 pub(crate) fn unknown(text: &str) -> Expr {
     Expr::Const(Datum::text(text), PgType::new(Oid::UNKNOWN))
 }
@@ -320,7 +320,7 @@ impl Binder<'_> {
         for (null, other) in [(&left, &right), (&right, &left)] {
             if matches!(null, Expr::Const(Datum::Null, t) if t.oid == Oid::UNKNOWN) {
                 if other.ty().oid == Oid::RECORD {
-                    // IS NULL would ask for the fields.
+                    // IS NULL would test the fields of the record.
                     break;
                 }
                 let arg = Box::new(self.settle_unknown(other.clone())?);
@@ -618,7 +618,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Subscripts of jsonb are a path: each is a key or an index, as the value that it meets needs.
+    /// Binds jsonb subscripts as a path: each is a key or an index, depending on the value it applies to.
     fn json_subscripts(
         &mut self,
         value: Expr,
@@ -646,7 +646,7 @@ impl Binder<'_> {
         self.apply_operator("#>", Some(value), Expr::Array { items, ty }, [at, at, at])
     }
 
-    /// `name[i]`: a name is an array of letters, counted from 0.
+    /// `name[i]`: a name is a zero-based array of characters.
     fn letter(
         &mut self,
         name: Expr,
@@ -770,7 +770,7 @@ impl Binder<'_> {
     }
 }
 
-/// Refuses to collect `int2vector` or `oidvector` in an array: they would count as one of its dimensions.
+/// Rejects arrays of `int2vector` or `oidvector`: the vectors would become an array dimension.
 pub(super) fn refuse_vector(ty: Oid, at: usize) -> Result<(), SqlError> {
     if !matches!(ty, Oid::INT2VECTOR | Oid::OIDVECTOR) {
         return Ok(());

@@ -1,11 +1,10 @@
-//! What a bound statement says before any row is seen: constants that decide a part of an
-//! expression, by the rules of PostgreSQL's eval_const_expressions.
+//! Constant folding of bound statements, by the rules of PostgreSQL's eval_const_expressions.
 //!
-//! A strict function of a constant NULL is NULL, whatever its other arguments are: they are not
-//! computed, so they cannot fail either. AND, OR, CASE and COALESCE lose what constants decide.
-//! Calls whose arguments are all constant are computed where they are bound already. This runs on
-//! the whole statement, after everything in it was checked: what folding takes away must still
-//! have been right (a column outside GROUP BY is an error though its value would not matter).
+//! A strict function of a constant NULL is NULL; its other arguments are not evaluated, so they cannot fail.
+//! AND, OR, CASE and COALESCE drop the operands that constants make irrelevant. Calls with only constant
+//! arguments are already evaluated during binding. This pass runs after the whole statement is checked,
+//! because eliminated expressions must still be valid (an ungrouped column is an error even if its value is
+//! unused).
 
 use super::tree::{BoundStatement, ColId, Expr, Rel, Returning};
 use super::walk::{children_mut, parts_mut};
@@ -68,7 +67,7 @@ fn sets_used(tree: &Rel) -> Vec<ColId> {
     sets.iter().map(|(_, _, c)| c.id).filter(used).collect()
 }
 
-/// A set-returning function within what was folded away makes no rows any more.
+/// Removes the set-returning functions whose references were folded away.
 fn drop_sets(tree: &mut Rel, before: &[ColId]) {
     if before.is_empty() {
         return;
@@ -118,7 +117,7 @@ fn known(e: &Expr) -> Option<Option<bool>> {
     }
 }
 
-/// What an expression is whose operands are folded, `None` if it stays as it is.
+/// Simplifies an expression whose operands are already folded; `None` if it is unchanged.
 fn decided(e: &mut Expr) -> Option<Expr> {
     match e {
         Expr::Call {
@@ -153,7 +152,7 @@ fn decided(e: &mut Expr) -> Option<Expr> {
     }
 }
 
-/// AND, which a false item decides, or OR, which a true one does.
+/// Simplifies AND (`decides` is false) or OR (`decides` is true).
 fn junction(items: &mut Vec<Expr>, decides: bool) -> Option<Expr> {
     if items.iter().any(|i| known(i) == Some(Some(decides))) {
         return Some(boolean(Some(decides)));
@@ -161,7 +160,7 @@ fn junction(items: &mut Vec<Expr>, decides: bool) -> Option<Expr> {
     let mut null = false;
     items.retain(|i| match known(i) {
         Some(Some(_)) => false,
-        // One NULL says as much as several.
+        // Keep only one NULL.
         Some(None) => !std::mem::replace(&mut null, true),
         None => true,
     });

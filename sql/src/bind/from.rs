@@ -18,19 +18,19 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::types::{OWN_BLANKS, Oid, PgType};
 
-/// Views within views, at most.
+/// Maximum nesting depth of views.
 const VIEWS_MAX: usize = 60;
 
-/// What a name in FROM means.
+/// The relation that a name in FROM resolves to.
 pub(crate) enum Relation {
     Table(Arc<TableDesc>),
     Virtual(&'static VirtualTable),
 }
 
-/// A bound item of FROM with what it shows.
+/// A bound FROM item and its namespace.
 pub(super) type Item = (Rel, Namespace);
 
-/// Column id, the schema and last part of a name.
+/// Splits a name into its schema, if any, and its last part.
 pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), SqlError> {
     let parts: Vec<&Ident> = name.0.iter().filter_map(|p| p.as_ident()).collect();
     match parts.as_slice() {
@@ -44,7 +44,7 @@ pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), Sq
     }
 }
 
-/// The level that a query that is not LATERAL sees outside.
+/// The enclosing level that is visible to a non-LATERAL query.
 fn outside<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
     let mut at = level;
     let query = level.lateral;
@@ -165,7 +165,7 @@ impl Binder<'_> {
             JoinConstraint::On(e) => {
                 let mut ns = left.clone();
                 ns.add(right)?;
-                // What stands before a join in parentheses is for LATERAL items only.
+                // FROM items before a parenthesized join are visible to LATERAL items only.
                 let level = Level::new(ns, outside(outer));
                 level.clause.set(Clause::Plain("JOIN conditions"));
                 let bound = self.expr(e, &level)?;
@@ -248,7 +248,7 @@ impl Binder<'_> {
             };
             let le = self.coerce(l.expr, shown, Context::Implicit, at)?;
             let re = self.coerce(r.expr, shown, Context::Implicit, at)?;
-            // Both sides of an inner join are equal: the one that keeps its type is shown.
+            // In an inner join both sides are equal, so use the one that needs no cast.
             let right_kept = rt == common && lt != common;
             let (expr, origin) = match kind {
                 JoinKind::Inner if right_kept => (re, r.origin),
@@ -504,7 +504,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Reserves the system column of the one table of a scope.
+    /// Reserves `tableoid` for the single table of a namespace.
     fn give_table_oid(&mut self, ns: &mut Namespace, table: Oid, columns: &[(usize, Column)]) {
         let Some((_, first)) = columns.first() else {
             return;
@@ -559,7 +559,7 @@ impl Binder<'_> {
         )
     }
 
-    /// A view: its query in its place.
+    /// Expands a view to its query.
     fn view(&mut self, t: &Arc<TableDesc>, alias: Option<&TableAlias>) -> Result<Item, SqlError> {
         let Some(text) = &t.view else {
             return Err(SqlError::internal("a view without a query"));
@@ -599,7 +599,7 @@ impl Binder<'_> {
         Ok((bound.rel, ns.with_keys(bound.keys)))
     }
 
-    /// The columns that `name.*` shows.
+    /// The columns that `name.*` expands to.
     pub(crate) fn star_columns(
         &self,
         name: &ObjectName,
@@ -610,8 +610,7 @@ impl Binder<'_> {
     }
 }
 
-/// An expression without a modifier that not all of its values obey. Of char(n) it is kept: by it
-/// values get their blanks.
+/// Drops a typmod that not all values satisfy. char(n) keeps its typmod, which determines the padding.
 fn relabelled(e: Expr, ty: PgType) -> Expr {
     match e {
         Expr::Column(id, own) if own.oid == ty.oid && own.oid != Oid::BPCHAR => {

@@ -1,5 +1,5 @@
-//! Functions in FROM: scalar ones give one row, set-returning ones many, `unnest` of several arrays
-//! stands side by side.
+//! Functions in FROM: scalar ones return one row, set-returning ones many, and `unnest` of several arrays
+//! zips them.
 
 use std::sync::Arc;
 
@@ -183,7 +183,7 @@ impl Binder<'_> {
         Ok((rel, shown, scalar))
     }
 
-    /// `unnest(a, b, ...)`: side by side, the shorter ones filled up with NULL.
+    /// `unnest(a, b, ...)`: zips the arrays, padding the shorter ones with NULL.
     fn unnest_all(
         &mut self,
         asts: &[&Ast],

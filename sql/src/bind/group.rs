@@ -1,4 +1,4 @@
-//! GROUP BY: keys, grouping sets, and the rule that an ungrouped column must not be shown.
+//! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::walk::{children_mut, every_expr_mut, window_mut};
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
-/// Grouping sets, at most.
+/// Maximum number of grouping sets.
 const SETS_MAX: usize = 4_096;
 
 /// The keys of a grouped query.
@@ -25,8 +25,8 @@ const SETS_MAX: usize = 4_096;
 pub(crate) struct Grouping {
     keys: Vec<(Expr, Column)>,
     sets: Option<Vec<Vec<usize>>>,
-    /// With grouping sets: the key that an output column is, by the position of that column. A set
-    /// without the key shows NULL there, even for a constant or beside an equal column that is in the set.
+    /// With grouping sets: maps an output position to its grouping key. A set without the key yields NULL
+    /// there, even for a constant or if an equal column is in the set.
     listed: BTreeMap<usize, usize>,
 }
 
@@ -48,7 +48,7 @@ impl Grouping {
         })
     }
 
-    /// The column of the key that the output column at this position is.
+    /// The grouping key column for this output position.
     fn listed_column(&self, item: usize) -> Option<Expr> {
         let (_, column) = self.keys.get(*self.listed.get(&item)?)?;
         Some(Expr::Column(column.id, column.ty))
@@ -100,7 +100,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// The sets that one item stands for.
+    /// Expands one GROUP BY item to grouping sets.
     fn group_item(
         &mut self,
         e: &Ast,
@@ -183,7 +183,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The keys that an expression of GROUP BY names, as numbers.
+    /// Binds a GROUP BY expression and returns the indexes of its keys.
     fn group_keys(
         &mut self,
         e: &Ast,
@@ -264,7 +264,7 @@ impl Binder<'_> {
             return listed((i, item));
         }
         if let Ast::Identifier(name) = bare(e) {
-            // A column of FROM comes before an output name.
+            // An input column takes precedence over an output name.
             let own = level.ns.columns.iter().any(|c| *c.name == name.value);
             if !own {
                 let mut found: Option<(usize, &Item)> = None;
@@ -293,7 +293,7 @@ impl Binder<'_> {
         Ok((bound, None))
     }
 
-    /// Puts keys in the place of the expressions that they are, everywhere above the grouping.
+    /// Replaces grouped expressions with their key columns everywhere above the aggregation.
     #[expect(clippy::too_many_arguments, reason = "all clauses above the grouping")]
     pub(crate) fn regroup(
         &mut self,
@@ -407,7 +407,7 @@ impl Binder<'_> {
         error.map_or(Ok(()), Err)
     }
 
-    /// The index of the primary key of the column's table, if every group has that key.
+    /// The primary key index of the column's table, if every grouping set includes that key.
     fn grouped_key(id: ColId, level: &Level<'_>, grouping: &Grouping) -> Option<Oid> {
         level.ns.tables.iter().find_map(|t| {
             let table = t.table.as_ref()?;

@@ -1,4 +1,4 @@
-//! INSERT: rows with a value for each live column, of VALUES or a query, defaults filled in.
+//! INSERT: builds rows with a value for each live column from VALUES or a query, filling in defaults.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Whole rows as arguments of functions that make JSON. The row becomes a JSON object before the
-//! call, so that other nodes can compute it too: records stay where they are made.
+//! Whole-row arguments of JSON constructors. The row is converted to a JSON object before the call, so that
+//! other nodes can evaluate it too: records are not sent between nodes.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::error::SqlError;
 use crate::types::registry::registry;
 use crate::types::{ArrayValue, Datum, Oid, PgType};
 
-/// Functions that show the names of a row's columns. (json_agg must know a row from other JSON, and
-/// takes the names from the value.)
+/// Whether the function outputs the column names of a row. json_agg is excluded: it must distinguish rows
+/// from other JSON, and takes the names from the value.
 fn makes_json(name: &str) -> bool {
     matches!(
         name,

@@ -18,7 +18,7 @@ pub struct KeyColumn<'a> {
 }
 
 impl Binder<'_> {
-    /// Binds a query that gives values for the leading ones of `keys`, of their types.
+    /// Binds a query that returns values for a prefix of `keys`, coerced to their types.
     pub fn key_values(
         &mut self,
         query: &Query,

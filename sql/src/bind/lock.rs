@@ -1,7 +1,7 @@
-//! FOR UPDATE and family: which tables a clause means, and the way of their keys to the lock.
+//! Locking clauses (FOR UPDATE etc.): finds the covered tables and passes their keys to the lock operator.
 //!
-//! A clause covers the tables within the subqueries and views that it names. These pass their keys up, so
-//! that only the rows which the query with the clause returns are locked. WITH queries are not covered.
+//! A clause covers the tables within the subqueries and views that it names. These project their keys, so
+//! that only rows returned by the locking query are locked. WITH queries are not covered.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) type TableKey = (Arc<TableDesc>, Vec<Column>);
 pub(crate) struct LockedItems(Vec<Option<String>>);
 
 impl LockedItems {
-    /// Those of a query with these clauses.
+    /// The items that these clauses lock.
     pub(crate) fn of(tail: &Tail<'_>) -> Self {
         let named = tail
             .locks
@@ -43,12 +43,12 @@ impl LockedItems {
     }
 }
 
-/// The name behind OF.
+/// The name after OF.
 fn name_of(clause: &LockClause) -> Option<&Ident> {
     clause.of.as_ref()?.0.last()?.as_ident()
 }
 
-/// The error for a query whose rows are not those of its tables.
+/// The error for a query whose result rows do not map to table rows.
 pub(crate) fn not_lockable(what: &str) -> SqlError {
     let message = format!("FOR UPDATE is not allowed with {what}");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -75,8 +75,8 @@ fn covered<'l>(clause: &LockClause, level: &'l Level<'_>) -> Result<Vec<&'l Name
 }
 
 impl Binder<'_> {
-    /// The locks of a query, and the keys that the query around it locks. Both pass through the select
-    /// list `exprs`.
+    /// Returns the locks of a query and the keys that the enclosing query locks. Adds the key columns of both
+    /// to the select list `exprs`.
     pub(crate) fn row_locks(
         &mut self,
         tail: &Tail<'_>,

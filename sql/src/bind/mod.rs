@@ -1,5 +1,5 @@
-//! From syntax to meaning: names, types, operators and parameters are resolved by PostgreSQL's
-//! rules; the result is the tree of [`tree`]. A clause that is not consumed is an error.
+//! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
+//! [`tree`]. A clause that is not consumed is an error.
 
 mod aggregate;
 mod call;

@@ -1,4 +1,4 @@
-//! Scopes: which tables and columns a query level sees, and how names find them.
+//! Name resolution: the tables and columns visible at each query level.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -15,13 +15,13 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 use crate::types::registry::Function;
 
-/// A column that a scope shows.
+/// A column visible in a scope.
 #[derive(Clone, Debug)]
 pub(crate) struct NamedColumn {
     pub(crate) name: Arc<str>,
-    /// A column, or what stands for it (a merged column of a full join).
+    /// A column reference, or an expression for the merged column of a full join.
     pub(crate) expr: Expr,
-    /// The table column that it is.
+    /// The source table column: table OID and attnum.
     pub(crate) origin: Option<(Oid, i16)>,
 }
 
@@ -38,22 +38,22 @@ pub(crate) struct NamedTable {
     pub(crate) keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
     pub(crate) scalar: bool,
-    /// Of a stored table or a catalog view: its system column.
+    /// The `tableoid` column of a stored table or catalog view.
     pub(crate) table_oid: Option<TableOid>,
-    /// Where an outer join may have no row of it.
+    /// Set if the table is on the nullable side of an outer join.
     pub(crate) presence: Option<Presence>,
 }
 
-/// What FROM makes visible.
+/// The tables and columns that FROM makes visible.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace {
     pub(crate) tables: Vec<NamedTable>,
-    /// What `*` shows and unqualified names find.
+    /// The columns visible to `*` and to unqualified names.
     pub(crate) columns: Vec<NamedColumn>,
 }
 
 impl Namespace {
-    /// Gives its one table these keys.
+    /// Sets the row lock keys of the namespace's single table.
     pub(crate) fn with_keys(mut self, keys: Vec<TableKey>) -> Self {
         if let Some(table) = self.tables.first_mut() {
             table.keys = keys;
@@ -89,7 +89,7 @@ impl Namespace {
         })
     }
 
-    /// Adds what another item of FROM shows; no alias may come twice.
+    /// Merges the namespace of another FROM item; rejects duplicate aliases.
     pub(crate) fn add(&mut self, other: Self) -> Result<(), SqlError> {
         for t in &other.tables {
             if self.tables.iter().any(|o| {
@@ -109,22 +109,22 @@ impl Namespace {
     }
 }
 
-/// Where an expression stands, for what it may contain.
+/// The clause being bound, which determines the kinds of calls allowed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Clause {
     /// Select list, ORDER BY, DISTINCT ON: aggregates, window and set-returning functions.
     Target,
-    /// HAVING, and FILTER of a window function, by its name: aggregates only.
+    /// HAVING, or FILTER of a window function, with the clause name: aggregates only.
     Grouped(&'static str),
     /// Within the arguments of an aggregate.
     Aggregate,
     /// Within a window definition or the arguments of a window function: aggregates only.
     Window,
-    /// Anything else, by its name.
+    /// Any other clause, with its name.
     Plain(&'static str),
 }
 
-/// What an expression's binding has collected at its query level.
+/// The aggregate, window and set-returning calls collected at one query level.
 #[derive(Default)]
 pub(crate) struct Collected {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
@@ -143,7 +143,7 @@ impl Collected {
     }
 }
 
-/// Why a LATERAL item finds the names of a level and may not use them.
+/// Why a LATERAL item may not reference the visible tables of a level.
 #[derive(Clone, Copy)]
 pub(crate) enum Forbidden {
     /// They are the left side of a RIGHT or FULL join.
@@ -159,16 +159,16 @@ pub(crate) struct Level<'p> {
     pub(crate) clause: Cell<Clause>,
     pub(crate) collected: RefCell<Collected>,
     pub(crate) windows: &'p [NamedWindowDefinition],
-    /// Columns of FROM, to tell own columns from outer ones.
+    /// The columns of this level's FROM, as opposed to outer references.
     own: BTreeSet<ColId>,
-    /// Where columns were named first, for messages.
+    /// The first reference to each column, for error messages.
     pub(crate) seen: RefCell<Vec<(ColId, String, usize)>>,
-    /// The first fault of a window's definition: PostgreSQL looks at those behind all clauses.
+    /// The first error in a window definition; PostgreSQL checks these after all other clauses.
     pub(crate) in_window: RefCell<Option<SqlError>>,
     /// Whether a column was resolved here (for LATERAL).
     pub(crate) used: Cell<bool>,
-    /// Number of the query whose FROM this is a part of: the level only passes names on to LATERAL
-    /// items and is no query level of its own.
+    /// Id of the FROM clause, if this level only exposes names to its LATERAL items and is not a real query
+    /// level.
     pub(crate) lateral: Option<u32>,
     pub(crate) forbidden: Option<Forbidden>,
 }
@@ -206,13 +206,13 @@ impl<'p> Level<'p> {
         }
     }
 
-    /// Whether FROM of this level makes the column.
+    /// Whether this level's FROM produces the column.
     pub(crate) fn owns(&self, id: ColId) -> bool {
         self.own.contains(&id)
     }
 
-    /// The innermost level that makes one of the columns, or this one. An aggregate or GROUPING with
-    /// such arguments belongs to it.
+    /// The innermost level that produces one of the columns, or else this one. An aggregate or GROUPING over
+    /// these columns belongs to that level.
     pub(crate) fn home_of(&self, columns: &[ColId]) -> &Level<'_> {
         let mut levels = std::iter::successors(Some(self), |level| level.parent);
         let home = levels.find(|level| {
@@ -222,7 +222,7 @@ impl<'p> Level<'p> {
         home.unwrap_or(self)
     }
 
-    /// Runs something with another clause.
+    /// Runs `f` with `clause` as the current clause.
     pub(crate) fn within<T>(&self, clause: Clause, f: impl FnOnce() -> T) -> T {
         let before = self.clause.replace(clause);
         let out = f();
@@ -305,7 +305,7 @@ impl<'p> Level<'p> {
         Ok(found)
     }
 
-    /// A column by its unqualified name, here or outside.
+    /// Resolves an unqualified column name in this level or an enclosing one.
     pub(crate) fn column(&self, ident: &Ident) -> Result<Expr, SqlError> {
         let position = ident.span.start.line as usize;
         let mut level = Some(self);
@@ -460,7 +460,7 @@ impl<'p> Level<'p> {
         }
     }
 
-    /// PostgreSQL's guess at what was meant.
+    /// Suggests the closest column name for an error hint, as PostgreSQL does.
     fn nearest(&self, table: Option<&str>, name: &str) -> Option<String> {
         let mut best: Option<(usize, String)> = None;
         let mut tied = false;

@@ -6,12 +6,12 @@ use sqlparser::ast::{AccessExpr, DataType, Expr, Query, SelectItem, SetExpr, Una
 
 use super::tree::Expr as Bound;
 
-/// The name of what has none.
+/// The fallback column name.
 const UNNAMED: &str = "?column?";
-/// Stands for the name of a subquery's column where a star says it; no identifier holds such a letter.
+/// Placeholder for the name of a subquery column that comes from `*`; no identifier contains NUL.
 const OF_COLUMN: &str = "\0";
 
-/// The name.
+/// Derives the column name of an expression.
 pub(crate) fn of(e: &Expr) -> String {
     figure(e).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
@@ -25,7 +25,7 @@ pub(crate) fn known(name: &str, bound: &Bound) -> Arc<str> {
     }
 }
 
-/// The name and how good it is (2: of its own; 1: of a type).
+/// The name and its strength (2: from the expression; 1: from a type).
 fn figure(e: &Expr) -> Option<(String, u8)> {
     let own = |s: &str| Some((s.to_owned(), 2));
     match e {
@@ -72,7 +72,7 @@ fn figure(e: &Expr) -> Option<(String, u8)> {
     }
 }
 
-/// The name of a subquery's column, which counts as its own even where it has none.
+/// The name of a subquery's column; it has strength 2 even if it is the fallback name.
 fn subquery(q: &Query) -> String {
     fn first(body: &SetExpr) -> Option<String> {
         match body {
@@ -90,7 +90,7 @@ fn subquery(q: &Query) -> String {
     first(&q.body).unwrap_or_else(|| UNNAMED.to_owned())
 }
 
-/// The name of the column that a bound subquery has, under the casts and branches around it.
+/// The column name of a bound subquery, looking through casts and ELSE branches.
 fn bound_column(e: &Bound) -> Option<&Arc<str>> {
     match e {
         Bound::Subquery(s) => s.columns.first().map(|c| &c.name),

@@ -44,7 +44,7 @@ pub(crate) fn of(e: &Expr) -> usize {
     })
 }
 
-/// An expression without the parentheses around it, which mean nothing.
+/// Strips the outer parentheses.
 pub(crate) fn bare(mut e: &Expr) -> &Expr {
     while let Expr::Nested(inner) = e {
         e = inner;

@@ -1,8 +1,8 @@
-//! Whether an outer join has found a row for a table: the table's whole row is NULL where it has not,
-//! and a row of NULLs is not.
+//! Match markers for outer joins. A whole-row reference is NULL for an unmatched row, which differs from a
+//! row of NULLs.
 //!
-//! Each side that an outer join may lack has a constant column in reserve, which is NULL where the join
-//! has no row of that side. It stays only where a whole row is named.
+//! Each nullable side of an outer join reserves a constant column, which the join sets to NULL in unmatched
+//! rows. The column is kept only if the statement has a whole-row reference.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::tree::{ColId, Column, Expr, JoinKind, Rel};
 use super::walk::every_rel_mut;
 use crate::types::{Datum, Oid, PgType, RowNames};
 
-/// The column that is NULL where a table has no row, and whether the statement uses it.
+/// The marker column, NULL in unmatched rows, and whether the statement uses it.
 #[derive(Clone, Debug)]
 pub(crate) struct Presence {
     column: Column,
@@ -21,17 +21,17 @@ pub(crate) struct Presence {
 }
 
 impl Presence {
-    /// The column's number.
+    /// The column's id.
     pub(crate) fn id(&self) -> ColId {
         self.column.id
     }
 
-    /// The statement uses the column.
+    /// Marks the column as used.
     pub(crate) fn mark_used(&self) {
         self.used.store(true, Ordering::Relaxed);
     }
 
-    /// The whole row: NULL where there is none.
+    /// Wraps a whole-row expression so that it is NULL in unmatched rows.
     pub(crate) fn guard(&self, row: Expr) -> Expr {
         self.mark_used();
         let ty = row.ty();
@@ -47,7 +47,7 @@ impl Presence {
     }
 }
 
-/// Puts something in the place of a table's whole row; it stays NULL where the row is absent.
+/// Applies `f` to a whole-row expression; the result stays NULL in unmatched rows.
 pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> Expr {
     match e {
         Expr::Row(items, Some(names)) => f(items, names),
@@ -69,12 +69,12 @@ pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> E
     }
 }
 
-/// The columns in reserve of one statement.
+/// The marker columns reserved for one statement.
 #[derive(Debug, Default)]
 pub(crate) struct Presences(HashMap<ColId, Presence>);
 
 impl Presences {
-    /// Reserves `column` for one side of a join, and tells the tables of it that have none yet.
+    /// Reserves `column` for one side of a join and assigns it to the tables that have no marker yet.
     fn reserve(&mut self, side: &mut Rel, tables: &mut Namespace, column: Column) {
         let presence = Presence {
             column: column.clone(),
@@ -87,7 +87,7 @@ impl Presences {
         *side = with_constant(std::mem::replace(side, Rel::Unit), column);
     }
 
-    /// Takes out the columns that nobody needs.
+    /// Removes unused marker columns.
     pub(crate) fn supply(&self, rel: &mut Rel) {
         if self.0.is_empty() {
             return;
@@ -99,7 +99,7 @@ impl Presences {
             {
                 let mut input = std::mem::replace(&mut **input, Rel::Unit);
                 if reserved.used.load(Ordering::Relaxed) {
-                    // The input may have got columns since.
+                    // The input may have gained columns since the reservation.
                     self.supply(&mut input);
                     *rel = with_constant(input, column.clone());
                     return false;
@@ -123,7 +123,7 @@ fn with_constant(input: Rel, column: Column) -> Rel {
 }
 
 impl super::context::Binder<'_> {
-    /// Reserves a column on each side that a join of this kind may lack.
+    /// Reserves a marker column on each nullable side of a join.
     pub(crate) fn reserve_presence(
         &mut self,
         kind: JoinKind,
@@ -145,7 +145,7 @@ impl super::context::Binder<'_> {
         }
     }
 
-    /// Gives a bound statement the columns that it names though no operator makes them yet.
+    /// Adds the reserved `tableoid` and marker columns that the statement references.
     pub(crate) fn supply(&mut self, rel: &mut Rel) {
         self.table_oids.supply(rel);
         self.presences.supply(rel);

@@ -21,15 +21,15 @@ use crate::types::{OWN_BLANKS, Oid, PgType, format_type};
 /// A bound query within a statement.
 pub(crate) struct Bound {
     pub(crate) rel: Rel,
-    /// The columns that count, in order.
+    /// The output columns, in order.
     pub(crate) columns: Vec<Column>,
-    /// The table columns that they are.
+    /// The source table column of each output column.
     pub(crate) origins: Vec<Option<(Oid, i16)>>,
     /// With [`Tail::is_locked`]: the keys of its tables, among the other columns of `rel`.
     pub(crate) keys: Vec<TableKey>,
 }
 
-/// What stands behind the body of a query.
+/// The clauses after the body of a query.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Tail<'q> {
     pub(crate) order: &'q [OrderByExpr],
@@ -44,8 +44,7 @@ pub(crate) struct Tail<'q> {
 }
 
 impl<'q> Tail<'q> {
-    /// The clauses of a query in parentheses and those behind them: they stand behind one query, each
-    /// at most once.
+    /// Merges the clauses inside and after a parenthesized query; each may occur only once.
     fn joined(self, outer: &Self) -> Result<Self, SqlError> {
         let several = |what: &str, at: Option<&Ast>| {
             let message = format!("multiple {what} clauses not allowed");
@@ -109,14 +108,14 @@ pub(crate) fn exact(rel: Rel, columns: &[Column]) -> Rel {
     }
 }
 
-/// How many rows a query gives, and how many it leaves out before.
+/// The LIMIT and OFFSET of a query.
 #[derive(Default)]
 pub(crate) struct Counts {
     limit: Option<Expr>,
     offset: Option<Expr>,
 }
 
-/// Counts the rows of a query off.
+/// Applies LIMIT and OFFSET.
 pub(crate) fn limit(
     rel: Rel,
     tail: &Tail<'_>,
@@ -146,7 +145,7 @@ pub(crate) fn limit(
     })
 }
 
-/// The clauses of a query, each of them consumed or refused.
+/// Extracts the trailing clauses of a query and rejects unsupported ones.
 fn tail(q: &Query) -> Result<Tail<'_>, SqlError> {
     let Query {
         with: _,
@@ -249,7 +248,7 @@ impl Binder<'_> {
         self.whole_query(q, tail(q)?, parent, settle)
     }
 
-    /// A subquery or view that FROM has under this name.
+    /// Binds the subquery or view of the FROM item `name`.
     pub(crate) fn item_query(
         &mut self,
         q: &Query,
@@ -283,7 +282,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The same with other clauses behind its body.
+    /// Binds a query with `tail` in place of its own trailing clauses.
     fn query_with(
         &mut self,
         q: &Query,
@@ -307,7 +306,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The body of a query with what stands behind it.
+    /// Binds the body of a query and its trailing clauses.
     pub(crate) fn body(
         &mut self,
         body: &SetExpr,
@@ -379,7 +378,7 @@ impl Binder<'_> {
                             .at(at));
                         }
                         [] => {
-                            // A column that is not there is the first error.
+                            // An undefined column is reported first.
                             let level =
                                 Level::new(Namespace::of_columns("", &bound.columns), parent);
                             self.expr(expr, &level)?;
@@ -423,7 +422,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// LIMIT and OFFSET, if any. `own` is the level of the SELECT whose rows they count.
+    /// Binds LIMIT and OFFSET, if any. `own` is the level of the SELECT they apply to.
     pub(crate) fn counts(
         &mut self,
         tail: &Tail<'_>,
@@ -459,7 +458,7 @@ impl Binder<'_> {
                     SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE
                 ) =>
             {
-                // It may be there among the rows that are counted.
+                // The column may belong to the SELECT itself, which is a different error.
                 let Some(own) = own else { return Err(error) };
                 own.within(Clause::Plain(what), || self.expr(e, own))?;
                 let message = format!("argument of {what} must not contain variables");
@@ -617,7 +616,7 @@ pub(crate) fn output_position(
 ) -> Result<Option<usize>, SqlError> {
     let (v, negative) = match bare(e) {
         Ast::Value(v) => (v, false),
-        // The grammar makes a constant of it.
+        // PostgreSQL's grammar folds a negated number into a constant.
         Ast::Prefixed { prefix, value } if prefix.value == "-" => match &**value {
             Ast::Value(v) if matches!(v.value, Value::Number(..)) => (v, true),
             _ => return Ok(None),

@@ -1,5 +1,4 @@
-//! Which operator or function a name with arguments means, by the rules of PostgreSQL's
-//! parse_oper.c and parse_func.c.
+//! Operator and function overload resolution, by the rules of PostgreSQL's parse_oper.c and parse_func.c.
 
 use std::sync::Arc;
 
@@ -11,17 +10,17 @@ use crate::place;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
 use crate::types::{Datum, Oid, PgType, call, format_type};
 
-/// A function that was found, with how the arguments match it.
+/// A candidate function and how the arguments match it.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub(crate) function: &'static Function,
-    /// The declared types, variadic ones spread to the number of arguments.
+    /// The declared types, with a variadic parameter expanded to the number of arguments.
     pub(crate) declared: Vec<Oid>,
-    /// The arguments end in a spread VARIADIC.
+    /// The last arguments match an expanded VARIADIC parameter.
     pub(crate) spread: bool,
 }
 
-/// What a call means.
+/// The result of resolving a call.
 pub(crate) enum Meaning {
     Function(Found),
     /// `type(x)`: a cast.
@@ -37,7 +36,7 @@ fn names(types: &[Oid]) -> String {
 }
 
 impl Binder<'_> {
-    /// The candidates that survive func_select_candidate; exactly one is a decision.
+    /// Selects the best candidate as func_select_candidate does; `None` unless exactly one remains.
     fn best_candidate<T: Clone>(
         &self,
         types: &[Oid],
@@ -305,7 +304,7 @@ impl Binder<'_> {
         } else {
             None
         };
-        // Only unknown arguments: text, as PostgreSQL has it since 13 for anyelement it fails.
+        // With only unknown arguments, anycompatible resolves to text and anyelement fails, as in PostgreSQL.
         let substitute = |d: Oid| -> Option<Oid> {
             Some(match d {
                 Oid::ANYELEMENT | Oid::ANYNONARRAY | Oid::ANYENUM => element?,
@@ -378,7 +377,7 @@ impl Binder<'_> {
                 });
             }
         }
-        // A function with exactly these arguments hides a spread variadic one.
+        // A non-variadic function hides an expanded variadic one with the same argument types.
         let plain: Vec<Vec<Oid>> = out
             .iter()
             .filter(|f| !f.spread)
@@ -388,7 +387,7 @@ impl Binder<'_> {
         out
     }
 
-    /// What `name(args)` means.
+    /// Resolves `name(args)`.
     pub(crate) fn function(
         &self,
         name: &str,
@@ -453,7 +452,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Brings arguments to what a found function takes; gives the result type.
+    /// Coerces the arguments to the function's parameter types; also returns the result type.
     pub(crate) fn arguments(
         &mut self,
         name: &str,
@@ -547,7 +546,7 @@ impl Binder<'_> {
             None => (vec![right], vec![right_at]),
         };
         let Ok((args, ty)) = self.arguments(name, &found, args.clone(), &places, at) else {
-            // The error of a constant's input stands; a failed match is the operator's.
+            // Keep input errors of constants; report a failed match as an undefined operator.
             return match self.arguments(name, &found, args, &places, at) {
                 Err(e) if e.state == SqlState::UNDEFINED_FUNCTION => {
                     Err(no_operator(name, l, r, at))
@@ -558,7 +557,7 @@ impl Binder<'_> {
         Ok(self.make_call(op.function, args, ty, op.comparison))
     }
 
-    /// A call node, computed now if that is possible and safe.
+    /// Builds a call node, constant-folded where that is safe.
     pub(crate) fn make_call(
         &self,
         function: &'static Function,
@@ -582,12 +581,12 @@ impl Binder<'_> {
         }
     }
 
-    /// The value of an immutable call of constants; `None` if it is none or fails.
+    /// Evaluates an immutable call with constant arguments; `None` for other calls and on error.
     pub(crate) fn fold_call(&self, function: &Function, args: &[Expr]) -> Option<Datum> {
         if !matches!(function.body, FunctionBody::Scalar { .. }) {
             return None;
         }
-        // At home a long call would hold up other sessions.
+        // A long-running call on a session thread would block other sessions.
         if function.volatility != Volatility::Immutable || (function.is_long && place::is_home()) {
             return None;
         }

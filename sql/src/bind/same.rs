@@ -1,8 +1,7 @@
-//! Whether two bound expressions are the same, as PostgreSQL's `equal()` tells it.
+//! Structural equality of bound expressions, like PostgreSQL's `equal()`.
 //!
-//! An expression of GROUP BY stands for the same one in the select list, ORDER BY for an output column,
-//! and aggregates that are the same are computed once. So "the same" is more than equal values: 1.0 and
-//! 1.00 are equal, and print differently.
+//! It matches GROUP BY and ORDER BY expressions with the select list and deduplicates aggregates. It is
+//! therefore stricter than value equality: 1.0 and 1.00 are equal but print differently.
 
 use super::tree::{CastKind, Expr, Subquery};
 use crate::types::are_identical;
@@ -142,19 +141,19 @@ fn same_cast(a: &CastKind, b: &CastKind) -> bool {
     }
 }
 
-/// Whether two subqueries are copies, or were written alike.
+/// Whether two subqueries are copies or structurally equal.
 fn same_subquery(a: &Subquery, b: &Subquery) -> bool {
     a.ty == b.ty && (a.id == b.id || renumbered(a) == renumbered(b))
 }
 
-/// What precedes a number in a printed tree, and what precedes it where it is defined.
+/// For each kind of id in a tree's `Debug` output: the prefix of any occurrence, and of its definition.
 const NUMBERS: [(&str, &str); 3] = [
     ("ColId(", "Column { id: ColId("),
     ("SubqueryId(", "SubqueryId("),
     ("cte: ", "With { cte: "),
 ];
 
-/// A number in a printed tree.
+/// An id in a tree's `Debug` output.
 struct Printed<'t> {
     /// Which of [`NUMBERS`] it is.
     kind: usize,
@@ -164,7 +163,7 @@ struct Printed<'t> {
     defined: bool,
 }
 
-/// The numbers in a printed tree, but not what looks like them in constants and names.
+/// Finds the ids in a tree's `Debug` output, skipping quoted constants and names.
 fn numbers(text: &str) -> Vec<Printed<'_>> {
     let mut out = Vec::new();
     let (mut quoted, mut escaped) = (false, false);
@@ -194,7 +193,7 @@ fn numbers(text: &str) -> Vec<Printed<'_>> {
     out
 }
 
-/// A printed subquery in which the numbers that it defines itself are counted from 0.
+/// The `Debug` output of a subquery, with the ids that it defines renumbered from 0.
 fn renumbered(query: &Subquery) -> String {
     let text = format!("{query:?}");
     let all = numbers(&text);

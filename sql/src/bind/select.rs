@@ -35,7 +35,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    /// Makes a literal text that has no type yet, and a text of its own blanks one without.
+    /// Coerces an unknown-typed literal to text and trims the trailing blanks of an `OWN_BLANKS` value.
     fn settle(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
         self.expr = comparable(binder.settle_unknown(expr)?);
@@ -49,7 +49,7 @@ fn field_name(names: Option<&RowNames>, index: usize) -> Arc<str> {
     name.unwrap_or_else(|| format!("f{}", index + 1).into())
 }
 
-/// Checks that DISTINCT leaves what ORDER BY names.
+/// Checks that ORDER BY is compatible with DISTINCT or DISTINCT ON.
 fn check_order(
     items: &[Item],
     order: &[(SortKey, usize)],
@@ -75,9 +75,9 @@ fn check_order(
     Ok(())
 }
 
-/// Whether the select list is computed after the rows are sorted and counted off, as PostgreSQL does
-/// where the difference shows: `nextval` numbers the rows in their order and draws no number for those
-/// beyond LIMIT, and the rows of a set-returning function stay in its order.
+/// Whether the select list is evaluated after ORDER BY and LIMIT, as PostgreSQL does where it is observable:
+/// `nextval` follows the sort order and is not called beyond LIMIT, and the rows of a set-returning function
+/// keep their order.
 fn is_computed_late(items: &[Item], order: &[(SortKey, usize)], sets: &[SetCall]) -> bool {
     let is_late = |e: &Expr| {
         let columns = e.columns();
@@ -148,7 +148,7 @@ impl Binder<'_> {
         let mut level = Level::new(ns, parent);
         level.windows = named_window;
         let level = level;
-        // The clauses are bound in the order in which PostgreSQL finds faults in them.
+        // The clauses are bound in the order in which PostgreSQL reports errors.
         let mut items = self.targets(projection, &level, settle)?;
         if let Some(w) = selection {
             let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
@@ -332,7 +332,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// Remembers what a star stands for, where the text is to be stored.
+    /// Records the expansion of `*`, if the query text is to be stored.
     fn note_star(
         &mut self,
         start: usize,
@@ -361,7 +361,7 @@ impl Binder<'_> {
         notes.push((start, end, text));
     }
 
-    /// A column that stands for a row, or for a column that does, has its fields too.
+    /// Propagates the field names and types of a record expression to its output column.
     pub(crate) fn name_fields(&mut self, of: &Expr, column: ColId) {
         let fields = match of {
             Expr::Column(id, _) => self.records.get(id).map(Arc::clone),
@@ -514,7 +514,7 @@ impl Binder<'_> {
         self.settle_unknown(bound)
     }
 
-    /// Gives a key that has no type yet one, and with it the output columns that it is.
+    /// Coerces an unknown-typed key to text, along with the matching output columns.
     pub(crate) fn settle_listed(
         &mut self,
         key: Expr,
@@ -567,7 +567,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// Select list, DISTINCT, ORDER BY and LIMIT over what the clauses before made.
+    /// Applies the select list, DISTINCT, ORDER BY and LIMIT to `rel`.
     #[expect(clippy::too_many_arguments, reason = "the clauses of one SELECT")]
     fn project(
         &mut self,
@@ -645,7 +645,7 @@ impl Binder<'_> {
     }
 }
 
-/// Set-returning functions, those that feed others first.
+/// Adds operators for set-returning functions, innermost calls first.
 pub(crate) fn project_sets(mut rel: Rel, mut sets: Vec<SetCall>) -> Rel {
     while !sets.is_empty() {
         let ids: Vec<_> = sets.iter().map(|(_, _, c)| c.id).collect();

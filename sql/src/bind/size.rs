@@ -1,10 +1,10 @@
-//! Limits the size and the depth of bound trees, where the text of a statement does not.
+//! Limits the size and depth of bound trees where the statement's length does not bound them.
 //!
-//! BETWEEN, CASE with an operand, NULLIF, IN and comparisons of rows repeat an operand, and a view is
-//! expanded wherever it is named. Nested, they double the bound tree at each level: a statement of a few
-//! hundred letters would fill the memory.
+//! BETWEEN, CASE with an operand, NULLIF, IN and row comparisons repeat an operand, and a view is expanded at
+//! each reference. Nested, they double the bound tree at each level: a statement of a few hundred characters
+//! would exhaust memory.
 //!
-//! The lists of FROM and WITH are flat in the text and chains in the tree, and a view adds its own depth.
+//! FROM and WITH lists are flat in the text but chains in the tree, and a view adds its own depth.
 //!
 //! Invariant: a tree that leaves the binder is at most [`DEPTH_MAX`] deep, so recursion over it fits a stack.
 
@@ -26,7 +26,7 @@ const DEPTH_MAX: usize = 3_000;
 /// Links of all chains in a statement; it bounds the depth while the tree is built.
 const LINKS_MAX: usize = 20_000;
 
-/// What the binder has copied for one statement.
+/// Size counters for one statement.
 #[derive(Debug, Default)]
 pub(crate) struct TreeSize {
     /// Nodes of counted copies.
@@ -45,7 +45,7 @@ impl Binder<'_> {
         Ok(operand.clone())
     }
 
-    /// Counts an expression that stands in the tree once more.
+    /// Counts a copy of an expression.
     ///
     /// # Errors
     /// `54001` beyond the limit; those of [`room::made`].

@@ -35,7 +35,7 @@ fn without_position(mut e: SqlError) -> SqlError {
     e
 }
 
-/// What kind of stored expression it is, for what it may contain.
+/// The kind of a stored expression, which determines what it may contain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoredKind {
     /// DEFAULT, for a column of this type.
@@ -48,7 +48,7 @@ pub enum StoredKind {
     Transform(PgType),
 }
 
-/// Checks an expression that is to be stored and gives it bound and in canonical text.
+/// Validates an expression for storage; returns its bound form and canonical text.
 pub fn canonical(
     cx: &BindContext<'_>,
     e: &Ast,
@@ -61,7 +61,7 @@ pub fn canonical(
         StoredKind::Default(ty) => {
             let what = "DEFAULT expressions";
             let bound = binder.standalone(e, Some(ty), what).map_err(|error| {
-                // A column is there, but may not be used.
+                // The column exists but may not be referenced here.
                 let column = error.state == SqlState::UNDEFINED_COLUMN
                     && Binder::new(cx)
                         .over_columns(e, table, columns, what)
@@ -168,7 +168,7 @@ fn literal_of(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// The name with its schema of a permanent table, view or sequence, as a literal.
+/// The schema-qualified name of a permanent table, view or sequence, as a literal.
 fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
     let relation = catalog.relation(oid)?;
     if matches!(relation, Relation::Index(..)) || relation.schema() == TEMPORARY {
@@ -179,8 +179,8 @@ fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
     Some(literal_of(&name))
 }
 
-/// The position behind a literal, if it stands at `position`. The binder has only the position of the whole
-/// for some literals, such as those in later rows of VALUES.
+/// The position after a literal, if it starts at `position`. For some literals, such as those in later rows
+/// of VALUES, the binder has only the position of the enclosing construct.
 fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize> {
     let literal: Vec<char> = literal.chars().collect();
     let rest = text
@@ -189,9 +189,9 @@ fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize
     (rest.first() != Some(&'\'')).then_some(position + literal.len())
 }
 
-/// Checks the query of a view. Returns what it needs beside the relations that it reads (the indexes of
-/// primary keys for GROUP BY, and relations that literals name), and text that means the same on every
-/// search path and after columns were added: relations with their schemas, stars spelled out.
+/// Validates the query of a view. Returns its dependencies besides the relations that it reads (primary key
+/// indexes for GROUP BY, and relations named by literals), and text that is independent of the search path
+/// and of added columns: relations are schema-qualified and `*` is expanded.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
     let query = crate::parse::query_text(sql)?;
     let mut binder = Binder::new(cx);

@@ -315,7 +315,7 @@ impl Binder<'_> {
         negated: bool,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        // A subquery in more parentheses than one is still a subquery.
+        // A subquery in extra parentheses is still a subquery.
         if let [one] = list
             && let Ast::Subquery(q) = bare(one)
         {
@@ -425,8 +425,7 @@ impl Binder<'_> {
         types.into_iter().enumerate().map(field).collect()
     }
 
-    /// An operand that is about to be copied. One that may have another value each time is computed apart
-    /// from the copies.
+    /// Wraps a volatile operand that is about to be copied, so that all copies share one evaluation.
     pub(crate) fn computed_once(&mut self, e: Expr) -> Expr {
         if !self.fold || !is_volatile(&e) {
             return e;
@@ -518,10 +517,10 @@ impl Binder<'_> {
     }
 }
 
-/// The order of two rows, from whether each leading field is equal and whether it decides, and the order
-/// of the last field. Its depth grows with the logarithm of the number of fields.
+/// Builds a lexicographic row comparison from the equality and ordering test of each leading field and the
+/// comparison of the last. Its depth is logarithmic in the number of fields.
 fn by_first_difference(mut leading: Vec<(Expr, Expr)>, last: Expr) -> Expr {
-    /// So many fields are tested one within the other.
+    /// Maximum number of fields in one linear chain.
     const CHAINED_MAX: usize = 32;
     let link = |rest, (equal, decides)| Expr::Or(vec![decides, Expr::And(vec![equal, rest])]);
     if leading.len() <= CHAINED_MAX {

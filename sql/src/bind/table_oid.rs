@@ -1,8 +1,8 @@
 //! The system column `tableoid`: which table a row comes from.
 //!
-//! Every scan in FROM has a number in reserve for it. Only when a name has found one is the scan
-//! given the column, as a constant above it: it must be NULL where an outer join has no row for
-//! the table, so the constant cannot stand where it is named.
+//! Every scan in FROM reserves a column id for it. If the column is referenced, it is projected as a constant
+//! directly above the scan. The constant cannot replace the reference itself, because it must be NULL in the
+//! unmatched rows of an outer join.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ pub(crate) const TABLEOID: &str = "tableoid";
 /// Its attnum.
 const ATTNUM: i16 = -6;
 
-/// The column in a scope, with a note of whether somebody has named it.
+/// The column in a scope, and whether it is referenced.
 #[derive(Clone, Debug)]
 pub(crate) struct TableOid {
     pub(crate) column: NamedColumn,
@@ -25,7 +25,7 @@ pub(crate) struct TableOid {
 }
 
 impl TableOid {
-    /// That of a table whose rows are always there: the constant.
+    /// A plain constant, for a table that is never NULL-extended.
     pub(crate) fn constant(table: Oid) -> Self {
         Self::new(
             Expr::Const(Datum::Oid(table), PgType::new(Oid::OID)),
@@ -43,7 +43,7 @@ impl TableOid {
         Self { column, used }
     }
 
-    /// A name has found it.
+    /// Marks the column as referenced.
     pub(crate) fn mark_used(&self) {
         if let Some(used) = &self.used {
             used.store(true, Ordering::Relaxed);
@@ -51,17 +51,17 @@ impl TableOid {
     }
 }
 
-/// A column in reserve.
+/// A reserved `tableoid` column.
 #[derive(Debug)]
 struct Reserved {
     column: Column,
     table: Oid,
-    /// The first column of the scan, by which it is found.
+    /// The first column of the scan, which identifies the scan.
     first: ColId,
     used: Arc<AtomicBool>,
 }
 
-/// The columns in reserve of one statement.
+/// The `tableoid` columns reserved for one statement.
 #[derive(Debug, Default)]
 pub(crate) struct TableOids(Vec<Reserved>);
 
@@ -79,7 +79,7 @@ impl TableOids {
         TableOid::new(expr, table, Some(used))
     }
 
-    /// Gives scans the columns that are used.
+    /// Projects the referenced `tableoid` columns above their scans.
     pub(crate) fn supply(&mut self, rel: &mut Rel) {
         self.0.retain(|r| r.used.load(Ordering::Relaxed));
         if self.0.is_empty() {

@@ -1,9 +1,9 @@
-//! The bound tree: what a statement means, without a name left to resolve.
+//! The bound tree: a statement with all names resolved.
 //!
-//! Relational operators with scalar expressions. Every column that any operator produces has a
-//! number of its own ([`ColId`]) within the statement, so a tree can be rearranged freely and the
-//! lowering to DataFusion names columns `c<number>`. A column of an enclosing query (a correlated
-//! reference) is a [`Expr::Column`] whose number the operators below do not produce.
+//! Relational operators with scalar expressions. Every column that an operator produces has an id ([`ColId`])
+//! that is unique within the statement, so a tree can be rearranged freely and the lowering to DataFusion
+//! names columns `c<id>`. A correlated reference is an [`Expr::Column`] whose id the operators below do not
+//! produce.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,19 +15,18 @@ use crate::types::elements::Elements;
 use crate::types::registry::{Comparison, Function};
 use crate::types::{Datum, Oid, PgType, RowNames, travel};
 
-/// Number of a column within one statement.
+/// Id of a column within one statement.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ColId(pub u32);
 
-/// Number of a subquery within one statement. Copies of a subquery have the same number: they give the
-/// same for the same row, and are run once for it.
+/// Id of a subquery within one statement. Copies of a subquery share the id and are evaluated once per row.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SubqueryId(pub u32);
 
 /// A column that an operator produces.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Column {
-    /// Its number.
+    /// Its id.
     pub id: ColId,
     /// PostgreSQL's name for it (for messages and outputs; not unique).
     pub name: Arc<str>,
@@ -35,14 +34,14 @@ pub struct Column {
     pub ty: PgType,
 }
 
-/// How a value is brought to another type.
+/// The method of a cast.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CastKind {
     /// By a function of pg_cast.
     Function(#[serde(with = "travel::function")] &'static Function),
-    /// The bytes stay.
+    /// Binary-coercible: the representation is unchanged.
     Binary,
-    /// Text form out, text form in.
+    /// I/O conversion through the text form.
     InOut,
     /// Applies the type modifier of the target (length of varchar, scale of numeric, ...).
     Typmod,
@@ -61,10 +60,10 @@ pub enum Expr {
     Column(ColId, PgType),
     /// A call of a scalar function or operator.
     Call {
-        /// What is called.
+        /// The function.
         #[serde(with = "travel::function")]
         function: &'static Function,
-        /// Arguments, already cast to the declared types. Variadic ones are spread.
+        /// Arguments, already cast to the declared types. Variadic ones are expanded.
         args: Vec<Expr>,
         /// The result type, polymorphism resolved.
         ty: PgType,
@@ -73,11 +72,11 @@ pub enum Expr {
     },
     /// A cast.
     Cast {
-        /// What.
+        /// The operand.
         arg: Box<Expr>,
-        /// How.
+        /// The cast method.
         kind: CastKind,
-        /// To which type.
+        /// The target type.
         ty: PgType,
         /// Written by the user (truncates varchar) rather than by assignment (checks it).
         explicit: bool,
@@ -90,16 +89,16 @@ pub enum Expr {
     Not(Box<Expr>),
     /// IS [NOT] NULL; for records: all fields.
     IsNull {
-        /// What.
+        /// The operand.
         arg: Box<Expr>,
         /// IS NOT NULL.
         negated: bool,
     },
     /// IS [NOT] TRUE / FALSE / UNKNOWN (`None`).
     IsBool {
-        /// What.
+        /// The operand.
         arg: Box<Expr>,
-        /// Compared with.
+        /// The truth value tested for.
         value: Option<bool>,
         /// IS NOT.
         negated: bool,
@@ -147,13 +146,13 @@ pub enum Expr {
         /// The operator's function (element on the right).
         #[serde(with = "travel::function")]
         function: &'static Function,
-        /// Its meaning.
+        /// The comparison that the operator implements.
         comparison: Option<Comparison>,
         /// The array.
         array: Box<Expr>,
         /// ALL instead of ANY.
         all: bool,
-        /// The array's elements, once they were looked for.
+        /// Lookup cache of the array's elements.
         #[serde(skip)]
         elements: Elements,
     },
@@ -194,19 +193,19 @@ pub enum Expr {
 /// A subquery within an expression.
 #[derive(Clone, Debug)]
 pub struct Subquery {
-    /// Its number.
+    /// Its id.
     pub id: SubqueryId,
     /// The query.
     pub rel: Rel,
-    /// The columns of it that count, in order.
+    /// Its output columns, in order.
     pub columns: Vec<Column>,
-    /// What it stands for.
+    /// How its result is used.
     pub kind: SubqueryKind,
     /// Type of the value.
     pub ty: PgType,
 }
 
-/// What a subquery stands for.
+/// How the result of a subquery is used.
 #[derive(Clone, Debug)]
 pub enum SubqueryKind {
     /// Its one value, a record if there are several columns; NULL without a row, error 21000 with two.
@@ -219,22 +218,22 @@ pub enum SubqueryKind {
         left: Vec<Expr>,
         /// One operator function for each column.
         functions: Vec<&'static Function>,
-        /// Meaning of the operator.
+        /// The comparison that the operator implements.
         comparison: Comparison,
         /// ALL.
         all: bool,
     },
     /// ARRAY(subquery).
     Array,
-    /// No subquery as written, but a volatile operand that an expression names more than once: its copies
-    /// have one value for each row.
+    /// A synthetic subquery around a volatile operand that is used more than once, so that its copies share
+    /// one value per row.
     Operand,
 }
 
 /// A key of ORDER BY.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SortKey {
-    /// By what.
+    /// The sort expression.
     pub expr: Expr,
     /// DESC.
     pub descending: bool,
@@ -367,14 +366,14 @@ pub enum Rel {
         /// WITH ORDINALITY: the extra int8 column.
         ordinality: Option<Column>,
     },
-    /// Computes columns; nothing of the input passes unless it is named.
+    /// Computes columns; only the listed ones are output.
     Project {
         /// Input.
         input: Box<Rel>,
         /// Expressions and the columns that they make.
         exprs: Vec<(Expr, Column)>,
     },
-    /// Set-returning functions in the select list: input columns pass, rows multiply.
+    /// Set-returning functions in the select list: the input columns repeat for each result row.
     ProjectSet {
         /// Input.
         input: Box<Rel>,
@@ -388,7 +387,7 @@ pub enum Rel {
         /// Predicate.
         predicate: Expr,
     },
-    /// A join; columns of both sides pass.
+    /// A join; outputs the columns of both sides.
     Join {
         /// Kind.
         kind: JoinKind,
@@ -401,7 +400,7 @@ pub enum Rel {
         /// The right side refers to columns of the left.
         lateral: bool,
     },
-    /// Groups; only keys and aggregates pass.
+    /// Grouping; outputs only keys and aggregates.
     Aggregate {
         /// Input.
         input: Box<Rel>,
@@ -414,7 +413,7 @@ pub enum Rel {
         /// Aggregates.
         calls: Vec<(AggCall, Column)>,
     },
-    /// Window functions; input columns pass too.
+    /// Window functions; also outputs the input columns.
     Window {
         /// Input.
         input: Box<Rel>,
@@ -446,7 +445,7 @@ pub enum Rel {
         /// FETCH ... WITH TIES, by the sort keys of the input.
         with_ties: Option<Vec<SortKey>>,
     },
-    /// FOR UPDATE and family: locks the rows that pass. It stands above the LIMIT of its query.
+    /// FOR UPDATE and other locking clauses: locks its input rows. Placed above the query's LIMIT.
     Lock {
         /// Input.
         input: Box<Rel>,
@@ -455,7 +454,7 @@ pub enum Rel {
     },
     /// UNION and family; inputs have the same number and types of columns, by position.
     SetOp {
-        /// Which.
+        /// The operation.
         op: SetOp,
         /// ALL.
         all: bool,
@@ -469,7 +468,7 @@ pub enum Rel {
     /// A common table expression that is used more than once or is recursive: binds `name` for
     /// [`Rel::CteRef`] in `body`.
     With {
-        /// Number of the CTE within the statement.
+        /// Id of the CTE within the statement.
         cte: u32,
         /// Its query; for a recursive one the non-recursive part.
         query: Box<Rel>,
@@ -477,12 +476,12 @@ pub enum Rel {
         recursive: Option<(Box<Rel>, bool)>,
         /// Columns of the query in order.
         columns: Vec<Column>,
-        /// Where it is used.
+        /// The query that references it.
         body: Box<Rel>,
     },
-    /// A use of a CTE, with column numbers of its own.
+    /// A reference to a CTE, with its own column ids.
     CteRef {
-        /// Number of the CTE.
+        /// Id of the CTE.
         cte: u32,
         /// Columns.
         columns: Vec<Column>,
@@ -496,7 +495,7 @@ pub struct OutputColumn {
     pub name: Arc<str>,
     /// Type.
     pub ty: PgType,
-    /// The table column that it is, if it is one: table oid and attnum.
+    /// The source table column, if any: table OID and attnum.
     pub origin: Option<(Oid, i16)>,
 }
 
@@ -505,9 +504,9 @@ pub struct OutputColumn {
 pub struct BoundQuery {
     /// The operators.
     pub rel: Rel,
-    /// Which columns of `rel` are shown, in order.
+    /// The output columns of `rel`, in order.
     pub columns: Vec<Column>,
-    /// How the client sees them.
+    /// Their description for the client.
     pub output: Arc<[OutputColumn]>,
     /// It has a [`Rel::Lock`], perhaps in a subquery.
     pub takes_locks: bool,
@@ -526,24 +525,24 @@ pub struct RowLock {
     pub wait: pontoon_kv::LockWait,
 }
 
-/// What a write gives back: expressions over the columns of its input and the row as written.
+/// RETURNING: expressions over the input columns and the written row.
 #[derive(Clone, Debug)]
 pub struct Returning {
     /// Expressions (subqueries are not allowed).
     pub exprs: Vec<Expr>,
-    /// How the client sees them.
+    /// Their description for the client.
     pub output: Arc<[OutputColumn]>,
 }
 
 /// INSERT.
 #[derive(Clone, Debug)]
 pub struct BoundInsert {
-    /// Into which table.
+    /// The target table.
     pub table: Arc<TableDesc>,
     /// Produces one column for each live column of the table, in the order of
     /// [`TableDesc::columns`], defaults filled in and cast to the column's type.
     pub source: Rel,
-    /// The columns of `source`, beside their position in the descriptor.
+    /// The columns of `source`, each with its position in the descriptor.
     pub columns: Vec<(usize, Column)>,
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
@@ -563,7 +562,7 @@ pub struct OnConflict {
 /// DO UPDATE SET.
 #[derive(Clone, Debug)]
 pub struct ConflictUpdate {
-    /// Columns that stand for the existing row in the expressions, beside their position.
+    /// The columns of the existing row, each with its position in the descriptor.
     pub existing: Vec<(usize, Column)>,
     /// Position and new value, over `existing` and the insert's `columns` (EXCLUDED).
     pub set: Vec<(usize, Expr)>,

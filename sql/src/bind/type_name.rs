@@ -1,4 +1,4 @@
-//! Names of types with their modifiers become numbers.
+//! Resolves type names and modifiers to OIDs and typmods.
 
 use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 
@@ -16,7 +16,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// The type that a parsed type name means. `42704` if there is none.
+/// Resolves a parsed type name. `42704` if the type does not exist.
 pub fn resolve_type(ty: &DataType) -> Result<PgType, SqlError> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {

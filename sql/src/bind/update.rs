@@ -1,4 +1,4 @@
-//! UPDATE and DELETE: the rows that are meant, and the values that SET gives them.
+//! UPDATE and DELETE: binds the row source and the SET assignments.
 
 use std::sync::Arc;
 
@@ -140,7 +140,7 @@ impl Binder<'_> {
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
-            // What RETURNING sees of them is what the row source gives, and no more.
+            // RETURNING sees only those columns of these tables that the row source outputs.
             for table in &mut others.tables {
                 table.table_oid = None;
                 table.presence.iter().for_each(Presence::mark_used);
@@ -148,7 +148,7 @@ impl Binder<'_> {
         }
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain("UPDATE"));
-        // SET comes last, as PostgreSQL finds faults.
+        // SET is bound last, to match PostgreSQL's order of errors.
         rel = self.filtered(rel, filter.as_ref(), &level)?;
         let returning_row: Vec<(usize, Column)> = t
             .live_columns()
@@ -186,7 +186,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The target joined with the other tables of an UPDATE or DELETE; gives what these show.
+    /// Joins the target with the other tables of an UPDATE or DELETE; also returns their namespace.
     fn joined_with(
         &mut self,
         target: Rel,

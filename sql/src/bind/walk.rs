@@ -3,7 +3,7 @@
 use super::tree::{ColId, Expr, FrameBound, Rel, SubqueryKind, WindowCall};
 use crate::types::registry::{Function, Volatility};
 
-/// The walkers over direct parts, once for trees that are read and once for those that are changed.
+/// Defines the visitors of direct children, in a shared and a mutable variant.
 macro_rules! walkers {
     ($children:ident, $parts:ident, $window:ident, $iter:ident, $($mutable:tt)?) => {
         /// Calls `f` for each direct operand (not into subqueries' relations).
@@ -214,8 +214,8 @@ pub(crate) fn any_expr(rel: &Rel, f: &dyn Fn(&Expr) -> bool) -> bool {
     })
 }
 
-/// Calls `f` for every operator of the tree, also within subqueries; `f` tells whether to go on
-/// into what it left there.
+/// Calls `f` for every operator of the tree, also within subqueries; `f` returns whether to descend into the
+/// operator, which it may have replaced.
 pub(crate) fn every_rel_mut(rel: &mut Rel, f: &mut dyn FnMut(&mut Rel) -> bool) {
     crate::parse::depth::with_stack(|| {
         if !f(rel) {
@@ -249,7 +249,7 @@ pub(crate) fn node_count(e: &Expr) -> usize {
     count
 }
 
-/// The columns that an expression uses, those of its subqueries' inside included.
+/// Collects the columns that an expression uses, including within its subqueries.
 pub(crate) fn used_columns(e: &mut Expr, out: &mut Vec<ColId>) {
     if let Expr::Column(id, _) = e {
         out.push(*id);
@@ -264,7 +264,7 @@ pub(crate) fn used_columns(e: &mut Expr, out: &mut Vec<ColId>) {
     children_mut(e, &mut |c| used_columns(c, out));
 }
 
-/// Whether evaluating an expression more or less often, or elsewhere, could be noticed.
+/// Whether an expression is volatile: repeating, skipping or moving its evaluation is observable.
 pub(crate) fn is_volatile(e: &Expr) -> bool {
     let own = match e {
         Expr::Call { function, .. } => calls_volatile(function),
@@ -279,7 +279,7 @@ pub(crate) fn is_volatile(e: &Expr) -> bool {
     found
 }
 
-/// The same of a relation.
+/// Whether a relation contains a volatile expression.
 pub(crate) fn is_volatile_rel(rel: &Rel) -> bool {
     let mut found = match rel {
         Rel::FunctionScan { function, .. } => calls_volatile(function),

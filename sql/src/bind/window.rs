@@ -17,7 +17,7 @@ use crate::types::{Oid, PgType};
 
 type Frame = Option<(FrameUnit, FrameBound, FrameBound)>;
 
-/// A window as it is after named windows were looked up.
+/// A window definition with references to named windows resolved.
 #[derive(Clone, Default)]
 struct Definition {
     partition: Vec<Expr>,
@@ -25,7 +25,7 @@ struct Definition {
     frame: Frame,
 }
 
-/// Whether OVER names a window that does not exist: that is told at once, other faults of a window late.
+/// Whether OVER names an undefined window. This is reported at once; other window errors are deferred.
 fn names_nothing(over: &WindowType, level: &Level<'_>) -> bool {
     let WindowType::NamedWindow(name) = over else {
         return false;
@@ -37,7 +37,7 @@ fn names_nothing(over: &WindowType, level: &Level<'_>) -> bool {
 }
 
 impl Binder<'_> {
-    /// A call with OVER; its place is taken by a column that the window operator makes.
+    /// Binds a call with OVER and returns a reference to the window operator's output column.
     pub(crate) fn window_call(
         &mut self,
         parts: &Parts<'_>,

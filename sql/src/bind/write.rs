@@ -1,6 +1,5 @@
-//! What INSERT, UPDATE and DELETE share: the target table under its name, defaults, generated
-//! columns, RETURNING. A write is bound to a query for what is written, and to what becomes of each
-//! row.
+//! Shared binding for INSERT, UPDATE and DELETE: the target table and its alias, defaults, generated columns,
+//! RETURNING. A write is bound to a source query and an action on each row.
 
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ pub(super) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlE
         .ok_or_else(|| SqlError::internal("column position"))
 }
 
-/// Puts expressions in the place of columns.
+/// Replaces column references with expressions.
 fn substitute(e: &mut Expr, find: &dyn Fn(super::tree::ColId) -> Option<Expr>) {
     if let Expr::Column(id, _) = e {
         if let Some(new) = find(*id) {
@@ -56,7 +55,7 @@ fn substitute(e: &mut Expr, find: &dyn Fn(super::tree::ColId) -> Option<Expr>) {
     children_mut(e, &mut |c| substitute(c, find));
 }
 
-/// A table as it is seen under a name, by columns of one's own.
+/// The scope entry for a table under `alias`, over the caller's columns.
 pub(super) fn seen_as(t: &Arc<TableDesc>, alias: &str, columns: &[(usize, Column)]) -> NamedTable {
     NamedTable {
         alias: alias.to_owned(),
@@ -111,7 +110,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The first parameter, of type `from`, as a column of type `to` stores it.
+    /// The assignment cast of `$1` from type `from` to type `to`.
     pub(crate) fn assigned_parameter(
         &mut self,
         from: PgType,
@@ -120,10 +119,10 @@ impl Binder<'_> {
         self.coerce(Expr::Param(0, from), to, Context::Assignment, 0)
     }
 
-    /// What a column gets where no value is given.
+    /// The default expression of a column.
     pub(crate) fn default_of(&mut self, t: &TableDesc, position: usize) -> Result<Expr, SqlError> {
         let c = column(t, position)?;
-        // By number, so that neither a new name nor the search path matters.
+        // Reference the sequence by OID, so that renames and the search path do not matter.
         let serial = c
             .default
             .as_ref()

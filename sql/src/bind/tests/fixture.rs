@@ -1,4 +1,4 @@
-//! A catalog in memory that follows simple DDL.
+//! An in-memory catalog that supports simple DDL.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::parse::statement::{
 use crate::types::testing::Fixed;
 use crate::types::{Oid, PgType};
 
-/// Every name of a relation is one sequence.
+/// Resolves every relation name to the same sequence.
 pub(crate) const NOWHERE: Fixed = Fixed {
     relation: Some((Oid(16_384), "t_id_seq")),
     ..Fixed::UTC
@@ -96,7 +96,7 @@ impl Fixture {
         Oid(self.next)
     }
 
-    /// Binds a query or write; follows DDL.
+    /// Binds a query or DML statement; applies DDL.
     pub(crate) fn run(&mut self, s: &Statement) -> Result<(), SqlError> {
         match s {
             Statement::Query(_)

@@ -1,4 +1,4 @@
-//! What the binder makes of statements over a small catalog, and what it says of wrong ones.
+//! Tests of bound trees and binder errors over a small catalog.
 
 mod corpus;
 mod errors;

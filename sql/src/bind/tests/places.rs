@@ -1,4 +1,4 @@
-//! What is computed while a statement is bound, and what is left for the threads of long statements.
+//! Tests which calls are folded during binding and which are left to the threads for long statements.
 
 use std::task::Poll;
 
@@ -7,7 +7,7 @@ use crate::bind::Binder;
 use crate::interrupt::{Bounds, CancelHandle};
 use crate::place::{self, Place};
 
-/// Whether a call of the statement may be long, and whether one is left in it.
+/// Returns whether the statement is flagged as long-running, and whether a call remains unfolded.
 fn bound(sql: &str, place: Place) -> (bool, bool) {
     let f = Fixture::new("create table t (id int primary key, v text)");
     let parsed = crate::parse::split(sql).unwrap();
