@@ -1,9 +1,9 @@
-//! The catalog snapshot of a transaction, cached by version, and the first rows of a new store.
+//! Caches catalog snapshots by version, and bootstraps the catalog of a new store.
 //!
-//! A transaction rests on the descriptors of the tables that its statements name: a change of one of
-//! them by another counts as a change of what it has read. [`CatalogCache::hold`] does the same for
-//! writers at the isolation levels that do not validate what they read. As long as no change is announced, nothing is read; after one, the
-//! version row is, and the descriptors are scanned only when the version is new.
+//! A transaction depends on the descriptors of the tables that its statements reference: a concurrent change
+//! to one of them invalidates its reads. [`CatalogCache::hold`] extends this to writers at isolation levels
+//! without read validation. Until the timestamp oracle signals a catalog change, nothing is read. After that,
+//! the version row is read, and the descriptors are scanned only if the version is new.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use super::rows::{self, RowKind};
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
-/// The role that exists from the start.
+/// The bootstrap role.
 pub const POSTGRES_ROLE: Oid = Oid(10);
-/// Snapshots with uncommitted changes of their own have versions from here on.
+/// Lowest version of a snapshot that contains uncommitted changes.
 pub const OWN_VERSIONS: u64 = 1 << 63;
 
-/// Caches that are kept before those without a session are thrown out.
+/// Number of caches at which those that no session uses are evicted.
 const CACHES_MAX: usize = 64;
 
 /// The list of databases that was loaded last, with its version of the catalog.
@@ -65,12 +65,12 @@ impl Catalogs {
 
     /// The databases that the transaction sees.
     pub async fn databases(&self, txn: &Txn) -> Result<Arc<Databases>, SqlError> {
-        // Every snapshot lists them, and this one has nothing else to load.
+        // Every snapshot lists the databases, and `template0` has nothing else to load.
         let snapshot = self.of(TEMPLATE0).load(txn).await?;
         Ok(Arc::clone(&snapshot.databases))
     }
 
-    /// The newest list that was loaded; possibly not the newest there is.
+    /// The most recently loaded list; it may be stale.
     pub fn latest_databases(&self) -> Arc<Databases> {
         Arc::clone(&self.databases.lock().1)
     }
@@ -98,7 +98,7 @@ impl CatalogCache {
 
     async fn read(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
         let in_the_past = txn.options().as_of.is_some();
-        // What of it counts is said by each statement.
+        // These reads are not tracked: each statement registers its own catalog dependencies.
         let txn = &txn.beside();
         let version = match txn.get(&rows::version_key()).await? {
             Some(bytes) => rows::decode_u64(&bytes)?,
@@ -124,14 +124,14 @@ impl CatalogCache {
         Ok(snapshot)
     }
 
-    /// Before a transaction writes rows: its commit fails if the catalog has changed since the
-    /// snapshot that it writes by. Otherwise a writer at READ COMMITTED, whose reads nobody
-    /// validates, would leave rows without entries in an index that was made meanwhile.
+    /// Called before a transaction writes rows: its commit fails if the catalog has changed since its
+    /// snapshot. Otherwise a READ COMMITTED writer, whose reads are not validated, would leave rows without
+    /// entries in a concurrently created index.
     pub fn hold(&self, txn: &Txn) {
         txn.require_catalog();
     }
 
-    /// The newest snapshot that was loaded; possibly not the newest there is.
+    /// The most recently loaded snapshot; it may be stale.
     pub fn latest(&self) -> Arc<CatalogSnapshot> {
         Arc::clone(&self.current.read())
     }
@@ -172,7 +172,7 @@ impl CatalogCache {
     }
 }
 
-/// Adds the descriptors of a span to those that exist without a row, and takes out the dropped ones.
+/// Merges the stored descriptors of a span into the built-in ones, and removes those marked as dropped.
 pub(super) async fn scan_into<T: DeserializeOwned>(
     objects: &mut BTreeMap<Oid, Arc<T>>,
     txn: &Txn,
@@ -192,7 +192,7 @@ pub(super) async fn scan_into<T: DeserializeOwned>(
     Ok(())
 }
 
-/// The schemas of a new database. Only in `postgres` are they rows from the start.
+/// The schemas of a new database. They are initially stored as rows only in `postgres`.
 pub(crate) fn first_schemas() -> [SchemaDesc; 3] {
     let schemas = [
         (PG_CATALOG, "pg_catalog", Some("system catalog schema")),
@@ -207,8 +207,8 @@ pub(crate) fn first_schemas() -> [SchemaDesc; 3] {
     })
 }
 
-/// Enters the schema pontoon_internal. It is computed, not stored, so that stores of older versions
-/// have it too; should users of such a version have made one of that name, theirs stays.
+/// Adds the schema pontoon_internal. It is not stored, so that stores of older versions have it too; an
+/// existing user schema of that name takes precedence.
 fn add_internal(snapshot: &mut CatalogSnapshot) {
     const NAME: &str = "pontoon_internal";
     if snapshot.schema_named(NAME).is_some() {
@@ -223,7 +223,7 @@ fn add_internal(snapshot: &mut CatalogSnapshot) {
     snapshot.schemas.insert(PONTOON_INTERNAL, Arc::new(schema));
 }
 
-/// Writes the first rows of the catalog unless they are there.
+/// Writes the initial catalog rows unless they exist.
 pub(crate) async fn bootstrap(db: &Db) -> Result<(), SqlError> {
     for attempt in 0.. {
         let txn = db.begin(TxnOptions::default()).await?;

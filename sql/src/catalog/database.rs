@@ -17,15 +17,15 @@ use crate::types::Oid;
 pub const TEMPLATE1: Oid = Oid(1);
 /// The database `template0`.
 pub const TEMPLATE0: Oid = Oid(4);
-/// The database `postgres` that exists from the start.
+/// The initial database `postgres`.
 pub const POSTGRES_DATABASE: Oid = Oid(5);
-/// The locale of every database: texts sort by code points, and letters are Unicode's.
+/// The locale of every database: code point collation and Unicode character classes.
 pub const LOCALE: &str = "C.UTF-8";
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DatabaseDesc {
-    /// Number in pg_database.
+    /// OID in pg_database.
     pub oid: Oid,
     /// Its name.
     pub name: String,
@@ -59,7 +59,7 @@ impl DatabaseDesc {
     }
 }
 
-/// All databases by number. The default are those of a new cluster.
+/// All databases by OID. The default holds those of a new cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Databases(pub BTreeMap<Oid, Arc<DatabaseDesc>>);
 

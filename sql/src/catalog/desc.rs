@@ -1,5 +1,4 @@
-//! Descriptors: what is stored of each object, and the snapshot of all of them that one
-//! transaction sees.
+//! Descriptors of catalog objects, and the snapshot of them that a transaction sees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +11,21 @@ use super::temporary::{OnCommit, TEMPORARY, is_temporary};
 use crate::error::{SqlError, SqlState};
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS};
 
-/// Number of the schema pg_catalog.
+/// OID of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
-/// Number of the schema public.
+/// OID of the schema public.
 pub const PUBLIC: Oid = Oid(2200);
-/// Number of the schema information_schema.
+/// OID of the schema information_schema.
 pub const INFORMATION_SCHEMA: Oid = Oid(13000);
-/// Number of the schema pontoon_internal, which is no row of the catalog.
+/// OID of the schema pontoon_internal, which is not stored in the catalog.
 pub const PONTOON_INTERNAL: Oid = Oid(15_000);
-/// First number given to objects of users.
+/// First OID of user objects.
 pub const FIRST_USER_OID: u32 = 16_384;
 
 /// A schema.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SchemaDesc {
-    /// Its number.
+    /// Its OID.
     pub oid: Oid,
     /// Its name.
     pub name: String,
@@ -73,7 +72,7 @@ pub struct ColumnDesc {
 }
 
 impl ColumnDesc {
-    /// A column that may be NULL and has nothing else.
+    /// A nullable column without a default or other properties.
     pub fn plain(attnum: i16, name: impl Into<String>, ty: PgType) -> Self {
         Self {
             attnum,
@@ -102,7 +101,7 @@ pub struct IndexColumn {
     pub nulls_first: bool,
 }
 
-/// What an index is for.
+/// The kind of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexKind {
     /// PRIMARY KEY constraint.
@@ -115,21 +114,21 @@ pub enum IndexKind {
     Plain,
 }
 
-/// An index. The rows of a table lie in its *primary storage* (index id 1), whose key is the
-/// primary key or, where there is none when the table is created, the hidden row id.
+/// An index. The rows of a table are stored in its *primary storage* (index id 1), keyed by the primary key
+/// or, if the table is created without one, by the hidden row id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct IndexDesc {
-    /// Number in pg_class.
+    /// OID in pg_class.
     pub oid: Oid,
-    /// Number within the table's keys: 1 is the primary storage.
+    /// Index id in the table's keys: 1 is the primary storage.
     pub id: u32,
     /// Its name.
     pub name: String,
     /// Key columns.
     pub columns: Vec<IndexColumn>,
-    /// What it is for.
+    /// Its kind.
     pub kind: IndexKind,
-    /// Number in pg_constraint, for constraints.
+    /// OID in pg_constraint, if it backs a constraint.
     pub constraint: Option<Oid>,
     /// Two NULLs are equal (UNIQUE NULLS NOT DISTINCT).
     pub nulls_not_distinct: bool,
@@ -143,7 +142,7 @@ pub struct IndexDesc {
 }
 
 impl IndexDesc {
-    /// Whether it is unique at every moment. The entries of a deferrable index are those of a plain one.
+    /// Whether uniqueness is enforced on every write. A deferrable index is encoded as a non-unique one.
     pub fn is_always_unique(&self) -> bool {
         self.is_unique() && !self.deferral.is_deferrable()
     }
@@ -162,18 +161,18 @@ impl IndexDesc {
 /// A CHECK constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckDesc {
-    /// Number in pg_constraint.
+    /// OID in pg_constraint.
     pub oid: Oid,
     /// Its name.
     pub name: String,
     /// The condition as SQL text in canonical form.
     pub expr: String,
-    /// NOT VALID: rows from before it may break it.
+    /// NOT VALID: pre-existing rows may violate it.
     #[serde(default)]
     pub not_valid: bool,
 }
 
-/// What a relation is.
+/// The kind of a relation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RelationKind {
     /// A table.
@@ -186,7 +185,7 @@ pub enum RelationKind {
 /// A table or view.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableDesc {
-    /// Number in pg_class; also the table id in keys.
+    /// OID in pg_class. Keys use `storage` as the table id.
     pub oid: Oid,
     /// Its name.
     pub name: String,
@@ -194,12 +193,11 @@ pub struct TableDesc {
     pub schema: Oid,
     /// Name of its schema.
     pub schema_name: String,
-    /// What it is.
+    /// Table or view.
     pub kind: RelationKind,
-    /// Raised by every change; rows name the version that they were written under.
+    /// Incremented by every change; the executor's caches compare it.
     pub version: u32,
-    /// All columns ever, dropped ones included, in attnum order; with a hidden row id that one
-    /// comes last.
+    /// All columns, including dropped ones, in attnum order; the hidden row id, if any, is last.
     pub columns: Vec<ColumnDesc>,
     /// The key columns of the primary storage, by position: the primary key's, or the hidden row
     /// id. They do not change with a later ADD PRIMARY KEY, which makes a unique index.
@@ -234,7 +232,7 @@ pub struct TableDesc {
     /// table do not check.
     #[serde(default, with = "super::stored_only")]
     pub disabled_constraints: Vec<Oid>,
-    /// COMMENT ON CONSTRAINT, by the constraint's number.
+    /// COMMENT ON CONSTRAINT, by constraint OID.
     #[serde(default, with = "super::stored_only")]
     pub constraint_comments: Vec<(Oid, String)>,
     /// A materialized view WITH NO DATA.
@@ -261,7 +259,7 @@ impl TableDesc {
         Err(error.with_hint("Use the REFRESH MATERIALIZED VIEW command."))
     }
 
-    /// Number, name and deferral of each constraint.
+    /// OID, name and deferral of each constraint.
     pub fn constraints(&self) -> impl Iterator<Item = (Oid, &str, Deferral)> {
         let checks = self
             .checks
@@ -286,7 +284,7 @@ impl TableDesc {
             || self.indexes.iter().any(|i| i.deferral.is_deferrable())
     }
 
-    /// Whether writes of this table set off the late check of a constraint.
+    /// Whether writes to this table trigger the end-of-statement or deferred check of a constraint.
     pub fn checks_late(&self, constraint: Oid) -> bool {
         !self.disabled_constraints.contains(&constraint)
     }
@@ -327,7 +325,7 @@ impl TableDesc {
 /// A sequence.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SequenceDesc {
-    /// Number in pg_class.
+    /// OID in pg_class.
     pub oid: Oid,
     /// Its name.
     pub name: String,
@@ -353,8 +351,8 @@ pub struct SequenceDesc {
     pub owned_by: Option<(Oid, usize)>,
     /// Role that owns it.
     pub owner: Oid,
-    /// Number of its position in the store; RESTART gives a new one, so that it can be taken back
-    /// with the transaction, which `nextval` cannot.
+    /// Storage id of the sequence's counter. RESTART assigns a new one, so that it rolls back with the
+    /// transaction, unlike `nextval`.
     pub storage: u32,
     /// COMMENT.
     #[serde(default)]
@@ -362,7 +360,7 @@ pub struct SequenceDesc {
 }
 
 impl SequenceDesc {
-    /// The view that stands for it where it is read as a table.
+    /// The view that replaces the sequence when it is read as a table.
     pub fn as_view(&self) -> TableDesc {
         let columns = (1..)
             .zip(SEQUENCE_COLUMNS)
@@ -384,26 +382,26 @@ impl SequenceDesc {
 /// Everything that one transaction sees of the catalog of one database, its own changes included.
 #[derive(Clone, Debug)]
 pub struct CatalogSnapshot {
-    /// Raised by every committed change; caches of plans compare it. A snapshot with changes of
-    /// its own transaction has a version of its own.
+    /// Incremented by every committed change; plan caches compare it. A snapshot with uncommitted changes has
+    /// a unique version.
     pub version: u64,
-    /// The same for the session's temporary objects; 0 without any.
+    /// Version of the session's temporary objects; 0 if there are none.
     pub temporary_version: u64,
     /// The database.
     pub database: Oid,
-    /// All databases; not this one, once it is dropped.
+    /// All databases; excludes this one once it is dropped.
     pub databases: Arc<Databases>,
-    /// Schemas by number.
+    /// Schemas by OID.
     pub schemas: BTreeMap<Oid, Arc<SchemaDesc>>,
-    /// Tables and views by number.
+    /// Tables and views by OID.
     pub tables: BTreeMap<Oid, Arc<TableDesc>>,
-    /// Sequences by number.
+    /// Sequences by OID.
     pub sequences: BTreeMap<Oid, Arc<SequenceDesc>>,
-    /// Number of a relation (table, view, sequence, index) by schema and name.
+    /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: BTreeMap<(Oid, String), Oid>,
 }
 
-/// What a name of the catalog stands for.
+/// A relation of any kind.
 #[derive(Clone, Debug)]
 pub enum Relation {
     /// A table.
@@ -417,7 +415,7 @@ pub enum Relation {
 }
 
 impl Relation {
-    /// Its number in pg_class.
+    /// Its OID in pg_class.
     pub fn oid(&self) -> Oid {
         match self {
             Self::Table(t) | Self::View(t) => t.oid,
@@ -443,7 +441,7 @@ impl Relation {
         }
     }
 
-    /// PostgreSQL's word for what it is.
+    /// PostgreSQL's name for its kind.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Table(t) | Self::View(t) if t.is_materialized() => "materialized view",
@@ -462,7 +460,7 @@ impl Default for CatalogSnapshot {
 }
 
 impl CatalogSnapshot {
-    /// That of a database without any object.
+    /// The snapshot of an empty database.
     pub fn empty(database: Oid, databases: Arc<Databases>) -> Self {
         Self {
             version: 0,
@@ -476,7 +474,7 @@ impl CatalogSnapshot {
         }
     }
 
-    /// Makes [`Self::names`] anew.
+    /// Rebuilds [`Self::names`].
     pub(super) fn index_names(&mut self) {
         let names = &mut self.names;
         names.clear();
@@ -491,7 +489,7 @@ impl CatalogSnapshot {
         }
     }
 
-    /// What tells it from every other snapshot that a session sees.
+    /// The versions that identify this snapshot within a session.
     pub fn versions(&self) -> (u64, u64) {
         (self.version, self.temporary_version)
     }
@@ -509,7 +507,7 @@ impl CatalogSnapshot {
             .map_or("", |own| &own.name)
     }
 
-    /// Refuses a name of three parts whose first is another database.
+    /// Rejects a three-part name that refers to another database.
     pub fn check_own_database(&self, [database, schema, name]: [&str; 3]) -> Result<(), SqlError> {
         if database == self.database_name() {
             return Ok(());
@@ -520,7 +518,7 @@ impl CatalogSnapshot {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// The relation of that number.
+    /// Looks up a relation by OID.
     pub fn relation(&self, oid: Oid) -> Option<Relation> {
         if let Some(table) = self.tables.get(&oid) {
             return Some(match table.kind {
@@ -539,7 +537,7 @@ impl CatalogSnapshot {
         })
     }
 
-    /// Number of the schema of that name.
+    /// Looks up the OID of a schema by name.
     pub fn schema_named(&self, name: &str) -> Option<Oid> {
         self.schemas
             .values()

@@ -1,7 +1,7 @@
-//! Descriptors of foreign keys, and which tables they tie together.
+//! Descriptors of foreign keys, and the tables that they connect.
 //!
-//! A foreign key is a part of its child table's descriptor. The parent's descriptor lists its children, so
-//! a new foreign key conflicts with concurrent writers of either table.
+//! A foreign key is part of its child table's descriptor. The parent's descriptor lists its children, so a
+//! new foreign key conflicts with concurrent writers of either table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,19 +30,19 @@ impl Deferral {
     }
 }
 
-/// What becomes of children whose parent is deleted or gets another key.
+/// The action on child rows when the parent row is deleted or its key is updated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReferentialAction {
-    /// They are an error, unless another parent has the key when the constraint is checked.
+    /// Fails, unless another parent row has the key when the constraint is checked.
     #[default]
     NoAction,
-    /// They are an error at the end of the statement.
+    /// Fails at the end of the statement.
     Restrict,
-    /// They are deleted, or get the new key.
+    /// Deletes the child rows or updates their key.
     Cascade,
-    /// Their columns become NULL.
+    /// Sets the referencing columns to NULL.
     SetNull,
-    /// Their columns get their defaults.
+    /// Sets the referencing columns to their defaults.
     SetDefault,
 }
 
@@ -67,7 +67,7 @@ impl ReferentialAction {
 /// A FOREIGN KEY constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ForeignKeyDesc {
-    /// Number in pg_constraint.
+    /// OID in pg_constraint.
     pub oid: Oid,
     /// Its name.
     pub name: String,
@@ -89,7 +89,7 @@ pub struct ForeignKeyDesc {
     pub delete_sets: Vec<usize>,
     /// When it is checked.
     pub deferral: Deferral,
-    /// NOT VALID: rows from before it may have no parent.
+    /// NOT VALID: pre-existing rows may have no parent.
     pub not_valid: bool,
 }
 

@@ -1,5 +1,5 @@
-//! What the database knows of itself: descriptors of schemas, tables, indexes, sequences and
-//! views, as rows of the same transactional store; the snapshot of them that a transaction sees.
+//! The catalog: descriptors of schemas, tables, indexes, sequences and views, stored as rows in the
+//! transactional store, and the snapshot of them that a transaction sees.
 
 pub mod cache;
 pub mod database;

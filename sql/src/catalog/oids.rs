@@ -1,5 +1,5 @@
-//! Numbers for new objects. A node takes blocks of them in transactions of their own, so a number
-//! is never given twice, not even when the transaction that asked for it is rolled back.
+//! OID allocation. A node reserves blocks of OIDs in separate transactions, so an OID is never reused, even
+//! if the requesting transaction rolls back.
 
 use parking_lot::Mutex;
 use pontoon_kv::{Db, PRIVATE_TABLES, TxnOptions};
@@ -9,19 +9,19 @@ use super::rows;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
-/// How many numbers a node takes at once.
+/// OIDs per reserved block.
 const BLOCK: u32 = 64;
-/// How often taking a block is tried when other nodes take theirs at the same time.
+/// Maximum attempts to reserve a block under contention from other nodes.
 const ATTEMPTS_MAX: u32 = 20;
 
-/// Gives numbers.
+/// Allocates OIDs.
 #[derive(Default)]
 pub(crate) struct OidAllocator {
     block: Mutex<std::ops::Range<u32>>,
 }
 
 impl OidAllocator {
-    /// The next number.
+    /// Allocates the next OID.
     pub(crate) async fn next(&self, db: &Db) -> Result<Oid, SqlError> {
         loop {
             if let Some(oid) = self.block.lock().next() {
@@ -57,7 +57,7 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
         txn.put(key.clone(), end.to_be_bytes().to_vec().into())?;
         match txn.commit().await {
             Ok(_) => return Ok(start..end),
-            // A block that was perhaps taken is simply not used.
+            // A block whose commit is ambiguous is abandoned.
             Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < ATTEMPTS_MAX => {
                 attempt += 1;
             }

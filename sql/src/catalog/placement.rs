@@ -1,18 +1,18 @@
-//! The placement rule that the storage parameters of a table make.
+//! Derives the placement rule of a table from its storage parameters.
 
 use pontoon_kv::cluster::Rule;
 
 use super::desc::TableDesc;
 use crate::types::datetime::parse_interval;
 
-/// The parameter: replicas of each range.
+/// Storage parameter: the number of replicas of each range.
 pub(crate) const REPLICAS: &str = "replicas";
-/// The parameter: which nodes may hold one.
+/// Storage parameter: the nodes that may hold a replica.
 pub(crate) const PLACEMENT: &str = "placement";
-/// The parameter: which of those should lead.
+/// Storage parameter: the preferred nodes for raft leaders.
 pub(crate) const LEADERS: &str = "leaders";
 
-/// The parameter: how long replaced rows can be read.
+/// Storage parameter: how long old row versions stay readable.
 pub(crate) const RETENTION: &str = "retention";
 
 /// A value of [`RETENTION`] in milliseconds.
@@ -25,9 +25,9 @@ pub(crate) fn retention_ms(text: &str) -> Option<u64> {
     u64::try_from(ms).ok()
 }
 
-/// What is wanted of the replicas of a table; `None` where no parameter says anything of it.
+/// The placement rule of a table; `None` if no such parameter is set.
 ///
-/// Values were checked when they were set.
+/// Values are validated when they are set.
 pub(crate) fn rule_of(table: &TableDesc) -> Option<Rule> {
     let rule = Rule {
         replicas: table.option(REPLICAS).and_then(|n| n.parse().ok()),

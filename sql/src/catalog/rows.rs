@@ -1,17 +1,17 @@
-//! Where descriptors lie in the store, and their bytes.
+//! The key layout and encoding of catalog rows.
 //!
 //! ```text
 //! catalog ‖ 'v'                 version of the catalog (8 bytes)
-//! catalog ‖ 'o'                 next object number (4 bytes)
+//! catalog ‖ 'o'                 next OID (4 bytes)
 //! catalog ‖ 'b' ‖ oid (4)       database
 //! catalog ‖ 'n' ‖ oid (4)       schema
 //! catalog ‖ 't' ‖ oid (4)       table or view, with its indexes and constraints
 //! catalog ‖ 's' ‖ oid (4)       sequence
-//! state   ‖ 's' ‖ storage (4)   position of a sequence
-//! state   ‖ 'd' ‖ storage (4)   storage of a dropped table or sequence that waits for removal
-//! state   ‖ 'd' ‖ storage (4) ‖ index (4)   the same of an index
-//! state   ‖ 'u' ‖ oid (4)       a table that was dropped, by its name: when, its version says
-//! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index whose history may be there
+//! state   ‖ 's' ‖ storage (4)   counter of a sequence
+//! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
+//! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
+//! state   ‖ 'u' ‖ oid (4)       name of a dropped table; the commit timestamp is the time of the drop
+//! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index that may still have old versions
 //! ```
 //!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`
@@ -33,23 +33,23 @@ use crate::types::Oid;
 /// The format byte of JSON descriptors.
 const JSON: u8 = 1;
 
-/// Value of a mark of removal: a table's storage.
+/// Removal marker value: a table's storage.
 pub(crate) const DROPPED_TABLE: u8 = 1;
-/// The same: a sequence's position.
+/// Removal marker value: a sequence's counter.
 pub(crate) const DROPPED_SEQUENCE: u8 = 2;
 
-/// The same: the keys of one index.
+/// Removal marker value: the keys of one index.
 pub(crate) const DROPPED_INDEX: u8 = 3;
 
-/// Value of a mark of history: the rows are deleted, and their history stays for its time.
+/// History marker value: the rows are deleted, and old versions stay for the retention period.
 pub(crate) const HISTORY_KEPT: &[u8] = &[1];
-/// The same: rows and history are given up, as of the commit of the mark.
+/// History marker value: rows and old versions are discarded as of the marker's commit.
 pub(crate) const HISTORY_DISCARDED: &[u8] = &[2];
 
 /// A kind of descriptor rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RowKind {
-    /// Databases; all of them see the same rows.
+    /// Databases; these rows are shared by all databases.
     Database,
     /// Schemas.
     Schema,
@@ -97,21 +97,21 @@ pub(crate) fn version_key() -> Key {
     Key::from_static(keys::CATALOG_VERSION)
 }
 
-/// The counter of object numbers.
+/// Key of the OID counter.
 pub(crate) fn oid_key() -> Key {
     let mut key = keys::catalog_prefix();
     key.push(b'o');
     key.into()
 }
 
-/// Position of a sequence.
+/// Key of a sequence's counter.
 pub(crate) fn sequence_key(storage: u32) -> Key {
     let mut key = keys::SEQUENCE_POSITION.to_vec();
     key.extend_from_slice(&storage.to_be_bytes());
     key.into()
 }
 
-/// Mark of a table storage that is to be removed.
+/// Key of the removal marker of a table's storage.
 pub(crate) fn dropped_key(storage: u32) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'd');
@@ -119,7 +119,7 @@ pub(crate) fn dropped_key(storage: u32) -> Key {
     key.into()
 }
 
-/// Mark of the keys of an index that are to be removed.
+/// Key of the removal marker of an index.
 pub(crate) fn dropped_index_key(storage: u32, index: u32) -> Key {
     let mut key = dropped_key(storage).to_vec();
     key.extend_from_slice(&index.to_be_bytes());
@@ -135,7 +135,7 @@ pub(crate) struct Gone {
     pub(crate) name: String,
 }
 
-/// What is remembered of a dropped table.
+/// Key of the UNDROP record of a dropped table.
 pub(crate) fn gone_key(database: Oid, oid: Oid) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'u');
@@ -146,14 +146,14 @@ pub(crate) fn gone_key(database: Oid, oid: Oid) -> Key {
     key.into()
 }
 
-/// All that is remembered of dropped tables.
+/// Span of all UNDROP records.
 pub(crate) fn gone_span() -> Span {
     let mut prefix = keys::sql_state_prefix();
     prefix.push(b'u');
     Span::prefix(&prefix)
 }
 
-/// All marks of storages that are to be removed.
+/// Span of all removal markers.
 pub(crate) fn dropped_span() -> Span {
     let mut prefix = keys::sql_state_prefix();
     prefix.push(b'd');
@@ -166,7 +166,7 @@ fn history_prefix() -> Vec<u8> {
     prefix
 }
 
-/// Mark of a dropped table or index whose history may be there.
+/// Key of the history marker: a dropped table or index may still have old versions.
 pub(crate) fn history_key(storage: u32, index: Option<u32>) -> Key {
     let mut key = history_prefix();
     key.extend_from_slice(&storage.to_be_bytes());
@@ -174,12 +174,12 @@ pub(crate) fn history_key(storage: u32, index: Option<u32>) -> Key {
     key.into()
 }
 
-/// All marks of history.
+/// Span of all history markers.
 pub(crate) fn history_span() -> Span {
     Span::prefix(&history_prefix())
 }
 
-/// Storage and index of a mark of removal or of history.
+/// Decodes the storage and index id from the key of a removal or history marker.
 pub(crate) fn dropped_storage(key: &[u8]) -> Option<(u32, Option<u32>)> {
     let prefix = keys::sql_state_prefix().len() + 1;
     let (storage, rest) = key.get(prefix..)?.split_first_chunk::<4>()?;
@@ -187,7 +187,7 @@ pub(crate) fn dropped_storage(key: &[u8]) -> Option<(u32, Option<u32>)> {
     Some((u32::from_be_bytes(*storage), index))
 }
 
-/// A damaged row of the catalog.
+/// The error for a corrupt catalog row.
 pub(crate) fn damaged(what: &str) -> SqlError {
     SqlError::new(
         SqlState::DATA_CORRUPTED,

@@ -1,7 +1,7 @@
 //! Serializes a field of a descriptor for the catalog (JSON) and omits it between nodes.
 //!
-//! Parts of queries carry their table's descriptor in an encoding without field names. Fields that only
-//! writes need stay out of it, so that nodes of different releases understand each other.
+//! Plan fragments carry their table's descriptor in an encoding without field names. Fields that only writes
+//! need are omitted, so that nodes of different releases stay compatible.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,8 +1,8 @@
 //! The catalog of a session's temporary objects.
 //!
-//! Their descriptors and rows are private keys of the store ([`pontoon_kv::PrivateRows`]). So they follow
-//! transactions and savepoints, no other session sees them, and they end with the session. A statement
-//! sees them merged into the snapshot of its database.
+//! Their descriptors and rows are session-local keys ([`pontoon_kv::PrivateRows`]), so they follow
+//! transactions and savepoints, are invisible to other sessions, and end with the session. A statement sees
+//! them merged into the snapshot of its database.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::types::Oid;
 
-/// Number of the schema of temporary objects, in every session.
+/// OID of the temporary schema, the same in every session.
 pub const TEMPORARY: Oid = Oid(15_998);
 /// Its name.
 pub const TEMPORARY_NAME: &str = "pg_temp_1";
-/// The name by which statements mean it.
+/// Its alias in statements.
 pub const TEMPORARY_ALIAS: &str = "pg_temp";
 
-/// What becomes of a temporary table at each commit.
+/// The ON COMMIT action of a temporary table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnCommit {
     /// Nothing.
@@ -38,7 +38,7 @@ pub fn is_temporary(schema: &str) -> bool {
     matches!(schema, TEMPORARY_ALIAS | TEMPORARY_NAME)
 }
 
-/// The id in keys of a new storage of an object in this schema.
+/// The storage id for a new object in this schema.
 pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
     match schema {
         TEMPORARY => PRIVATE_TABLES | number.0,
@@ -46,7 +46,7 @@ pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
     }
 }
 
-/// The row that each change gives a new value.
+/// Key of the version row, which every change updates.
 pub(crate) fn version_key() -> Key {
     keys::table_prefix(PRIVATE_TABLES, 0).into()
 }
@@ -60,7 +60,7 @@ pub(crate) fn key(kind: RowKind, oid: Oid) -> Key {
     [&prefix(kind)[..], &oid.0.to_be_bytes()].concat().into()
 }
 
-/// Enters the schema, which exists from its first object on.
+/// Adds the temporary schema, which exists once it has had an object.
 pub(crate) fn add_schema(snapshot: &mut CatalogSnapshot) {
     let schema = SchemaDesc {
         oid: TEMPORARY,
@@ -77,7 +77,7 @@ pub(crate) async fn version(txn: &Txn) -> Result<u64, SqlError> {
     stored.map_or(Ok(0), |bytes| rows::decode_u64(&bytes))
 }
 
-/// A snapshot with the transaction's temporary objects in the place of those that it had.
+/// A copy of `base` with its temporary objects replaced by those that the transaction sees.
 pub(crate) async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
     let mut snapshot = base.clone();
     snapshot.temporary_version = version(txn).await?;

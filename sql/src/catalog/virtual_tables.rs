@@ -16,24 +16,24 @@ pub type OfCatalog = fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Da
 pub type OfCluster =
     fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
-/// Computes rows from the row locks that somebody waits for, in the whole cluster.
+/// Computes rows from the cluster's row locks that have waiters.
 pub type OfLocks =
     fn(&[LockInfo], &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
-/// What rows are computed from.
+/// The source of a virtual table's rows.
 #[derive(Clone, Copy)]
 pub enum Rows {
-    /// The catalog, and what functions may know.
+    /// The catalog and the evaluation context.
     Catalog(OfCatalog),
-    /// The cluster too; its coordinator is asked when the table is read.
+    /// Also the cluster state, fetched from the coordinator when the table is read.
     Cluster(OfCluster),
-    /// The locks of all nodes, which are asked when the table is read.
+    /// The locks, fetched from all nodes when the table is read.
     Locks(OfLocks),
 }
 
-/// A computed table.
+/// A virtual table.
 pub struct VirtualTable {
-    /// PostgreSQL's number of it.
+    /// Its OID, as in PostgreSQL.
     pub oid: Oid,
     /// "pg_catalog", "information_schema" or "pontoon_internal".
     pub schema: &'static str,
