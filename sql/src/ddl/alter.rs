@@ -1,4 +1,4 @@
-//! ALTER TABLE: one action after the other, each on the table as the one before left it.
+//! ALTER TABLE: applies the actions in sequence, each to the result of the previous one.
 
 use std::sync::Arc;
 
@@ -388,7 +388,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// The table's own foreign keys go with a column. Those that refer to it need CASCADE.
+    /// Drops the table's foreign keys on a column. Those that reference the column require CASCADE.
     fn drop_foreign_keys_of_column(
         &mut self,
         table: &TableDesc,
@@ -411,7 +411,7 @@ impl Ddl {
         })
     }
 
-    /// Views that use a column go with it (CASCADE) or keep it.
+    /// Drops the views that use a column with CASCADE; without it, fails if there are any.
     async fn drop_views_of_column(
         &mut self,
         table: &Arc<TableDesc>,
@@ -443,7 +443,7 @@ pub(crate) fn not_a_table(relation: &Relation) -> SqlError {
     )
 }
 
-/// There is one role.
+/// Rejects any owner but the single existing role.
 pub(crate) fn check_owner(role: &str) -> Result<(), SqlError> {
     match role {
         "postgres" | "current_user" | "session_user" | "current_role" => Ok(()),

@@ -32,7 +32,7 @@ fn check_identity_type(ty: PgType) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
-/// Whether values of `old` are values of `new` as they are stored.
+/// Whether stored values of `old` are valid for `new` without a rewrite.
 fn same_values(old: PgType, new: PgType) -> bool {
     let unlimited = new.typmod < 0;
     match (old.oid, new.oid) {
@@ -44,7 +44,7 @@ fn same_values(old: PgType, new: PgType) -> bool {
     }
 }
 
-/// Whether values of one type become those of another where they are stored.
+/// Whether an assignment cast exists between the types.
 fn is_assignable(from: Oid, to: Oid) -> bool {
     let cast = || registry().cast(from, to);
     from == to
@@ -119,7 +119,7 @@ impl Ddl {
             Some(expr) => Some(self.bind_default(expr, &name.value, old.ty)?.0),
             None => None,
         };
-        // With `nextval` of a sequence that it owns, the column is a serial one, as dumps write those.
+        // `nextval` of an owned sequence makes the column serial; dumps declare serials this way.
         let catalog = self.catalog();
         let own = catalog.sequences.values().find(|s| {
             let serial = || to_show(&nextval(&s.schema_name, &s.name), catalog, &[]);
@@ -208,7 +208,7 @@ impl Ddl {
         let mut new = TableDesc::clone(table);
         let shown = format_type(ty);
         if let Some(text) = &old.default {
-            // The default must follow; it is cast as the rows are.
+            // The default is cast to the new type, like the rows.
             if !is_assignable(old.ty.oid, ty.oid) && !text.starts_with('\'') {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
@@ -234,7 +234,7 @@ impl Ddl {
             column.ty = ty;
         }
         for check in &table.checks {
-            // The check must still mean something over the new type.
+            // The check must still bind with the new type.
             let expr = crate::parse::expression(&check.expr)?;
             self.bind_check(&expr, &new.name, &new.columns).map(drop)?;
         }
@@ -242,7 +242,7 @@ impl Ddl {
             self.change.put_table(new)?;
             return Ok(());
         }
-        // Without its modifier: what is too long for the column is refused, and not cut.
+        // Cast without the typmod, so that overlong values are rejected rather than truncated.
         let cast = format!("CAST(({source}) AS {})", format_type(PgType::new(ty.oid)));
         self.rewrite(table, new, &[(position, cast)]).await?;
         self.recheck_foreign_keys(table.oid, position).await

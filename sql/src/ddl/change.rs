@@ -1,8 +1,8 @@
-//! The catalog as one statement changes it: descriptors go into the transaction's writes and into
-//! a snapshot of the statement's own at the same time.
+//! The catalog changes of one statement: descriptors are written both to the transaction and to the
+//! statement's private snapshot.
 //!
-//! Invariant: every change also writes the version row, so two transactions that change the catalog
-//! conflict, and so do a change and a transaction that read the catalog before it.
+//! Invariant: every change also writes the version row, so two transactions that change the catalog conflict,
+//! and so do a change and a transaction that read the catalog before it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,8 +34,8 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// Takes the lock for schema changes. True if that has moved the transaction past another one, which
-    /// is a conflict only for earlier statements that used what it changed.
+    /// Takes the schema change lock. Returns true if that advanced the read timestamp past a concurrent
+    /// change, which conflicts only with earlier statements that used the changed objects.
     pub(crate) async fn lock(
         txn: &Txn,
         base: &CatalogSnapshot,
@@ -55,8 +55,7 @@ impl Change {
     /// Begins to change the catalog, under [`Self::lock`].
     pub(crate) async fn begin(txn: &Txn, base: &CatalogSnapshot) -> Result<Self, SqlError> {
         let key = rows::version_key();
-        // A row that appears while an index is filled or a constraint is checked must be noticed
-        // at every isolation level.
+        // Every isolation level must detect rows inserted during an index backfill or constraint validation.
         txn.validate_reads(true);
         txn.require_catalog();
         let stored = match txn.get(&key).await? {
@@ -86,7 +85,7 @@ impl Change {
         }
     }
 
-    /// The row of a table or sequence of this schema, which is about to be written.
+    /// Returns the key of a table or sequence descriptor about to be written, and bumps the version.
     fn row(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
         if schema != TEMPORARY {
             self.touch()?;
@@ -103,7 +102,7 @@ impl Change {
         kind.key(self.snapshot.database, oid)
     }
 
-    /// A change of another database's objects, as a part of this one.
+    /// Begins a nested change of another database's objects.
     pub(crate) fn of_database(&mut self, snapshot: CatalogSnapshot) -> Result<Self, SqlError> {
         self.touch()?;
         Ok(Self {
@@ -124,7 +123,7 @@ impl Change {
         Ok(())
     }
 
-    /// Removes a database with all of its objects; their storage goes after the commit.
+    /// Removes a database with all of its objects; their storage is deleted after the commit.
     pub(crate) fn remove_database(&mut self, objects: &CatalogSnapshot) -> Result<(), SqlError> {
         let mut inside = self.of_database(objects.clone())?;
         for table in objects.tables.values() {
@@ -141,7 +140,7 @@ impl Change {
         self.remove_row(self.key(RowKind::Database, oid), oid.0 < FIRST_USER_OID)
     }
 
-    /// An object that would exist without a row keeps one that says it is dropped.
+    /// Deletes a descriptor row. A built-in object, which exists without a row, gets a `null` row instead.
     fn remove_row(&self, key: Key, exists_without: bool) -> Result<(), SqlError> {
         match exists_without {
             true => Ok(self.txn.put(key, rows::encode(&None::<()>)?)?),
@@ -149,7 +148,7 @@ impl Change {
         }
     }
 
-    /// Before each write.
+    /// Marks the catalog as changed and writes the version row once. Called before each write.
     fn touch(&mut self) -> Result<(), SqlError> {
         if let Some(version) = self.next_version.take() {
             self.txn
@@ -159,7 +158,7 @@ impl Change {
         Ok(())
     }
 
-    /// The catalog as changed, `None` if nothing but temporary objects was.
+    /// Returns the changed catalog; `None` if no permanent object changed.
     pub(crate) fn finish(mut self) -> Option<Arc<CatalogSnapshot>> {
         self.txn.validate_reads(false);
         self.dirty.then(|| self.published())
@@ -170,13 +169,13 @@ impl Change {
         &self.snapshot
     }
 
-    /// The catalog as changed so far, with a version of its own, for running statements on it.
+    /// Returns the catalog as changed so far under a unique version, for running statements on it.
     pub(crate) fn published(&mut self) -> Arc<CatalogSnapshot> {
         self.snapshot.version = OWN_VERSION.fetch_add(1, Ordering::Relaxed);
         Arc::new(self.snapshot.clone())
     }
 
-    /// Writes a table or view, new or changed; raises its version.
+    /// Writes a new or changed table or view and increments its version.
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         let row = self.row(RowKind::Table, table.schema, table.oid)?;
         table.version += 1;
@@ -229,7 +228,7 @@ impl Change {
         Ok(())
     }
 
-    /// Keeps the placement rule that the store knows of a table's keys in step with the table.
+    /// Keeps the placement rule of a table's keys in sync with its descriptor.
     fn put_rule(
         &mut self,
         old: Option<&TableDesc>,
@@ -284,7 +283,7 @@ impl Change {
         Ok(())
     }
 
-    /// Removes the descriptor of a table or view; its storage goes after the commit.
+    /// Removes the descriptor of a table or view; its storage is deleted after the commit.
     fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         let row = self.row(RowKind::Table, table.schema, table.oid)?;
         self.txn.delete(row)?;
@@ -320,7 +319,7 @@ impl Change {
 
     fn drop_sequence_storage(&mut self, storage: u32) -> Result<(), SqlError> {
         if storage >= PRIVATE_TABLES {
-            // The session forgets its position.
+            // The session discards the counter of a temporary sequence.
             return Ok(());
         }
         Ok(self.txn.put(
@@ -348,7 +347,7 @@ impl Change {
         Ok(())
     }
 
-    /// Removes a sequence; its position goes after the commit.
+    /// Removes a sequence; its counter is deleted after the commit.
     pub(crate) fn remove_sequence(&mut self, sequence: &SequenceDesc) -> Result<(), SqlError> {
         let row = self.row(RowKind::Sequence, sequence.schema, sequence.oid)?;
         self.txn.delete(row)?;

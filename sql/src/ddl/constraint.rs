@@ -90,7 +90,7 @@ fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<NewIndex, SqlEr
 }
 
 impl Ddl {
-    /// The constraints of a table that is being created: there are no rows to look at.
+    /// Adds the constraints of a new table, which has no rows to validate.
     pub(crate) async fn add_first_constraints(
         &mut self,
         table: &mut TableDesc,
@@ -113,7 +113,7 @@ impl Ddl {
                     let check = self.new_check(table, constraint, expr).await?;
                     table.checks.push(check);
                 }
-                // They follow when the table exists, since they may refer to it.
+                // Foreign keys are added once the table exists, since they may reference it.
                 ConstraintKind::ForeignKey(_) => {}
                 ConstraintKind::UsingIndex { .. } => {
                     let message = "cannot use an existing index in CREATE TABLE";
@@ -143,7 +143,7 @@ impl Ddl {
         for (position, column) in table.columns.iter_mut().enumerate() {
             column.not_null |= is_primary && new.columns.contains(&position);
         }
-        // Rows cannot lie under a key that two of them may share for a while.
+        // A deferrable key allows temporary duplicates, so it cannot be the storage key.
         let id = if is_primary && !new.deferral.is_deferrable() {
             table.storage_key.clone_from(&new.columns);
             PRIMARY_STORAGE
@@ -334,7 +334,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// VALIDATE CONSTRAINT: the rows from before a constraint that was added NOT VALID.
+    /// VALIDATE CONSTRAINT: checks existing rows against a constraint that was added NOT VALID.
     pub(crate) async fn validate_constraint(
         &mut self,
         table: &Arc<TableDesc>,
@@ -363,7 +363,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Fills a new index from the rows and enters it.
+    /// Backfills a new index and adds it to the table's descriptor.
     pub(crate) async fn publish_index(
         &mut self,
         old: &Arc<TableDesc>,
@@ -445,7 +445,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Replaces the entries of the index `old` by those of a deferrable one, which have other keys.
+    /// Rebuilds the index `old` as a deferrable one, which has a different key encoding.
     async fn rebuild_as_deferrable(
         &mut self,
         table: &TableDesc,
@@ -537,7 +537,7 @@ impl Ddl {
         self.remove_index(table, &index, cascade).await
     }
 
-    /// Takes an index out of a table. Rows that lie in its order move to a storage of their own.
+    /// Removes an index from a table. If it is the primary storage, the table is rewritten.
     pub(crate) async fn remove_index(
         &mut self,
         table: &Arc<TableDesc>,

@@ -18,7 +18,7 @@ use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::parse::{Statement, query_text};
 use crate::session::run::{Runner, output_of, rows_of};
 
-/// What a query runs with.
+/// The runner and catalog snapshot for a query.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
 
 impl Ddl {
@@ -85,8 +85,8 @@ impl Ddl {
         Ok(format!("SELECT {count}"))
     }
 
-    /// REFRESH MATERIALIZED VIEW fills a new storage. Readers never wait for it, so CONCURRENTLY only
-    /// has PostgreSQL's conditions.
+    /// REFRESH MATERIALIZED VIEW fills a new storage. It never blocks readers, so CONCURRENTLY only checks
+    /// PostgreSQL's preconditions.
     pub(crate) async fn refresh(&mut self, refresh: &Refresh) -> Result<&'static str, SqlError> {
         let old = match self.find(&refresh.name)? {
             Some(Relation::Table(table)) if table.is_materialized() => table,
@@ -125,7 +125,7 @@ impl Ddl {
         query: Box<Query>,
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
-        // No constraint rests on these reads: the isolation level decides, as for INSERT ... SELECT.
+        // No constraint depends on these reads: the isolation level applies, as for INSERT ... SELECT.
         self.runner.txn.validate_reads(false);
         let query = Statement::Query(query);
         let (mut rows, shown) = reader.stream_statement(catalog, &query).await?;

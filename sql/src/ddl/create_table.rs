@@ -20,12 +20,12 @@ use crate::parse::statement::{
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, format_type};
 
-/// Columns that a table may have.
+/// Maximum number of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
 /// Names of PostgreSQL's system columns.
 const SYSTEM_COLUMNS: &[&str] = &["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
-/// A sequence that a new column wants.
+/// A sequence to create for a new serial or identity column.
 pub(crate) struct WantedSequence {
     pub(crate) column: usize,
     pub(crate) options: SequenceOptions,
@@ -33,7 +33,7 @@ pub(crate) struct WantedSequence {
     pub(crate) identity: Option<Identity>,
 }
 
-/// `42701` for a name that is there already.
+/// Fails with `42701` for a duplicate column name.
 pub(crate) fn check_column_name(columns: &[ColumnDesc], name: &ast::Ident) -> Result<(), SqlError> {
     if columns
         .iter()
@@ -84,7 +84,7 @@ fn check_column_count(count: usize) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The number of a column that comes behind others; numbers of dropped ones are not used again.
+/// The attnum of an appended column; those of dropped columns are not reused.
 fn next_attnum(columns: &[ColumnDesc]) -> Result<i16, SqlError> {
     let last = columns.iter().map(|c| c.attnum).max().unwrap_or(0);
     let next = last.saturating_add(1);
@@ -100,7 +100,7 @@ pub(crate) fn row_id_column() -> ColumnDesc {
     }
 }
 
-/// The columns of a table or view that is made of a query; `names` go before the query's own.
+/// The columns of a table or view defined by a query; `names` override the query's column names.
 pub(crate) fn query_columns(
     output: &[OutputColumn],
     names: &[ast::Ident],
@@ -216,7 +216,7 @@ impl Ddl {
         Ok(TAG)
     }
 
-    /// A column from its definition. A sequence that it wants is left in `wanted`.
+    /// Builds a column from its definition. A sequence that it needs is appended to `wanted`.
     pub(crate) async fn new_column(
         &mut self,
         table: &str,

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP DATABASE.
 //!
-//! A new database is a copy of its template as of one snapshot: the same objects with the same numbers,
-//! in storages of their own. Sessions of other databases are the session layer's concern.
+//! A new database is a copy of its template as of one snapshot: the same objects with the same OIDs, under
+//! new storage ids. The session layer handles sessions connected to other databases.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ fn set_option(database: &mut DatabaseDesc, option: &DatabaseOption) -> Result<()
     Ok(())
 }
 
-/// SET or RESET of a variable for the sessions to come.
+/// SET or RESET of a variable for future sessions.
 fn set_variable(
     database: &mut DatabaseDesc,
     name: &str,

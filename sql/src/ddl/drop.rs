@@ -1,4 +1,4 @@
-//! DROP, with what depends on the dropped.
+//! DROP, including dependent objects.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -80,7 +80,7 @@ impl Ddl {
         Ok(tag)
     }
 
-    /// What a name of DROP stands for; `None` after a notice.
+    /// Resolves a name in DROP; `None`, with a notice, if IF EXISTS skips it.
     fn dropped_relation(
         &mut self,
         name: &Name,
@@ -140,8 +140,8 @@ impl Ddl {
             .collect()
     }
 
-    /// "view v", "table t", "default value for column c of table t": what depends on relations
-    /// that are dropped, in the order found, without what is dropped anyway.
+    /// Lists the dependents of the dropped relations ("view v", "table t", "default value for column c of
+    /// table t") in discovery order, excluding objects that are dropped anyway.
     fn dependents(&self, roots: &[Relation]) -> (Vec<(String, String)>, Vec<Oid>) {
         let mut gone: BTreeSet<Oid> = roots.iter().map(Relation::oid).collect();
         let mut queue: Vec<Relation> = roots.to_vec();
@@ -236,7 +236,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// A constraint as messages about dependencies name it.
+    /// Describes a constraint for dependency messages.
     pub(crate) fn constraint_text(&self, table: &Arc<TableDesc>, name: &str) -> String {
         let table = self.shown(&Relation::Table(Arc::clone(table)));
         format!("constraint {name} on table {table}")
@@ -283,7 +283,7 @@ impl Ddl {
             .try_for_each(|(child, key)| self.remove_foreign_key(child, key))
     }
 
-    /// Drops the sequences that a column owns, or fails without `cascade` if others draw from them.
+    /// Drops the sequences that a column owns, or fails without `cascade` if other objects use them.
     pub(super) fn drop_sequences_of_column(
         &mut self,
         table: &TableDesc,

@@ -1,4 +1,4 @@
-//! The door: which statement is handled where, and what they all need.
+//! Entry point for DDL: dispatches statements and holds their shared state.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::session::engine::Engine;
 use crate::session::run::Runner;
 use crate::types::Oid;
 
-/// What a schema change gives.
+/// The result of a schema change.
 pub(crate) struct Done {
     pub(crate) tag: String,
     /// The catalog as the transaction sees it from now on, if it changed.
@@ -21,15 +21,15 @@ pub(crate) struct Done {
     pub(crate) notices: Vec<SqlError>,
 }
 
-/// A statement that changes the catalog, while it does.
+/// The state of a running DDL statement.
 pub(crate) struct Ddl {
     pub(crate) runner: Runner,
     pub(crate) change: Change,
     pub(crate) notices: Vec<SqlError>,
 }
 
-/// Waits until other transactions have ended their schema changes. True if the transaction has moved past
-/// one, so that `catalog` is outdated.
+/// Waits for the schema changes of other transactions to end. Returns true if the read timestamp advanced
+/// past one, so that `catalog` is stale.
 pub(crate) async fn wait_for_turn(
     statement: &Statement,
     runner: &Runner,
@@ -87,7 +87,7 @@ impl Ddl {
         &self.runner.shared.engine
     }
 
-    /// A number for a new object.
+    /// Allocates an OID for a new object.
     pub(crate) async fn new_oid(&self) -> Result<Oid, SqlError> {
         self.engine().oids.next(&self.engine().db).await
     }
@@ -140,7 +140,7 @@ impl Ddl {
         names::table(self.catalog(), self.search_path(), name)
     }
 
-    /// The table of that number, as it is now.
+    /// The current descriptor of the table with this OID.
     pub(crate) fn table_now(&self, oid: Oid) -> Result<Arc<TableDesc>, SqlError> {
         self.catalog()
             .tables
@@ -149,7 +149,7 @@ impl Ddl {
             .ok_or_else(|| SqlError::internal("a table vanished while it was changed"))
     }
 
-    /// A relation as messages name it: with its schema unless it is found without.
+    /// A relation's name for messages, schema-qualified unless the search path finds it.
     pub(crate) fn shown(&self, relation: &Relation) -> String {
         let found = names::find(self.catalog(), self.search_path(), None, relation.name());
         if found.is_some_and(|r| r.oid() == relation.oid()) {
@@ -163,7 +163,7 @@ impl Ddl {
         )
     }
 
-    /// Whether an internal query over the catalog as it is now gives a row.
+    /// Whether an internal query against the modified catalog returns a row.
     pub(crate) async fn any_row(&mut self, sql: &str) -> Result<bool, SqlError> {
         let catalog = self.change.published();
         Ok(!self.runner.query(&catalog, sql).await?.is_empty())

@@ -18,7 +18,7 @@ use crate::session::engine::virtual_table;
 use crate::types::registry::{EvalContext, Volatility};
 use crate::types::{Oid, PgType, format_type};
 
-/// The live columns of a table for the binder; numbers are positions.
+/// The live columns of a table for the binder, with their positions as ids.
 pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
     columns
         .iter()
@@ -32,7 +32,7 @@ pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
         .collect()
 }
 
-/// Whether a function without a fixed result is called.
+/// Whether the expression calls a volatile function.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {
     calls(expr, &|v| v == Volatility::Volatile)
 }
@@ -97,7 +97,7 @@ pub(crate) fn default_text(
     }
 }
 
-/// The default of a serial column as it is shown; what is run names the sequence by number.
+/// The displayed default of a serial column; execution references the sequence by OID.
 pub(crate) fn nextval(schema: &str, sequence: &str) -> String {
     let quote = crate::session::variables::quote_name;
     let name = match schema {
@@ -109,7 +109,7 @@ pub(crate) fn nextval(schema: &str, sequence: &str) -> String {
 }
 
 impl Ddl {
-    /// Binds an expression that is to be stored; gives its stored text too.
+    /// Binds an expression for storage; also returns the text to store.
     fn bind_stored(
         &mut self,
         expr: &ast::Expr,
@@ -129,7 +129,7 @@ impl Ddl {
         canonical(&cx, expr, kind, table, columns)
     }
 
-    /// Binds a DEFAULT; gives its stored text and itself.
+    /// Binds a DEFAULT; returns the text to store and the bound expression.
     pub(crate) fn bind_default(
         &mut self,
         expr: &ast::Expr,
@@ -154,7 +154,7 @@ impl Ddl {
         Ok((text, bound))
     }
 
-    /// Binds the expression from which ALTER COLUMN TYPE makes values; gives its text too.
+    /// Binds the conversion expression of ALTER COLUMN TYPE; also returns its text.
     pub(crate) fn bind_transform(
         &mut self,
         expr: &ast::Expr,
@@ -165,7 +165,7 @@ impl Ddl {
         self.bind_stored(expr, StoredKind::Transform(ty), &table.name, &columns)
     }
 
-    /// Binds the expression of a generated column; gives its stored text.
+    /// Binds the expression of a generated column; returns the text to store.
     pub(crate) fn bind_generated(
         &mut self,
         expr: &ast::Expr,

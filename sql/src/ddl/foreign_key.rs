@@ -15,7 +15,7 @@ use crate::exec::integrity::{compared_types, validate_rows};
 use crate::parse::statement::{Constraint, ForeignKeyDef, Triggers};
 use crate::types::{Oid, PgType, format_type};
 
-/// Columns of a foreign key, as in PostgreSQL.
+/// Maximum number of columns in a foreign key, as in PostgreSQL.
 const COLUMNS_MAX: usize = 32;
 
 fn positions(table: &TableDesc, columns: &[Ident]) -> Result<Vec<usize>, SqlError> {
@@ -103,7 +103,7 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     }
 }
 
-/// Fails unless the columns of both tables fit each other and the actions.
+/// Fails unless the columns of both tables are compatible with each other and with the actions.
 fn check_columns(
     child: &TableDesc,
     parent: &TableDesc,
@@ -308,8 +308,8 @@ impl Ddl {
         self.change.put_table(child).map(drop)
     }
 
-    /// Gives a table that UNDROP has brought back its foreign keys, as NOT VALID: parents may have been
-    /// deleted meanwhile.
+    /// Restores the foreign keys of a table after UNDROP, as NOT VALID: parent rows may have been deleted
+    /// since.
     pub(crate) async fn take_back_foreign_keys(&mut self, old: &TableDesc) -> Result<(), SqlError> {
         for key in &old.foreign_keys {
             let fits = self
@@ -337,7 +337,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Refuses a command on a table whose rows deferred constraints have yet to check.
+    /// Rejects a command on a table with pending deferred constraint checks.
     pub(crate) fn check_nothing_deferred(
         &self,
         table: &TableDesc,

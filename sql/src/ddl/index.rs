@@ -12,7 +12,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CreateIndex;
 use crate::types::{Oid, format_type};
 
-/// An index that is to be made.
+/// An index to create.
 pub(crate) struct NewIndex {
     pub(crate) name: Option<String>,
     pub(crate) columns: Vec<usize>,

@@ -1,8 +1,8 @@
-//! Schema changes: statements that write descriptors, in the user's transaction, and what must
-//! happen to rows with them (checks, index entries, rewrites).
+//! Schema changes: statements that write descriptors in the user's transaction, and the work on rows that
+//! they require (validation, index backfill, rewrites).
 //!
-//! A change is visible to its own transaction at once and to others after the commit; whatever it
-//! leaves behind in the store is marked in the same transaction and removed after it.
+//! A change is visible to its own transaction at once and to others after the commit. Obsolete storage is
+//! marked in the same transaction and deleted after it.
 
 pub(crate) mod alter;
 mod alter_column;

@@ -41,7 +41,7 @@ pub(crate) fn visible_name(
     }
 }
 
-/// The text with each relation that `search_path` finds named as `spell` says.
+/// Rewrites each relation name in the text that `search_path` resolves, using `spell`.
 fn respell(
     text: &str,
     catalog: &CatalogSnapshot,
@@ -72,7 +72,7 @@ fn respell(
     out
 }
 
-/// The text to store for one that was printed under `search_path`.
+/// Converts text printed under `search_path` to its stored form.
 pub(crate) fn to_store(text: &str, catalog: &CatalogSnapshot, search_path: &[String]) -> String {
     respell(text, catalog, search_path, |r| {
         visible_name(catalog, &[], r.schema(), r.name())
@@ -96,20 +96,20 @@ pub(crate) fn named_in(text: &str, catalog: &CatalogSnapshot) -> Vec<Oid> {
     found
 }
 
-/// Whether the default of a column draws from a sequence.
+/// Whether the default of a column uses a sequence.
 pub(crate) fn draws_from(
     column: &ColumnDesc,
     sequence: &SequenceDesc,
     catalog: &CatalogSnapshot,
 ) -> bool {
-    // Each DROP TABLE asks this of all columns, so most are ruled out without a look at the catalog.
+    // DROP TABLE calls this for every column, so rule most out without a catalog lookup.
     let start = sequence.name.split(['\'', '"']).next().unwrap_or_default();
     let names_it =
         |text: &String| text.contains(start) && named_in(text, catalog).contains(&sequence.oid);
     column.sequence == Some(sequence.oid) || column.default.as_ref().is_some_and(names_it)
 }
 
-/// A stored text for a sequence that is about to get this name and schema.
+/// Updates stored text for a sequence that is about to get the name and schema of `moved`.
 pub(crate) fn following(text: &str, moved: &SequenceDesc, catalog: &CatalogSnapshot) -> String {
     respell(text, catalog, &["public".to_owned()], |r| {
         match r.oid() == moved.oid {

@@ -1,5 +1,5 @@
-//! Names: looking relations up along the search path as PostgreSQL does, and choosing the names of
-//! constraints, indexes and sequences that nobody named.
+//! Resolves relation names along the search path as PostgreSQL does, and generates default names for
+//! constraints, indexes and sequences.
 
 use sqlparser::ast::{Ident, ObjectName};
 
@@ -80,7 +80,7 @@ pub(crate) fn path_schemas<'a>(
         .chain(listed_schemas(catalog, search_path))
 }
 
-/// The schemas that exist of a search path.
+/// The schemas of a search path that exist.
 fn listed_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
@@ -104,7 +104,7 @@ pub(crate) fn find(
     catalog.relation(oid)
 }
 
-/// `42P01` (or `3F000` for the schema) in PostgreSQL's words.
+/// `42P01` (or `3F000` for the schema), with PostgreSQL's message.
 pub(crate) fn missing(
     catalog: &CatalogSnapshot,
     what: &str,
@@ -144,7 +144,7 @@ pub(crate) fn table(
     }
 }
 
-/// Where a new relation goes: number and name of the schema, its own name.
+/// Resolves the name of a new relation to schema OID, schema name and relation name.
 pub(crate) fn creation(
     catalog: &CatalogSnapshot,
     search_path: &[String],

@@ -1,8 +1,8 @@
-//! Storage parameters: which there are, the values they take, and how a table keeps them.
+//! Storage parameters: their definitions, validation and stored form.
 //!
-//! PostgreSQL's say how pages are filled and when they are vacuumed. They are checked, kept and shown,
-//! since dumps and tools set them, and have no effect: Pontoon has neither. `replicas`, `placement`,
-//! `leaders` and `retention` are a placement rule ([`crate::catalog::placement`]).
+//! PostgreSQL's parameters control page fill and vacuuming. They are validated, stored and shown, since dumps
+//! and tools set them, but have no effect: Pontoon has neither. `replicas`, `placement`, `leaders` and
+//! `retention` form a placement rule ([`crate::catalog::placement`]).
 
 use pontoon_kv::cluster::{Constraint, RETENTION_MIN_MS};
 use pontoon_kv::placement::lacking;
@@ -21,7 +21,7 @@ enum Kind {
     Integer(i64, i64),
     Real(f64, f64),
     OnOffAuto,
-    /// An odd number: an even one survives the loss of no more replicas than the odd one below it.
+    /// An odd number: an even count tolerates no more failures than the odd one below it.
     Replicas,
     /// `region=eu,zone=a`.
     Place,
@@ -29,10 +29,10 @@ enum Kind {
     Span,
 }
 
-/// The most replicas of a range that a table may want.
+/// Maximum replication factor of a table.
 const REPLICAS_MAX: i64 = 7;
 const INT_MAX: i64 = i32::MAX as i64;
-/// The namespace of the tables for large values that PostgreSQL makes, and that Pontoon has not.
+/// The namespace of parameters for TOAST tables, which Pontoon does not have.
 const TOAST: &str = "toast.";
 
 /// The parameters of tables.
@@ -97,7 +97,7 @@ fn invalid(message: String) -> SqlError {
 }
 
 impl Kind {
-    /// Fails unless it takes this value of that parameter.
+    /// Validates a value of the parameter `name`.
     fn check(self, name: &str, value: &str) -> Result<(), SqlError> {
         let wrong = |kind| {
             invalid(format!(
@@ -157,7 +157,7 @@ impl Kind {
     }
 }
 
-/// Fails unless all of these are among the known parameters, with values that they take.
+/// Fails unless all options are known parameters with valid values.
 fn check(options: &[StorageOption], known: &[(&str, Kind)]) -> Result<(), SqlError> {
     for (n, StorageOption { name, value }) in options.iter().enumerate() {
         let of_toast = name.strip_prefix(TOAST);
@@ -185,11 +185,11 @@ fn of_toast_too(name: &str) -> bool {
     name.contains("vacuum") && !name.contains("analyze")
 }
 
-/// Options of a new table as it keeps them.
+/// The options of a new table in their stored form.
 pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, SqlError> {
     let mut kept = Vec::with_capacity(options.len());
     for option in options {
-        // From when rows could have numbers.
+        // PostgreSQL's legacy option for row OIDs.
         if option.name == "oids" {
             match parse_bool(option.value.as_deref().unwrap_or("true")) {
                 Some(false) => continue,
@@ -207,12 +207,12 @@ pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, Sql
     Ok(changed(&[], &kept))
 }
 
-/// Fails unless an index can have these.
+/// Validates the options of an index.
 pub(crate) fn check_index(options: &[StorageOption]) -> Result<(), SqlError> {
     check(options, OF_INDEXES)
 }
 
-/// `kept` after `set` was set.
+/// `kept` with the options in `set` added or replaced.
 fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
     let mut kept = without(kept, set);
     let set = set.iter().filter(|option| !option.name.starts_with(TOAST));
@@ -295,11 +295,11 @@ impl Ddl {
         }
     }
 
-    /// Warns when no nodes can do what the placement rule of a table wants: they may come.
+    /// Warns if the current nodes cannot satisfy a table's placement rule; suitable nodes may join later.
     pub(crate) fn warn_of_places(&mut self, table: &TableDesc) {
         let nodes = self.engine().db.node().view().nodes;
         let lacking = rule_of(table).and_then(|rule| lacking(&rule, &nodes));
-        // A node that has just been started knows of nobody yet, not even of itself.
+        // The cluster view of a node is empty right after startup.
         let Some(lacking) = lacking.filter(|_| !nodes.is_empty()) else {
             return;
         };

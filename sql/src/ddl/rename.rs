@@ -17,7 +17,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
 impl Ddl {
-    /// Refuses what would leave a view's text behind.
+    /// Rejects a change that would invalidate the stored text of a view.
     fn check_no_views(&self, oid: Oid, name: &str, what: &str) -> Result<(), SqlError> {
         match self.dependent_views(oid).first() {
             None => Ok(()),
@@ -51,7 +51,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// A sequence with another name or schema: the defaults that draw from it follow.
+    /// Writes a sequence with a new name or schema and updates the defaults that use it.
     pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
         if let Some(old) = self.catalog().sequences.get(&sequence.oid) {
             self.check_no_views(old.oid, &old.name, "a new name or schema")?;

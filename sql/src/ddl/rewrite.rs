@@ -1,4 +1,4 @@
-//! Writing all rows of a table again, into a storage of its own, within the transaction.
+//! Table rewrite: copies all rows to a new storage within the transaction.
 
 use std::sync::Arc;
 
@@ -12,9 +12,8 @@ use crate::session::run::rows_of;
 use crate::types::{PgType, typmod};
 
 impl Ddl {
-    /// Replaces `old` by `new` and copies the rows. `changed` are expressions over the old columns
-    /// for columns of `new` by position; other columns keep their value, which by name they have in
-    /// `old`.
+    /// Replaces `old` with `new` and copies the rows. `changed` maps positions in `new` to expressions over
+    /// the old columns; other columns are copied from `old` by name.
     pub(crate) async fn rewrite(
         &mut self,
         old: &Arc<TableDesc>,
@@ -58,7 +57,7 @@ impl Ddl {
             }
             exec::insert_in_batches(&new, rows, &context).await?;
         }
-        // Their entries are written already, but nothing has looked for duplicates.
+        // The entries of deferrable indexes are written, but not yet checked for duplicates.
         for index in new.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
             exec::backfill_index(&new, index, &context).await?;
         }

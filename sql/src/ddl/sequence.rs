@@ -173,7 +173,7 @@ impl Ddl {
         Ok(TAG)
     }
 
-    /// Changes each column that draws from a sequence.
+    /// Applies `change` to each column whose default uses a sequence.
     pub(super) fn change_defaults_of(
         &mut self,
         sequence: Oid,
@@ -248,8 +248,8 @@ impl Ddl {
         Ok(TAG)
     }
 
-    /// Changes a sequence. Its position moves to a new place in the store with the transaction, so
-    /// that blocks of values taken under the old options are not given any more.
+    /// Alters a sequence. Its counter moves to a new storage id within the transaction, which invalidates
+    /// blocks of values reserved under the old options.
     pub(crate) async fn change_sequence(
         &mut self,
         oid: Oid,
@@ -301,7 +301,7 @@ impl Ddl {
         self.move_sequence(new, position).await
     }
 
-    /// Gives a sequence a new place in the store, at that position.
+    /// Assigns a sequence a new storage id, with its counter at `position`.
     pub(crate) async fn move_sequence(
         &mut self,
         mut sequence: SequenceDesc,

@@ -1,4 +1,4 @@
-//! What schema changes have to know of temporary objects. No permanent table or view depends on one.
+//! DDL rules for temporary objects. No permanent table or view depends on one.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ fn invalid(message: &'static str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-/// Whether a statement names only temporary objects as those that it changes.
+/// Whether all targets of a statement are temporary objects.
 pub(super) fn is_about_temporary(
     statement: &Statement,
     catalog: &CatalogSnapshot,
@@ -56,7 +56,8 @@ pub(super) fn on_commit_in(
     Ok(clause.filter(|clause| *clause != OnCommit::PreserveRows))
 }
 
-/// Refuses a foreign key whose parents would end before its children, or be removed by other sessions.
+/// Rejects a foreign key between a temporary and a permanent table: parent rows would disappear with the
+/// session, or be deleted by other sessions.
 pub(super) fn check_same_lifetime(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
     match (child.schema == TEMPORARY, parent.schema == TEMPORARY) {
         (false, true) => Err(invalid(

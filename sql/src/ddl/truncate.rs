@@ -29,7 +29,7 @@ impl Ddl {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
             new.storage = storage_in(new.schema, self.new_oid().await?);
-            // There are no rows any more that lack a column.
+            // No row predates a column any more.
             for column in &mut new.columns {
                 column.missing = None;
             }

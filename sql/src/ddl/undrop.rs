@@ -1,8 +1,8 @@
-//! UNDROP TABLE: a dropped table with its rows, indexes, constraints and sequences, as long as the
-//! history of its keys is kept.
+//! UNDROP TABLE: restores a dropped table with its rows, indexes, constraints and sequences, as long as its
+//! MVCC history is retained.
 //!
-//! The rows of a dropped table are deleted, and so can be read as of a moment before. They are copied
-//! to keys of the table's new storage, index entries as they were: nothing is checked or built again.
+//! The deleted rows are read at a timestamp before the drop. Rows and index entries are copied unchanged to
+//! the table's new storage: nothing is revalidated or rebuilt.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl Ddl {
         Ok("UNDROP TABLE")
     }
 
-    /// The last moment at which a table of that name was there.
+    /// The last timestamp at which a table of that name existed.
     async fn dropped_at(&self, name: &Name) -> Result<Timestamp, SqlError> {
         let (schema, table) = names::split(self.catalog(), name)?;
         let within = |gone: &Gone| match &schema {
@@ -80,7 +80,7 @@ impl Ddl {
         })
     }
 
-    /// Fails unless the schema is there, and the names of the table's indexes are free.
+    /// Fails unless the schema exists and the names of the table's indexes are free.
     fn take_names(&self, table: &TableDesc) -> Result<(), SqlError> {
         if !self.catalog().schemas.contains_key(&table.schema) {
             let message = format!("schema \"{}\" does not exist", table.schema_name);
@@ -93,7 +93,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Brings back the sequences that the table's columns own.
+    /// Restores the sequences that the table's columns own.
     async fn take_back_sequences(
         &mut self,
         reader: &Runner,
@@ -115,7 +115,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Copies rows and index entries as they were from one storage to another.
+    /// Copies rows and index entries, as of `reader`'s snapshot, from one storage to another.
     pub(crate) async fn copy_keys(
         &self,
         reader: &Runner,

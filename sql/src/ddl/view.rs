@@ -1,5 +1,4 @@
-//! CREATE VIEW. A view is kept as the text of its query, with the columns that it showed when it
-//! was made.
+//! CREATE VIEW. A view is stored as its query text and its columns at creation time.
 
 use std::sync::Arc;
 
