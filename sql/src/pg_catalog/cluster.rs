@@ -1,8 +1,7 @@
-//! pontoon_internal: the nodes of the cluster, the ranges and where they are, and what is being
-//! moved, as the coordinator sees it at this moment.
+//! pontoon_internal: nodes, ranges, replicas and moves in progress, from the coordinator's current view.
 //!
-//! What the coordinator has not heard of is shown as missing, never left out in silence: the ranges
-//! cover all keys or say where nobody reports one.
+//! Unreported state is shown as missing, never omitted: the range rows cover the whole keyspace, with
+//! explicit gaps where no node reports a range.
 
 use std::sync::Arc;
 
@@ -59,7 +58,7 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
             (NodeState::Active, false) => "active",
         };
         let locality = row.locality.iter().map(|(k, v)| format!("{k}={v}"));
-        // Where the size of the disk is not known, neither is what is free.
+        // Free space is unknown if the disk size is.
         let disk = usage.disk_bytes > 0;
         let of_disk = |bytes| if disk { number(bytes) } else { NULL };
         vec![
@@ -83,7 +82,7 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
     Ok(overview.view.nodes.iter().map(row).collect())
 }
 
-/// The ranges, and between them the keys of which nobody reports one.
+/// A reported range, or a span for which no node reports a range.
 enum Stretch<'a> {
     Range(&'a RangeReport),
     Gap(&'a [u8], &'a [u8]),
@@ -148,7 +147,7 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
             let known = range.behind.iter().find(|(member, _)| member == replica);
             let behind = match known {
                 Some((_, behind)) => *behind,
-                // A leader is not behind itself.
+                // The leader has no lag.
                 None => leads.then_some(0),
             };
             rows.push(vec![
@@ -228,7 +227,7 @@ fn placement_rules(overview: &Overview, catalog: &CatalogSnapshot, _: &dyn EvalC
     Ok(catalog.tables.values().filter_map(row).collect())
 }
 
-/// Members that do not vote yet: the replica in words, and how many entries it is behind.
+/// The learners of a range: a description of each, and its lag in log entries.
 fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> {
     let learners = range.membership.learners().into_iter();
     learners.filter_map(|replica| {
@@ -239,7 +238,7 @@ fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> 
     })
 }
 
-/// What changes, with the nodes of the replicas that are named.
+/// Describes a range change, including the nodes of the affected replicas.
 fn altered(begun: &Move, range: Option<&RangeReport>, text: impl Fn(&[u8]) -> String) -> String {
     let at = |replica| {
         let place = range.and_then(|range| range.membership.members.get(replica));
@@ -313,7 +312,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Three nodes, of which one has just come, and keys of which nobody reports the range.
+    /// Three nodes, one newly joined, and a span without a reported range.
     pub(in crate::pg_catalog) fn overview() -> Overview {
         let status = |node: u64| NodeStatus {
             row: NodeRow {

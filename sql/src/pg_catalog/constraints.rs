@@ -129,7 +129,7 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
     ]
 }
 
-/// The indexes that are constraints, with the constraint's number.
+/// The indexes that back constraints, each with the constraint's OID.
 pub(super) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid)> {
     let is_key = |k| matches!(k, IndexKind::Primary | IndexKind::UniqueConstraint);
     let indexes = table.indexes.iter().filter(move |i| is_key(i.kind));
@@ -192,7 +192,7 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-/// Object, what it depends on, how.
+/// Dependent object, referenced object, dependency type.
 type Edge = (u32, Oid, i32, u32, Oid, i32, &'static str);
 
 fn edge_row(e: Edge) -> Row {

@@ -28,8 +28,8 @@ pub(super) fn default_text(column: &ColumnDesc) -> Option<&str> {
     column.generated.as_deref().or(column.default.as_deref())
 }
 
-/// The query of a view as pg_get_viewdef gives it. Its columns have the view's names, which a dump has
-/// from nowhere else.
+/// The query of a view for pg_get_viewdef. It uses the view's column names, since a dump has no other source
+/// for them.
 pub(super) fn view_definition(
     view: &TableDesc,
     catalog: &CatalogSnapshot,
@@ -64,7 +64,7 @@ fn column_name(table: &TableDesc, position: usize) -> String {
         .unwrap_or_default()
 }
 
-/// A key column of an index with what differs from the default.
+/// A key column of an index with its non-default options.
 pub(super) fn index_column(table: &TableDesc, index: &IndexDesc, i: usize) -> Option<String> {
     let Some(key) = index.columns.get(i) else {
         let position = index.include.get(i.checked_sub(index.columns.len())?)?;
@@ -169,8 +169,7 @@ pub(super) fn foreign_key_constraint(
     text
 }
 
-/// A CHECK; operators stand in parentheses in its canonical text already, and in its pretty form
-/// where they must.
+/// A CHECK. The canonical text already parenthesizes every operator; the pretty form only where needed.
 pub(super) fn check_constraint(check: &CheckDesc, is_pretty: bool) -> String {
     let valid = if check.not_valid { " NOT VALID" } else { "" };
     if is_pretty {
@@ -214,12 +213,12 @@ fn is_wrapped(expr: &str) -> bool {
     depth == 0
 }
 
-/// How the names of types go on that have more words than one.
+/// Continuations of multi-word type names.
 const TYPE_WORDS: &[&str] = &[" varying", " precision", " with", " time", " zone"];
 
-/// Positions of the columns that an expression names, in the order in which it does. Works on the
-/// canonical text of an expression of one table: every identifier in it that is a column's name is
-/// that column, unless it belongs to the type behind `::`.
+/// Positions of the columns that an expression references, in order of appearance. Works on the canonical
+/// text of a single-table expression: every identifier that matches a column name counts, unless it is part
+/// of a type name after `::`.
 pub(super) fn columns_named(table: &TableDesc, expr: &str) -> Vec<usize> {
     let mut names = Vec::new();
     let mut in_type = false;
@@ -246,7 +245,7 @@ pub(super) fn columns_named(table: &TableDesc, expr: &str) -> Vec<usize> {
                     end = i + c.len_utf8();
                 }
                 if in_type {
-                    // Only a type of several words goes on behind its first.
+                    // Only a multi-word type name continues after its first word.
                     let rest = expr.get(end..).unwrap_or_default();
                     let rest = rest.trim_start_matches(|c: char| "()0123456789".contains(c));
                     in_type = TYPE_WORDS.iter().any(|word| rest.starts_with(word));

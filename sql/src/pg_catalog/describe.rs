@@ -20,8 +20,8 @@ use crate::error::{SqlError, SqlState};
 use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
-/// Answers a look-up by the name of the SQL function that asks. Functions of PostgreSQL that give
-/// NULL for an object that does not exist give NULL here.
+/// Evaluates the catalog information function named `function`. A missing object yields NULL wherever it does
+/// in PostgreSQL.
 pub fn describe(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
@@ -181,7 +181,7 @@ fn constraintdef(
     })
 }
 
-/// The relation that a user's text names.
+/// Resolves a relation name given as text.
 fn relation_named(
     s: &CatalogSnapshot,
     search_path: &[String],

@@ -14,7 +14,7 @@ use crate::types::registry::{EvalContext, registry};
 /// Oid of pg_extension.
 pub(super) const PG_EXTENSION: u32 = 3079;
 const PG_PROC: u32 = 1255;
-/// Below the numbers of users' objects, which makes it a built-in one.
+/// Below the user OIDs, which marks the extension as built in.
 pub(super) const EXTENSION: Oid = Oid(15_999);
 /// Monitoring tools look for this extension before they read its view.
 const STATEMENTS: Oid = Oid(15_998);
@@ -40,7 +40,7 @@ pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<V
     Ok(built_in.map(row).into())
 }
 
-/// Catalog and number of each member.
+/// Catalog OID and object OID of each member.
 pub(super) fn members() -> impl Iterator<Item = (u32, Oid)> {
     let views = TABLES.iter().filter(|view| view.schema == SCHEMA);
     let functions = registry()

@@ -50,7 +50,7 @@ pub(super) fn rows(name: &str) -> Option<OfCatalog> {
     })
 }
 
-/// The standard knows no materialized views.
+/// Tables and views without materialized views, which the SQL standard lacks.
 fn standard_tables(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
     s.tables
         .values()
@@ -297,7 +297,7 @@ fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 }
 
 fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    // Those of identity columns are part of their column.
+    // The sequence of an identity column is internal to that column.
     let internal = |q: &SequenceDesc| {
         let table = q
             .owned_by
@@ -335,7 +335,7 @@ fn three(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
     [catalog(s), t(table.schema_name.as_str()), t(name)]
 }
 
-/// The same twice: of a constraint and of its table.
+/// Catalog, schema and name of a constraint, then of its table.
 fn six(s: &CatalogSnapshot, table: &TableDesc, constraint: &str) -> Row {
     [three(s, table, constraint), three(s, table, &table.name)].concat()
 }

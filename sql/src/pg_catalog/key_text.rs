@@ -1,7 +1,7 @@
-//! Keys of the store as people read them: `table 105, index 1, 17`.
+//! Formats store keys for display: `table 105, index 1, 17`.
 //!
-//! Bounds of ranges are cut anywhere, within a value too. What is no whole value of a column whose
-//! type is known is shown in hexadecimal, like every key that is of no table.
+//! A range boundary can fall anywhere, even within a value. Bytes that are not a complete value of a known
+//! column type are shown in hexadecimal, as are keys outside any table.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -15,21 +15,21 @@ use crate::table::key::{PRIMARY, index_span};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
-/// Tables by the numbers under which their rows are stored.
+/// Tables by storage id.
 pub(super) struct Storages<'a>(HashMap<u32, &'a Arc<TableDesc>>);
 
-/// A span of keys as people read it.
+/// A span formatted for display.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NamedSpan {
     /// Its first key.
     pub start: String,
     /// The first key after it.
     pub end: String,
-    /// The tables with keys in it; with their schemas, but for those in `public`.
+    /// The tables with keys in the span, schema-qualified unless in `public`.
     pub tables: Vec<String>,
 }
 
-/// Spans by the names of tables and indexes, where these are known.
+/// Formats spans with table and index names, where known.
 pub(crate) fn name_spans(
     spans: &[Span],
     catalog: &CatalogSnapshot,
@@ -44,7 +44,7 @@ pub(crate) fn name_spans(
     named.collect()
 }
 
-/// What a key begins with.
+/// The decoded prefix of a table key.
 struct Place {
     storage: u32,
     index: Option<u32>,
@@ -64,7 +64,7 @@ impl<'a> Storages<'a> {
         Some(table.as_ref())
     }
 
-    /// A bound of a range.
+    /// Formats a range boundary.
     pub(super) fn text(&self, key: &[u8], eval: &dyn EvalContext) -> String {
         if key == keys::SYSTEM_MIN {
             return "start".to_owned();
@@ -127,7 +127,7 @@ fn relation_name(table: &TableDesc, index: u32) -> Option<String> {
     found.map(|index| qualified(table, &index.name))
 }
 
-/// The name of what lies in the schema of a table, with the schema unless that is public.
+/// Qualifies `name` with the table's schema, unless that is public.
 fn qualified(table: &TableDesc, name: &str) -> String {
     match table.schema {
         PUBLIC => name.to_owned(),
@@ -135,8 +135,7 @@ fn qualified(table: &TableDesc, name: &str) -> String {
     }
 }
 
-/// What follows the number of the index in a key: values of its columns, as far as they can be
-/// read, and what is left.
+/// Formats the part of a key after the index id: the decodable column values, then the remaining bytes.
 fn values(
     table: Option<&Arc<TableDesc>>,
     index: u32,
@@ -160,7 +159,7 @@ fn values(
     values
 }
 
-/// Where a key of a table belongs, and what follows.
+/// Splits a table key into its prefix and the rest.
 fn place(key: &[u8]) -> Option<(Place, &[u8])> {
     let (prefix, rest) = key.split_first()?;
     let (storage, rest) = rest.split_first_chunk()?;
@@ -205,7 +204,7 @@ fn shown(value: &Datum, ty: PgType, eval: &dyn EvalContext, to: &mut String) {
 struct KeyColumn {
     ty: PgType,
     descending: bool,
-    /// A marker stands before it, as it may be NULL.
+    /// The value is preceded by a NULL marker.
     marked: bool,
 }
 
@@ -236,8 +235,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
 }
 
 impl KeyColumn {
-    /// Reads a value and moves `from` behind it; `None` where there is no whole one, or its type
-    /// cannot be read back.
+    /// Decodes a value and advances `from`; `None` if it is truncated or its type cannot be decoded.
     fn read(&self, from: &mut &[u8]) -> Option<Datum> {
         if self.marked && keys::decode_is_null(from).ok()? {
             return Some(Datum::Null);
@@ -261,7 +259,7 @@ impl KeyColumn {
     }
 }
 
-/// The way back from `types::sort_key`'s strings: 0 is written as 0 0xFF, the end as 0 0.
+/// Decodes a string of `types::sort_key`: 0 is encoded as 0 0xFF, the terminator as 0 0.
 fn bytes(from: &mut &[u8], desc: bool) -> Option<Vec<u8>> {
     let flip = |byte: u8| if desc { !byte } else { byte };
     let mut read = Vec::new();
@@ -353,7 +351,7 @@ mod tests {
         let whole = [Datum::Int4(17), Datum::text("it's\0")];
         let whole = key::row_start(&table, &whole).unwrap();
         assert_eq!(text(&whole), "table 105, index 1, 17, 'it''s\0'");
-        // The text is cut off, and the integer, and the number of the index.
+        // Keys truncated within the text, the integer and the index id.
         assert_eq!(
             text(&whole[..whole.len() - 2]),
             "table 105, index 1, 17, \\x6974277300ff"
@@ -369,7 +367,7 @@ mod tests {
             "{}",
             text(&entry)
         );
-        // Of a table that is not there any more.
+        // A key of a dropped table.
         let gone = key::prefix(99, 1);
         assert_eq!(
             text(&[&gone[..], &[1]].concat()),

@@ -1,7 +1,6 @@
-//! pg_locks: all advisory locks, and the row locks that somebody waits for, wherever in the cluster.
+//! pg_locks: all advisory locks and all row locks with waiters, across the cluster.
 //!
-//! Of row locks that nobody waits for nothing is shown: there may be one for each row that an open
-//! transaction has written.
+//! Uncontended row locks are omitted: there may be one for each row that an open transaction has written.
 
 use pontoon_kv::LockStrength;
 use pontoon_kv::concurrency::LockInfo;
@@ -25,7 +24,7 @@ fn mode(strength: LockStrength) -> &'static str {
     }
 }
 
-/// That of an advisory lock.
+/// The mode of an advisory lock.
 fn advisory_mode(strength: LockStrength) -> &'static str {
     match strength {
         LockStrength::KeyShare | LockStrength::Share => "ShareLock",
@@ -82,7 +81,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A row that one session has and another one wants.
+    /// A row lock with one holder and one waiter.
     pub(in crate::pg_catalog) fn two_on_one_row() -> Vec<LockInfo> {
         let lock = |session: i32| LockInfo {
             key: vec![1].into(),

@@ -1,13 +1,12 @@
-//! pg_catalog and information_schema: tables computed from the catalog snapshot of the
-//! transaction, joined and filtered like any other. So is pontoon_internal, from what the
-//! coordinator of the cluster knows ([`cluster`]).
+//! pg_catalog and information_schema: virtual tables computed from the transaction's catalog snapshot, joined
+//! and filtered like any other. pontoon_internal is computed from the coordinator's view ([`cluster`]).
 //!
-//! `columns.tsv` holds the columns of PostgreSQL 15's catalogs and views (generated from a server
-//! of that version); [`tables`] joins it with the functions that compute rows. A table without such
-//! a function is empty because Pontoon has nothing of that kind. [`describe`](describe::describe)
-//! answers the functions that print definitions (`pg_get_indexdef` and its family).
+//! `columns.tsv` holds the columns of PostgreSQL 15's catalogs and views (generated from a server of that
+//! version); [`tables`] joins it with the functions that compute rows. A table without such a function is
+//! empty because Pontoon has no objects of that kind. [`describe`](describe::describe) implements the
+//! functions that print definitions (`pg_get_indexdef` etc.).
 //!
-//! Nothing here knows which statement asks, and nothing here reads user data.
+//! This module is independent of the calling statement and reads no user data.
 
 mod activity;
 mod cluster;

@@ -150,15 +150,15 @@ pub(super) fn pg_tablespace(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     ])
 }
 
-/// Access rights as the text forms of aclitems.
+/// Privileges as an array of aclitem texts.
 fn acl(items: &[&str]) -> Datum {
     array(Oid::ACLITEM, items.iter().map(|i| t(*i)).collect())
 }
 
-/// The rights on the schemas of the system.
+/// The privileges on system schemas.
 const SYSTEM_RIGHTS: &[&str] = &["postgres=UC/postgres", "=U/postgres"];
 
-/// pg_dump writes GRANT for rights that differ from these.
+/// pg_dump writes GRANT for privileges that differ from these.
 pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |(schema, source): (Oid, &str)| {
         vec![

@@ -1,15 +1,14 @@
-//! The text of an expression with the parentheses left out that PostgreSQL leaves out when it is
-//! asked for pretty printing (`\d` in psql asks for it).
+//! Pretty-prints an expression by removing the parentheses that PostgreSQL omits in pretty mode (used by
+//! psql's `\d`).
 //!
-//! Works on the canonical text, in which every operator stands in parentheses: each pair around an
-//! operator is kept or dropped by what is in it and what it stands in, after `isSimpleNode` in
-//! PostgreSQL's `ruleutils.c`.
+//! Works on the canonical text, in which every operator is parenthesized: each pair is kept or dropped
+//! depending on its content and context, following `isSimpleNode` in PostgreSQL's `ruleutils.c`.
 
 /// A piece of canonical text.
 #[derive(Debug)]
 enum Token<'a> {
     Word(&'a str),
-    /// Digits, strings, quoted identifiers, commas, colons: whatever matters to nobody here.
+    /// Tokens that do not affect precedence: digits, strings, quoted identifiers, commas, colons.
     Other(&'a str),
     Operator(&'a str),
     Space,
@@ -19,7 +18,7 @@ enum Token<'a> {
     },
 }
 
-/// What stands in a pair of parentheses.
+/// The kind of expression inside a pair of parentheses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     And,
@@ -27,7 +26,7 @@ enum Kind {
     Not,
     /// `IS NULL`, `IS DISTINCT FROM` ...
     Test,
-    /// An operator with two operands: its first letter if it is arithmetic of one letter.
+    /// A binary operator, with its character if it is a single-character arithmetic one.
     Binary(Option<char>),
     /// An operator with one operand.
     Unary,
@@ -37,14 +36,14 @@ enum Kind {
     Plain,
 }
 
-/// What a pair of parentheses stands in.
+/// The context of a pair of parentheses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Place {
-    /// Nothing that binds: the whole expression, arguments, elements, parts of CASE.
+    /// Not an operand: the whole expression, arguments, elements, parts of CASE.
     Free,
     /// Before `::`.
     Cast,
-    /// Beside an operator; on its left, if it has two operands and this is the first.
+    /// An operand; `left` if it is the first of a binary operator.
     Operand { of: Kind, left: bool },
 }
 
@@ -102,7 +101,7 @@ fn run(text: &str, belongs: impl Fn(char) -> bool) -> usize {
     text.find(|c| !belongs(c)).unwrap_or(text.len())
 }
 
-/// The length of a quoted text; a doubled quote is two texts side by side.
+/// The length of a quoted token; a doubled quote counts as two adjacent tokens.
 fn quoted(text: &str, quote: char) -> usize {
     let inside = text.get(1..).unwrap_or_default();
     inside.find(quote).map_or(text.len(), |at| at + 2)
@@ -177,8 +176,8 @@ fn is_simple(kind: Kind, place: Place) -> bool {
     }
 }
 
-/// Whether an operation is cast to text here: by its output function, which makes PostgreSQL take
-/// the cast for no simpler than the operation.
+/// Whether an operation is cast to text. That is an I/O cast, which PostgreSQL treats as simple only if its
+/// operand is.
 fn casts_to_text(rest: &[Token<'_>], kind: Kind) -> bool {
     matches!(kind, Kind::Binary(_) | Kind::Unary)
         && matches!(
@@ -211,10 +210,10 @@ fn cast_length(tokens: &[Token<'_>]) -> usize {
     length
 }
 
-/// How the names of types go on that have more words than one.
+/// Continuations of multi-word type names.
 const TYPE_WORDS: &[&str] = &["varying", "precision", "with", "without", "time", "zone"];
 
-/// Whether parentheses behind this token are no more than that: not those of a call, a type, ANY.
+/// Whether parentheses after this token only group, as opposed to those of a call, a type or ANY.
 fn groups_after(before: Option<&Token<'_>>) -> bool {
     match before {
         None | Some(Token::Operator(_)) => true,
@@ -231,7 +230,7 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
     let whole = kind(tokens);
     let is_operation = whole != Kind::Plain && !matches!(tokens, [Token::Group { .. }]);
     let mut seen_operator = false;
-    // Where a cast ends that has to stand in parentheses.
+    // The end of a cast that needs parentheses.
     let mut cast_end = None;
     for (at, token) in tokens.iter().enumerate() {
         if cast_end == Some(at) {

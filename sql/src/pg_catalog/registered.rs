@@ -46,7 +46,7 @@ static IO: LazyLock<HashMap<u32, TypeIo>> = LazyLock::new(|| {
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// What pg_type says of a type.
+/// The pg_type entry of a type.
 pub(super) fn type_facts(ty: Oid) -> Option<&'static TypeInfo> {
     registry().type_info(ty)
 }

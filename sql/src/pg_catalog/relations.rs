@@ -24,14 +24,14 @@ pub(super) const PG_REWRITE: u32 = 2618;
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// A number for an object that has none of its own (a default, a rule): the same as long as the
-/// table lives, and none of a table's.
+/// A synthetic OID for an object without a stored one (a default, a rule): stable for the table's lifetime
+/// and distinct from table OIDs.
 pub(super) fn derived_oid(table: Oid, n: i16) -> Oid {
     let n = u32::from(n.unsigned_abs()) & 0x3ff;
     Oid(0x8000_0000 | (table.0 << 10) & 0x7fff_fc00 | n)
 }
 
-/// Number of the schema of a computed table.
+/// The schema OID of a virtual table.
 pub(super) fn virtual_schema(snapshot: &CatalogSnapshot, table: &VirtualTable) -> Oid {
     snapshot
         .schema_named(table.schema)
@@ -42,7 +42,7 @@ pub(super) fn virtual_schema(snapshot: &CatalogSnapshot, table: &VirtualTable) -
         })
 }
 
-/// What differs between the rows of pg_class.
+/// The non-constant fields of a pg_class row.
 struct Class<'a> {
     oid: Oid,
     name: &'a str,
@@ -72,7 +72,7 @@ fn class_row(c: &Class<'_>) -> Row {
         n(c.access_method),
         if stored { o(c.oid) } else { NONE },
         NONE,
-        // As of an index just made; of a table they are not known.
+        // relpages and reltuples: those of a new index, or unknown for a table.
         i4(i32::from(c.kind == "i")),
         Datum::Float4(if c.kind == "i" { 0.0 } else { -1.0 }),
         i4(0),
@@ -183,7 +183,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-/// What differs between the rows of pg_attribute.
+/// The non-constant fields of a pg_attribute row.
 struct Attribute<'a> {
     relation: Oid,
     name: &'a str,
@@ -564,7 +564,7 @@ pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     s.sequences.values().map(|q| row(q)).collect()
 }
 
-/// Nothing is counted yet: NULL, not zero.
+/// The counters are not tracked, so they are NULL rather than zero.
 pub(super) fn pg_stat_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |x: &TableDesc| {
         let mut row = vec![o(x.oid), t(x.schema_name.as_str()), t(x.name.as_str())];

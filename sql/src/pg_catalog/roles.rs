@@ -6,7 +6,7 @@ use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
-/// Number and name.
+/// OID and name.
 const ROLES: &[(u32, &str)] = &[
     (10, "postgres"),
     (6171, "pg_database_owner"),
@@ -34,7 +34,7 @@ pub(super) fn role_name(oid: Oid) -> String {
     )
 }
 
-/// Number of a role.
+/// The OID of a role.
 pub(super) fn role_oid(name: &str) -> Option<Oid> {
     ROLES
         .iter()

@@ -58,7 +58,7 @@ pub(super) fn number(value: u64) -> Datum {
     i8(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-/// A number of things as int2.
+/// A count as int2.
 pub(super) fn count2(value: usize) -> Datum {
     Datum::Int2(i16::try_from(value).unwrap_or(i16::MAX))
 }

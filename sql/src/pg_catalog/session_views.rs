@@ -86,7 +86,7 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
     Some((number.checked_mul(factor)? / scale(v.unit)?).to_string())
 }
 
-/// Nothing is counted yet: NULL, not zero.
+/// The counters are not tracked, so they are NULL rather than zero.
 pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.databases.0.values().map(|database| {
         let mut row = vec![o(database.oid), t(database.name.as_str())];

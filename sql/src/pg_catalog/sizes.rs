@@ -1,7 +1,7 @@
-//! `pg_relation_size` and its family, and `pontoon_internal.sizes`.
+//! `pg_relation_size`, related functions, and `pontoon_internal.sizes`.
 //!
-//! A size is that of one replica and includes history, as PostgreSQL's includes dead rows. The rows of a
-//! table lie in its primary key, which therefore has no size of its own.
+//! A size is that of one replica and includes old versions, as PostgreSQL's includes dead rows. A table's
+//! rows are stored in its primary key index, which therefore has no separate size.
 
 use pontoon_kv::StoredBytes;
 
@@ -33,7 +33,7 @@ fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredByt
     cx.stored_bytes(Stored::Index { storage, id })
 }
 
-/// What a size function counts of a table.
+/// The parts of a table that a size function counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counted {
     Own,
@@ -86,7 +86,7 @@ pub(super) fn relation_size(
     sizes.sum::<Result<u64, SqlError>>().map(number)
 }
 
-/// Of a database by its name or its number.
+/// The size of a database, by name or OID.
 pub(super) fn database_size(
     catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,
@@ -100,7 +100,7 @@ pub(super) fn database_size(
     Ok(number(cx.stored_bytes(Stored::Database(oid))?.total()))
 }
 
-/// Of a tablespace by its name or its number.
+/// The size of a tablespace, by name or OID.
 pub(super) fn tablespace_size(
     cx: &dyn EvalContext,
     (name, oid): (Option<&str>, Oid),
@@ -116,7 +116,7 @@ pub(super) fn tablespace_size(
     }
 }
 
-/// A row for each table and index of the database, and one for all that was dropped.
+/// A row for each table and index of the database, and one for all dropped objects.
 pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let row = |kind: &str, table: Option<&TableDesc>, index: Option<&str>, bytes: StoredBytes| {
         vec![

@@ -1,4 +1,4 @@
-//! pg_stat_statements, with the columns of that extension's version 1.10. What is not counted is NULL.
+//! pg_stat_statements, with the columns of that extension's version 1.10. Untracked counters are NULL.
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;

@@ -1,4 +1,4 @@
-//! All computed tables: columns from `columns.tsv`, rows from the functions of this module.
+//! All virtual tables: columns from `columns.tsv`, rows from the functions of this module.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ use crate::types::registry::EvalContext;
 /// `name:type` of each column.
 const COLUMNS: &str = include_str!("columns.tsv");
 
-/// Every computed table.
+/// Every virtual table.
 pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
     let lists = [
         COLUMNS,
@@ -33,7 +33,7 @@ pub static TABLES: LazyLock<Vec<VirtualTable>> = LazyLock::new(|| {
 static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static VirtualTable>> =
     LazyLock::new(|| TABLES.iter().map(|t| ((t.schema, t.name), t)).collect());
 
-/// The computed table of that name.
+/// Looks up a virtual table by schema and name.
 pub fn find(schema: &str, name: &str) -> Option<&'static VirtualTable> {
     BY_NAME.get(&(schema, name)).copied()
 }
@@ -70,7 +70,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
     })
 }
 
-/// Types that Pontoon has not are shown as text; their columns are always NULL or empty.
+/// Unsupported types map to text; their columns are always NULL or empty.
 fn column_type(name: &str) -> Oid {
     match name {
         "bool" => Oid::BOOL,

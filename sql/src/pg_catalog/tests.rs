@@ -1,5 +1,4 @@
-//! Every computed table on a small catalog: rows fit their columns, definitions read as
-//! PostgreSQL's.
+//! Tests every virtual table on a small catalog: rows match their columns, definitions match PostgreSQL's.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use crate::catalog::virtual_tables::{Rows, VirtualTable};
 use crate::types::testing::Fixed;
 use crate::types::{Datum, Oid, PgType};
 
-/// Knows one variable.
+/// An evaluation context with one setting.
 const CONTEXT: Fixed = Fixed {
     setting: Some(("statement_timeout", "2min")),
     ..Fixed::UTC
@@ -155,7 +154,7 @@ fn sample() -> CatalogSnapshot {
     s
 }
 
-/// Whether a value may stand in a column of that type.
+/// Whether a value is valid for a column of that type.
 fn fits(value: &Datum, ty: Oid) -> bool {
     match value {
         Datum::Null => true,
