@@ -1,6 +1,6 @@
-//! What the functions of advisory locks ask of their session.
+//! Requests from the advisory lock functions to their session.
 
-/// The name of an advisory lock, in the numbers by which pg_locks shows it.
+/// The key of an advisory lock, as pg_locks shows it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AdvisoryLock {
     /// `classid`: the first of two numbers, or the upper half of one.
@@ -11,27 +11,27 @@ pub struct AdvisoryLock {
     pub numbers: u8,
 }
 
-/// What is asked.
+/// An advisory lock request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AdvisoryCall {
-    /// To take a lock.
+    /// Acquires a lock.
     Take {
-        /// Which.
+        /// The lock.
         lock: AdvisoryLock,
-        /// Together with others who want it so.
+        /// Shared rather than exclusive.
         shared: bool,
         /// Until the end of the transaction, not of the session.
         in_transaction: bool,
-        /// If somebody has it, until he gives it back.
+        /// Waits for a conflicting holder to release the lock.
         waits: bool,
     },
-    /// To give one back that was taken for the session.
+    /// Releases a session-level lock.
     GiveBack {
-        /// Which.
+        /// The lock.
         lock: AdvisoryLock,
-        /// As it was taken.
+        /// The mode in which it was acquired.
         shared: bool,
     },
-    /// To give back all that were taken for the session.
+    /// Releases all session-level locks.
     GiveBackAll,
 }

@@ -9,11 +9,11 @@ use crate::room;
 
 /// Bytes of the elements of an array, or of the fields of a row value.
 const ITEMS_BYTES_MAX: usize = 1 << 30;
-/// Elements of an array that a function fills, at most.
+/// Maximum number of elements in an array that a function fills.
 pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64;
 
-/// Checks the size of the items of a new array or row value. Items may share one long value in memory,
-/// which has a copy for each of them when the whole is stored, compared or sent.
+/// Checks the total size of the items of a new array or record. Items may share one large value in memory,
+/// which is copied per item when the whole is stored, compared or sent.
 ///
 /// # Errors
 /// `54000` beyond PostgreSQL's limit; those of [`room::made`].
@@ -123,13 +123,13 @@ impl ArrayValue {
         Self::stacked(element, &values)
     }
 
-    /// The type of its elements as a value of type `ty`. A function that makes an array of NULLs
-    /// alone cannot know it from them.
+    /// The element type, given the array type `ty`. A function that builds an all-NULL array cannot infer it
+    /// from the elements.
     pub(super) fn element_in(&self, ty: Oid) -> Oid {
         registry().element_of(ty).unwrap_or(self.element)
     }
 
-    /// The bytes that stand for it in Arrow columns and in rows.
+    /// Encodes the array for Arrow columns and stored rows.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(16 + self.items.len() * 8);
         write_array(self, &mut out);
@@ -210,7 +210,7 @@ fn write_slice(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends a value of any type in a form that names its own kind.
+/// Appends a value of any type in a self-describing encoding.
 pub fn write_datum(value: &Datum, out: &mut Vec<u8>) {
     let mut fixed = |tag: u8, bytes: &[u8]| {
         out.push(tag);
@@ -279,7 +279,7 @@ fn read_fields(from: &mut &[u8], depth: usize) -> Option<Datum> {
     Some(Datum::record(fields))
 }
 
-/// Reads [`write_datum`]; `None` if these are not its bytes.
+/// Decodes the output of [`write_datum`]; `None` if it is malformed.
 pub fn read_datum(from: &mut &[u8], depth: usize) -> Option<Datum> {
     if depth > DEPTH_MAX {
         return None;

@@ -31,7 +31,7 @@ struct Parser<'a> {
     steps: Steps,
     growth: Growth,
     lengths: Vec<Option<i32>>,
-    /// Depth at which elements lie.
+    /// Nesting depth of the elements.
     leaf: Option<usize>,
 }
 
@@ -333,7 +333,7 @@ fn write_level(
     out.push('}');
 }
 
-/// Puts what was written since `start` into quotes where the array syntax needs them.
+/// Quotes the output from `start` on, if the array syntax requires it.
 fn quote_from(start: usize, out: &mut String) {
     let text = out.get(start..).unwrap_or("");
     let needs = text.is_empty()

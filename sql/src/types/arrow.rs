@@ -1,4 +1,4 @@
-//! Between values and Arrow columns, in the forms that [`super::datum`] lists.
+//! Converts between datums and Arrow columns, in the representations that [`super::datum`] lists.
 
 use std::sync::Arc;
 
@@ -56,8 +56,8 @@ pub fn arrow_type(ty: Oid) -> DataType {
     }
 }
 
-/// The value at a row. A column of another Arrow type than [`arrow_type`] gives what it can (wider
-/// integers narrow, string views read), else NULL.
+/// The value at a row. An Arrow type other than [`arrow_type`] is converted where possible (wider integers,
+/// string views); otherwise the result is NULL.
 pub fn datum_at(column: &dyn Array, row: usize, ty: Oid) -> Datum {
     if row >= column.len() || column.is_null(row) {
         return Datum::Null;
@@ -113,7 +113,7 @@ pub fn datum_at(column: &dyn Array, row: usize, ty: Oid) -> Datum {
     }
 }
 
-/// Where the values of a column begin and end, if their length varies.
+/// The offsets of a variable-length column.
 pub fn value_offsets(column: &ArrayRef) -> Option<&OffsetBuffer<i32>> {
     match column.data_type() {
         DataType::Utf8 => Some(column.as_string().offsets()),

@@ -1,10 +1,10 @@
-//! [`Backend`]: a client's session as `pg_stat_activity` shows it, and what can be done to one.
+//! [`Backend`]: a client session as `pg_stat_activity` shows it, and the signals it can receive.
 
 use serde::{Deserialize, Serialize};
 
 use super::oid::Oid;
 
-/// What a session does.
+/// The state of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum BackendState {
     /// It waits for its client, outside of a transaction.
@@ -23,7 +23,7 @@ pub enum BackendState {
 /// A session. Times are microseconds since 1970, by the clock of its node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Backend {
-    /// Its number, which no other session of the cluster has.
+    /// Its process id, unique in the cluster.
     pub pid: i32,
     /// Its database.
     pub database: Oid,
@@ -35,18 +35,18 @@ pub struct Backend {
     pub client: (String, u16),
     /// When it began.
     pub started: i64,
-    /// What it does.
+    /// Its current activity.
     pub activity: Activity,
 }
 
-/// What changes about a session from statement to statement.
+/// The per-statement state of a session.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Activity {
-    /// What it does.
+    /// Its state.
     pub state: BackendState,
     /// Since when it is active or idle.
     pub state_changed: i64,
-    /// The beginning of the text that runs, or that ran last.
+    /// A prefix of the current or most recent query.
     pub query: String,
     /// When that began.
     pub query_started: Option<i64>,
@@ -54,10 +54,10 @@ pub struct Activity {
     pub transaction_started: Option<i64>,
 }
 
-/// What one session does to another.
+/// A signal from one session to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Signal {
-    /// Ends its statement.
+    /// Cancels the current statement.
     Cancel,
     /// Ends the session.
     Terminate,

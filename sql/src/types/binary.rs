@@ -46,7 +46,7 @@ fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     Ok(text)
 }
 
-/// `22021`: bytes that are no text.
+/// `22021`: invalid UTF-8.
 pub fn invalid_utf8(bytes: &[u8], at: usize) -> SqlError {
     let shown: Vec<String> = bytes
         .get(at..)

@@ -1,7 +1,6 @@
-//! What the bodies of functions need: typed access to arguments, and the tables that name them.
+//! Support for function implementations: typed argument access and registration tables.
 //!
-//! The registry checks types before a body is called, so a value of another type is an internal
-//! error.
+//! The registry checks types before a body is called, so a value of another type is an internal error.
 
 use std::sync::Arc;
 
@@ -39,7 +38,7 @@ pub(super) trait Args {
     fn text(&self, i: usize) -> Result<&str, SqlError>;
     /// Bytes.
     fn bytes(&self, i: usize) -> Result<&[u8], SqlError>;
-    /// A truth value.
+    /// A boolean.
     fn bool(&self, i: usize) -> Result<bool, SqlError>;
     /// An array.
     fn array(&self, i: usize) -> Result<&Arc<ArrayValue>, SqlError>;

@@ -7,8 +7,8 @@ use crate::error::SqlError;
 use crate::interrupt::caught;
 use crate::room::{self, Room};
 
-/// Calls a scalar function on values. A call that takes long ends with its statement, and what it makes
-/// has room.
+/// Calls a scalar function on values. A long call is cancelled with its statement, and memory is reserved for
+/// the result.
 ///
 /// # Errors
 /// Those of the function, of [`caught`] and of [`room::take`].
@@ -38,7 +38,7 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     Ok(value)
 }
 
-/// Room for a result that may be as long as the arguments: it is put together, and copied into a value.
+/// Reserves memory for a result as large as the arguments, which is built and then copied into a datum.
 fn room_for_result(function: &Function, args: &[Datum]) -> Result<Option<Room>, SqlError> {
     let result = registry().type_info(function.result);
     if result.is_some_and(|ty| ty.len > 0) {
@@ -48,7 +48,7 @@ fn room_for_result(function: &Function, args: &[Datum]) -> Result<Option<Room>, 
     room::take(bytes.saturating_mul(2)).map(Some)
 }
 
-/// Bytes or elements from which on a value is worth a look whether the statement must end.
+/// Size in bytes or elements above which a value warrants a cancellation check.
 const LARGE: usize = 1 << 16;
 
 /// Whether a function may take long for this value.

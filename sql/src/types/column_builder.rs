@@ -1,7 +1,7 @@
-//! [`ColumnBuilder`]: builds an Arrow column of values of variable length within the node's memory.
+//! [`ColumnBuilder`]: builds a variable-length Arrow column within the node's memory limit.
 //!
-//! Arrow's builders allocate whatever is appended and panic beyond 2 GiB. Every column whose values input
-//! can make long is built here.
+//! Arrow's builders allocate without limit and panic beyond 2 GiB. Every column whose value sizes depend on
+//! user input is built here.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::room::{self, Room};
 
 /// Bytes of a column: Arrow addresses them with 31 bits.
 const COLUMN_BYTES_MAX: usize = i32::MAX as usize;
-/// Shorter columns do not count towards the bytes that a statement has made.
+/// Smaller columns do not count towards a statement's allocated bytes.
 const COUNTED_BYTES_MIN: usize = 1 << 20;
 
 /// Builds a column of texts.
@@ -21,14 +21,14 @@ pub(crate) type TextBuilder = ColumnBuilder<Utf8Type>;
 /// Builds a column of byte strings.
 pub(crate) type BytesBuilder = ColumnBuilder<BinaryType>;
 
-/// A column that asks for room before its buffer doubles.
+/// A column builder that reserves memory before its buffer doubles.
 pub(crate) struct ColumnBuilder<T: ByteArrayType> {
     values: GenericByteBuilder<T>,
     room: Option<Room>,
 }
 
 impl<T: ByteArrayType> ColumnBuilder<T> {
-    /// An empty column for about so many rows.
+    /// An empty column with capacity for about `rows` rows.
     pub(crate) fn new(rows: usize) -> Self {
         Self {
             values: GenericByteBuilder::with_capacity(rows, rows * 16),
@@ -59,7 +59,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
         if bytes > COLUMN_BYTES_MAX {
             return Err(column_too_large(bytes));
         }
-        // The memory of the process includes the last grant by now.
+        // The process's memory usage already includes the previous reservation.
         self.room = None;
         self.room = Some(room::take(bytes)?);
         Ok(())

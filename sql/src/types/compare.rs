@@ -54,7 +54,7 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// Whether nothing that is printed or computed could tell two values apart.
+/// Whether two values are indistinguishable in any output or computation.
 pub(crate) fn are_identical(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Null, Datum::Null) => true,
@@ -84,7 +84,7 @@ pub(crate) fn are_identical(a: &Datum, b: &Datum) -> bool {
         }
         (Datum::Uuid(x), Datum::Uuid(y)) => x == y,
         (Datum::Bytea(x), Datum::Bytea(y)) => x == y,
-        // What is left prints all that it is.
+        // The `Debug` output of the remaining variants is lossless.
         _ => {
             std::mem::discriminant(a) == std::mem::discriminant(b)
                 && format!("{a:?}") == format!("{b:?}")

@@ -1,6 +1,6 @@
 //! One value of any type.
 //!
-//! How values lie in Arrow columns (the executors and the kernels agree on this):
+//! The Arrow representation of each type, shared by the executors and the kernels:
 //!
 //! | type | Arrow | remark |
 //! |---|---|---|
@@ -80,10 +80,10 @@ impl Interval {
     }
 }
 
-/// One value. Cheap to clone. The order of the variants is an encoding between nodes.
+/// One value. Cheap to clone. The order of the variants is part of the wire format between nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum Datum {
-    /// No value.
+    /// SQL NULL.
     #[default]
     Null,
     /// bool
@@ -144,7 +144,7 @@ impl Datum {
         Self::Record(Arc::new(fields.into()))
     }
 
-    /// About how much memory it takes, in bytes.
+    /// Approximate memory usage in bytes.
     pub fn memory(&self) -> usize {
         size_of::<Self>()
             + match self {
@@ -172,7 +172,7 @@ impl Datum {
         }
     }
 
-    /// Whether there is no value.
+    /// Whether it is NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }

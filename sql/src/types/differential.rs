@@ -1,4 +1,4 @@
-//! Results of PostgreSQL 15 against ours: `testdata/*.tsv`, see the head of each file.
+//! Differential tests against results of PostgreSQL 15 in `testdata/*.tsv`; see each file's header.
 
 use super::arrow::{build_array, datum_at};
 use super::datetime::Zone;

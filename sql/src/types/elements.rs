@@ -1,5 +1,4 @@
-//! Finds values among the elements of an array that is the same for many rows, as in
-//! `id IN (1, 2, ...)` and `id = ANY ($1)`.
+//! Hash lookup in an array that is constant across many rows, as in `id IN (1, 2, ...)` and `id = ANY ($1)`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,10 +12,10 @@ use super::sort_key;
 use crate::error::SqlError;
 use crate::interrupt::Steps;
 
-/// So few elements are compared one by one.
+/// Arrays up to this length are searched linearly.
 const FEW: usize = 8;
 
-/// Elements that were looked for, kept beside the expression that names the array. A copy begins anew.
+/// Caches the element set of an array expression. A clone starts empty.
 #[derive(Debug, Default)]
 pub struct Elements(Mutex<Option<Arc<Known>>>);
 
@@ -29,7 +28,7 @@ impl Clone for Elements {
 /// The elements of one array, as sort keys.
 #[derive(Debug)]
 pub struct Known {
-    /// The array, unless the expression can have no other.
+    /// The source array; `None` if the expression is constant.
     array: Option<Arc<ArrayValue>>,
     ty: Oid,
     keys: HashSet<Vec<u8>>,
@@ -37,10 +36,10 @@ pub struct Known {
 }
 
 impl Elements {
-    /// The elements of an expression that is made of constants; `items` gives them, or `None`.
+    /// The element set of a constant array expression. `items` returns the constants, or `None`.
     ///
     /// # Errors
-    /// The statement must end.
+    /// The statement is interrupted.
     pub fn of_constants<'a>(
         &self,
         ty: Oid,
@@ -55,10 +54,10 @@ impl Elements {
         Ok(kept.clone())
     }
 
-    /// The elements of an array that may be another one in the next execution.
+    /// The element set of an array that may differ between executions.
     ///
     /// # Errors
-    /// The statement must end.
+    /// The statement is interrupted.
     pub fn of_array(
         &self,
         ty: Oid,
@@ -68,7 +67,7 @@ impl Elements {
             return Ok(None);
         }
         let mut kept = self.0.lock();
-        // What is kept holds its array, so no other one can be taken for it.
+        // The cache keeps its array alive, so the address cannot be reused.
         let is_same = |known: &Arc<Known>| {
             let held = known.array.as_ref();
             held.is_some_and(|held| Arc::ptr_eq(held, array))
@@ -81,13 +80,13 @@ impl Elements {
     }
 }
 
-/// Whether keys say which values of one type equal which of another.
+/// Whether key equality matches value equality between these types.
 pub fn are_alike(a: Oid, b: Oid) -> bool {
     let is_integer = |ty| matches!(ty, Oid::INT2 | Oid::INT4 | Oid::INT8);
     a == b || is_integer(a) && is_integer(b)
 }
 
-/// Whether it is worth to keep so many elements as keys.
+/// Whether this many elements justify a hash set.
 pub fn are_many(elements: usize) -> bool {
     elements > FEW
 }
@@ -127,7 +126,7 @@ impl Known {
         key
     }
 
-    /// Whether a value is among them; `None`: that is not known, for one of them is NULL.
+    /// Whether the set contains the value; `None` (unknown) if it does not and an element is NULL.
     pub fn has(&self, value: &Datum) -> Option<bool> {
         match self.keys.contains(&self.key(value)) {
             false if self.has_null => None,

@@ -26,7 +26,7 @@ pub fn float_overflow() -> SqlError {
     )
 }
 
-/// `22003`: floats other than zero gave zero.
+/// `22003`: non-zero operands underflowed to zero.
 pub fn float_underflow() -> SqlError {
     SqlError::new(
         SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -39,7 +39,7 @@ pub fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// `22P02`: text that is no value of a type.
+/// `22P02`: invalid input syntax for a type.
 pub fn invalid_input(ty: &str, text: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_TEXT_REPRESENTATION,
@@ -47,7 +47,7 @@ pub fn invalid_input(ty: &str, text: &str) -> SqlError {
     )
 }
 
-/// `22007`: text that is no date or time.
+/// `22007`: invalid date or time syntax.
 pub fn invalid_datetime(ty: &str, text: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_DATETIME_FORMAT,
@@ -71,7 +71,7 @@ pub fn datetime_out_of_range(what: &'static str) -> SqlError {
     )
 }
 
-/// `22023`: a parameter has a value that it may not have.
+/// `22023`: invalid parameter value.
 pub fn invalid_parameter(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message.into())
 }

@@ -4,7 +4,7 @@ use super::oid::{Oid, PgType};
 use super::registry::registry;
 use super::typmod::{INTERVAL_FULL_PRECISION, interval_fields};
 
-/// What `format_type(oid, typmod)` gives.
+/// Implements `format_type(oid, typmod)`.
 pub fn format_type(ty: PgType) -> String {
     let Some(info) = registry().type_info(ty.oid) else {
         return if ty.oid == Oid::INVALID {
@@ -48,7 +48,7 @@ pub fn format_type(ty: PgType) -> String {
     }
 }
 
-/// What `format_type(oid, NULL)` gives.
+/// Implements `format_type(oid, NULL)`.
 pub(crate) fn bare(oid: Oid) -> String {
     match registry().type_info(oid) {
         Some(info) => info.sql_name.to_owned(),

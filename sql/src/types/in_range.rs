@@ -1,8 +1,8 @@
-//! Frames of windows in RANGE mode: whether a value lies within an offset of another one.
+//! RANGE window frames: tests whether a value is within an offset of another.
 //!
-//! PostgreSQL has a support function `in_range` for each pair of types. They add or subtract like
-//! the operators, but for what would leave the type's limits, wrap around midnight or be NaN: there
-//! the answer follows the order of the values.
+//! PostgreSQL has an `in_range` support function for each pair of types. These add or subtract like the
+//! operators, except where the result would overflow, wrap around midnight or be NaN: then the sort order of
+//! the values decides.
 
 use std::cmp::Ordering;
 
@@ -14,12 +14,12 @@ use super::numeric::Numeric;
 use super::registry::EvalContext;
 use crate::error::{SqlError, SqlState};
 
-/// Which side of the moved value counts.
+/// The direction of the offset and of the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Edge {
     /// The offset is subtracted rather than added.
     pub(crate) subtract: bool,
-    /// What is less or equal lies within, rather than what is greater or equal.
+    /// Compares with `<=` rather than `>=`.
     pub(crate) less: bool,
 }
 
@@ -52,8 +52,8 @@ pub(crate) fn check_offset(offset: &Datum) -> Result<(), SqlError> {
     if valid { Ok(()) } else { Err(invalid_size()) }
 }
 
-/// Whether `value` lies on the asked side of `base` moved by `offset`, which [`check_offset`] has
-/// let pass. None of them is NULL.
+/// Compares `value` with `base` plus or minus `offset`, as `edge` specifies. No argument is NULL, and
+/// `offset` has passed [`check_offset`].
 pub(crate) fn in_range(
     value: &Datum,
     base: &Datum,
@@ -69,7 +69,7 @@ pub(crate) fn in_range(
             return numerics(v, b, o, edge);
         }
         (_, _, Datum::Interval(span)) => {
-            // times neither wrap around midnight nor know the days of the offset
+            // times do not wrap around midnight and ignore the days of the offset
             if matches!(base, Datum::Time(_) | Datum::TimeTz(..)) && span.micros < 0 {
                 return Err(invalid_size());
             }
@@ -126,8 +126,8 @@ fn float(value: &Datum) -> Result<f64, SqlError> {
     }
 }
 
-/// NaN is the greatest value whatever the offset; all values lie within an infinite offset of the
-/// infinity that it leads away from.
+/// NaN is the greatest value for any offset. If an infinite offset cancels an infinite base, every value is
+/// in range.
 fn floats(value: f64, base: f64, offset: f64, edge: Edge) -> Result<bool, SqlError> {
     if value.is_nan() || base.is_nan() {
         return Ok(edge.holds(super::compare::float(value, base)));
@@ -140,7 +140,7 @@ fn floats(value: f64, base: f64, offset: f64, edge: Edge) -> Result<bool, SqlErr
     Ok(sum.is_nan() || edge.holds(super::compare::float(value, sum)))
 }
 
-/// The same of numerics.
+/// Like `floats`, for numerics.
 fn numerics(
     value: &Numeric,
     base: &Numeric,

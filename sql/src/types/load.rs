@@ -1,4 +1,4 @@
-//! Joins PostgreSQL's catalog rows (`rows/*.tsv`) with the bodies that exist here.
+//! Builds the registry by joining PostgreSQL's catalog rows (`rows/*.tsv`) with the implemented functions.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use super::registry::{
 };
 use super::{aggregate, functions, json, text, vector};
 
-/// The types, functions, operators and casts, with look-up by name and number.
+/// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
     types: HashMap<Oid, &'static TypeInfo>,
     ordered_types: Vec<&'static TypeInfo>,
@@ -29,7 +29,7 @@ const FUNCTIONS: &str = include_str!("rows/proc.tsv");
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
 
-/// The one registry.
+/// The global registry.
 pub fn registry() -> &'static Registry {
     &REGISTRY
 }
@@ -65,7 +65,7 @@ impl Registry {
         let others = rows(include_str!("rows/other_proc.tsv")).map(|[name]| name);
         self.functions_named(name).is_empty() && described.chain(others).any(|known| known == name)
     }
-    /// The function of a number.
+    /// Looks up a function by OID.
     pub fn function(&self, oid: Oid) -> Option<&'static Function> {
         self.by_oid.get(&oid).copied()
     }
@@ -77,7 +77,7 @@ impl Registry {
     pub fn cast(&self, source: Oid, target: Oid) -> Option<&'static Cast> {
         self.casts_by_types.get(&(source, target)).copied()
     }
-    /// All types, by number.
+    /// All types, by OID.
     pub fn types(&self) -> impl Iterator<Item = &'static TypeInfo> + '_ {
         self.ordered_types.iter().copied()
     }
@@ -99,7 +99,7 @@ fn leak<T>(value: T) -> &'static T {
     Box::leak(Box::new(value))
 }
 
-/// Rows of a table of the source tree: the header and broken lines are left out.
+/// Parses an embedded TSV table, skipping the header and malformed lines.
 fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str; N]> {
     tsv.lines()
         .filter(|l| !l.starts_with('#'))
@@ -205,7 +205,7 @@ fn load() -> Registry {
     }
 }
 
-/// What a comparison operator means.
+/// Maps an operator name to its comparison.
 fn comparison(name: &str) -> Option<Comparison> {
     Some(match name {
         "=" => Comparison::Eq,
@@ -218,7 +218,7 @@ fn comparison(name: &str) -> Option<Comparison> {
     })
 }
 
-/// Functions of pg_proc that stand behind comparison operators; their bodies are all the same.
+/// The pg_proc functions that implement comparison operators; they share generic bodies.
 fn comparison_functions() -> HashMap<Oid, Comparison> {
     rows(include_str!("rows/operator.tsv"))
         .filter_map(|[_, name, _, _, function, _, _]| Some((number(function), comparison(name)?)))
@@ -311,8 +311,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
     out
 }
 
-/// Whether the native comparison of the two types' Arrow forms (brought to the wider one) or sort
-/// keys means the same.
+/// Whether comparing the two types' Arrow values (widened to one type) or sort keys matches the operator.
 fn native_pair(left: Oid, right: Oid) -> bool {
     let integer = |t: Oid| matches!(t, Oid::INT2 | Oid::INT4 | Oid::INT8);
     let float = |t: Oid| matches!(t, Oid::FLOAT4 | Oid::FLOAT8);

@@ -1,10 +1,10 @@
-//! PostgreSQL's types: values, names and numbers of types, and the one registry of operators,
-//! functions and casts from which both executors and the catalog views come.
+//! PostgreSQL's types: values, type names and OIDs, and the registry of operators, functions and casts that
+//! both executors and the catalog views use.
 //!
-//! A function exists once, on [`Datum`]s; on Arrow columns it is called row by row unless there is a
-//! hand-written kernel. Rows of pg_type, pg_proc, pg_operator and
-//! pg_cast are PostgreSQL's own (`rows/*.tsv`), joined with the bodies by PostgreSQL's name of the
-//! implementing routine (`prosrc`); a row without a body does not exist for us.
+//! A function is implemented once, on [`Datum`]s; on Arrow columns it is called row by row unless it has a
+//! vectorized kernel. Rows of pg_type, pg_proc, pg_operator and pg_cast are PostgreSQL's (`rows/*.tsv`),
+//! joined with the bodies by the name of the implementing routine (`prosrc`); a row without a body is
+//! omitted.
 
 pub mod advisory;
 pub mod aggregate;

@@ -1,8 +1,8 @@
-//! Numbers of types, as every PostgreSQL driver knows them.
+//! Type OIDs, identical to PostgreSQL's so that drivers recognize them.
 
 use serde::{Deserialize, Serialize};
 
-/// The number of a catalog object.
+/// The identifier of a catalog object.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -14,14 +14,14 @@ pub struct Oid(pub u32);
 pub struct PgType {
     /// Row of pg_type.
     pub oid: Oid,
-    /// PostgreSQL's encoding of the modifier (length + 4 and so on); -1 for none. Below that there is
-    /// none either, but blanks are known: [`OWN_BLANKS`], or the values come from a `char(n)` whose
-    /// modifier is the absolute one (see [`PgType::blanks`]).
+    /// PostgreSQL's encoding of the modifier (length + 4 and so on); -1 for none. Values below -1 also mean
+    /// none, but record the padding: [`OWN_BLANKS`], or the negated typmod of the source `char(n)` (see
+    /// [`PgType::blanks`]).
     pub typmod: i32,
 }
 
-/// The modifier of `bpchar` values that hold their blanks themselves, since they have different lengths.
-/// Such values are only shown: whatever compares or stores them leaves the blanks out.
+/// The typmod of `bpchar` values that include their trailing blanks, because their widths differ. The blanks
+/// are for output only: comparison and storage trim them.
 pub const OWN_BLANKS: i32 = -2;
 
 impl PgType {
@@ -34,14 +34,14 @@ impl PgType {
         Self { oid, typmod }
     }
 
-    /// How many letters a value of `char(n)`, or of an array of it, is filled up to with blanks. Values
-    /// have none; a result without a modifier, such as that of `min`, still shows those of its argument.
+    /// The width in characters to which a `char(n)` value or array element is padded. Datums are unpadded; a
+    /// result without a typmod, such as that of `min`, keeps the padding of its argument.
     pub fn blanks(self) -> Option<usize> {
         let width = usize::try_from(self.typmod.saturating_abs() - 4).ok()?;
         (matches!(self.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY) && width > 0).then_some(width)
     }
 
-    /// The type of a result without a modifier that is made of values of these types.
+    /// The type of a typmod-less result that is computed from values of these types.
     pub fn made_of(oid: Oid, values: impl IntoIterator<Item = Self>) -> Self {
         let mut widths = values.into_iter().filter_map(|ty| match ty.oid {
             Oid::BPCHAR | Oid::BPCHAR_ARRAY => Some(ty.blanks().map_or(0, |width| width as i32)),
@@ -56,7 +56,7 @@ impl PgType {
         }
     }
 
-    /// The common type of results that are values of these types as they are.
+    /// The common type of a result that passes values of these types through unchanged.
     pub fn mixed(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
         let made = Self::made_of(oid, values.clone());
@@ -67,7 +67,7 @@ impl PgType {
         }
     }
 
-    /// What operands become for a result of this type: they keep their modifiers, or get their blanks.
+    /// The type to coerce operands to for a result of this type: they keep their typmods, or are padded.
     pub fn of_operands(self) -> Self {
         match self.typmod {
             OWN_BLANKS => self,
@@ -75,7 +75,7 @@ impl PgType {
         }
     }
 
-    /// The type as clients and the catalog know it.
+    /// The type as reported to clients and stored in the catalog.
     pub fn declared(self) -> Self {
         Self::with_typmod(self.oid, self.typmod.max(-1))
     }

@@ -15,12 +15,12 @@ pub type RowNames = Arc<[Arc<str>]>;
 /// A field: its type and its value.
 pub type Field = (Oid, Datum);
 
-/// The type of the field that holds the names, where a row is written down.
+/// The type OID that marks the names field of a serialized record.
 const NAMES: Oid = Oid(u32::MAX);
 
-/// A row as a value; it reads as the slice of its fields.
+/// A row value; dereferences to the slice of its fields.
 ///
-/// Written down, a row with names has them as an array in a field before the others.
+/// When serialized, column names are stored as an array in an extra first field.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Field>", into = "Vec<Field>")]
 pub struct RecordValue {
@@ -43,7 +43,7 @@ impl RecordValue {
         known.map_or_else(|| format!("f{}", at + 1).into(), Arc::clone)
     }
 
-    /// The field that holds the names, where a row is written down.
+    /// The field that holds the column names in the serialized form.
     pub(super) fn names_field(&self) -> Option<Field> {
         let names = self.names.as_ref()?.iter();
         let items = names.map(|n| Datum::Text(Arc::clone(n))).collect();

@@ -1,5 +1,5 @@
-//! The one registry of types, operators, functions and casts: what the binder resolves names in,
-//! what both executors call, and what pg_type, pg_proc, pg_operator and pg_cast show.
+//! The registry of types, operators, functions and casts. The binder resolves names in it, both executors
+//! call its functions, and pg_type, pg_proc, pg_operator and pg_cast expose it.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub type Category = char;
 /// A row of pg_type.
 #[derive(Debug)]
 pub struct TypeInfo {
-    /// Its number.
+    /// Its OID.
     pub oid: Oid,
     /// Its name in pg_type ("int4").
     pub name: &'static str,
@@ -47,18 +47,18 @@ pub struct TypeInfo {
     pub align: char,
 }
 
-/// How often the same arguments give the same result.
+/// When the same arguments are guaranteed to give the same result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Volatility {
     /// Always.
     Immutable,
     /// Within one statement.
     Stable,
-    /// Never to be relied on.
+    /// Never.
     Volatile,
 }
 
-/// What a function may know of the session and the statement.
+/// The session and statement state available to functions.
 ///
 /// One trait object for each statement, shared by all threads that run it.
 pub trait EvalContext: Send + Sync {
@@ -72,7 +72,7 @@ pub trait EvalContext: Send + Sync {
     fn time_zone(&self) -> super::datetime::Zone;
     /// A session variable as text (`current_setting`), `None` if there is none of that name.
     fn setting(&self, name: &str) -> Option<String>;
-    /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0: without end.
+    /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0 means no timeout.
     fn lock_timeout_ms(&self) -> u64 {
         0
     }
@@ -84,21 +84,21 @@ pub trait EvalContext: Send + Sync {
     fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError>;
     /// The next value of a sequence.
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError>;
-    /// The last value that this session took of a sequence (`None`: of any).
+    /// The last value that this session obtained from a sequence (`None`: from any).
     fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError>;
     /// Sets a sequence.
     fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError>;
-    /// The last value of a sequence, and whether it was given out.
+    /// The `last_value` and `is_called` of a sequence.
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError>;
     /// Catalog look-ups (`regclass` input and output, `format_type`, `pg_get_indexdef` ...).
     fn catalog(&self) -> &dyn CatalogLookup;
-    /// The session's user, database, backend number.
+    /// The session's user.
     fn current_user(&self) -> &str;
     /// Name of the database.
     fn current_database(&self) -> &str;
-    /// Number of the backend.
+    /// The backend's process id.
     fn backend_pid(&self) -> i32;
-    /// The backends that keep another one waiting for a row lock.
+    /// The backends that block the given one on a row lock.
     fn blocking_pids(&self, _backend: i32) -> Result<Vec<i32>, SqlError> {
         Ok(Vec::new())
     }
@@ -114,11 +114,12 @@ pub trait EvalContext: Send + Sync {
     fn reset_statistics(&self, _of: StatementFilter) -> Result<(), SqlError> {
         Err(SqlError::unsupported("pg_stat_statements_reset here"))
     }
-    /// The room that something takes in one replica.
+    /// The storage size of an object in one replica.
     fn stored_bytes(&self, _of: Stored) -> Result<StoredBytes, SqlError> {
         Ok(StoredBytes::default())
     }
-    /// Signals a session and waits up to `patience` for its end; false if there is none, or it stays.
+    /// Signals a session and waits up to `patience` for it to end; false if it does not exist or the wait
+    /// times out.
     fn signal(
         &self,
         _backend: i32,
@@ -127,15 +128,15 @@ pub trait EvalContext: Send + Sync {
     ) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("a signal to a session here"))
     }
-    /// The name by which other transactions read what this one does.
+    /// Exports the snapshot and returns the id by which other transactions import it.
     fn export_snapshot(&self) -> Result<String, SqlError> {
         Err(SqlError::unsupported("pg_export_snapshot here"))
     }
-    /// Takes an advisory lock or gives it back; says whether that was done.
+    /// Acquires or releases an advisory lock; returns whether that succeeded.
     fn advisory(&self, _call: AdvisoryCall) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("an advisory lock here"))
     }
-    /// 64 bits from the generator that `setseed` restarts. They are no secret.
+    /// 64 bits from the generator that `setseed` reseeds. Not cryptographically secure.
     fn random_u64(&self) -> u64;
     /// Fails when the statement was cancelled or timed out; long loops call it.
     fn check_cancelled(&self) -> Result<(), SqlError>;
@@ -143,21 +144,20 @@ pub trait EvalContext: Send + Sync {
     fn sleep(&self, micros: i64) -> Result<(), SqlError>;
 }
 
-/// What functions ask of the catalog. Implemented by the session over its catalog snapshot.
+/// Catalog lookups for functions. Implemented by the session over its catalog snapshot.
 pub trait CatalogLookup: Send + Sync {
-    /// Number of the relation of that (possibly qualified, already folded) name.
+    /// OID of the relation of that (possibly qualified, already folded) name.
     fn relation_oid(&self, schema: Option<&str>, name: &str) -> Option<Oid>;
     /// Schema and name of a relation, and whether the search path makes it visible unqualified.
     fn relation_name(&self, oid: Oid) -> Option<(String, String, bool)>;
-    /// Number of a schema.
+    /// OID of a schema.
     fn schema_oid(&self, name: &str) -> Option<Oid>;
     /// Name of a schema.
     fn schema_name(&self, oid: Oid) -> Option<String>;
     /// The existing schemas of the search path, in order (`current_schemas`).
     fn search_path(&self, implicit: bool) -> Vec<String>;
-    /// Any other look-up by name of the SQL function that asks, e.g. `pg_get_indexdef`,
-    /// `pg_get_constraintdef`, `pg_get_expr`, `obj_description`, `pg_get_viewdef`: arguments in,
-    /// result out.
+    /// Evaluates any other catalog information function by its SQL name, e.g. `pg_get_indexdef`,
+    /// `pg_get_constraintdef`, `pg_get_expr`, `obj_description`, `pg_get_viewdef`.
     fn describe(&self, function: &str, args: &[Datum]) -> Result<Datum, SqlError>;
 }
 
@@ -172,13 +172,13 @@ pub type VectorFn = fn(&dyn EvalContext, &[ArrayRef], usize) -> Result<ArrayRef,
 
 /// A running aggregate.
 pub trait AggregateState: Send + Sync {
-    /// Takes one row's arguments (strict aggregates are not called with NULLs).
+    /// Accumulates one row's arguments (strict aggregates are not called with NULLs).
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError>;
-    /// Takes in what another instance has seen, as its [`Self::partial`] gives it.
+    /// Merges the [`Self::partial`] state of another instance.
     fn merge(&mut self, partial: &[Datum]) -> Result<(), SqlError>;
     /// The state as values of the types of [`AggregateImpl::partial`].
     fn partial(&self) -> Result<Vec<Datum>, SqlError>;
-    /// The result; what it shows of the values is as the session wants it.
+    /// The final result; any formatting of values follows the session's settings.
     fn finish(&self, cx: &dyn EvalContext) -> Result<Datum, SqlError>;
     /// Bytes held.
     fn bytes(&self) -> usize;
@@ -192,8 +192,8 @@ pub struct AggregateImpl {
     pub partial: &'static [Oid],
     /// Whether rows with a NULL argument are left out.
     pub strict: bool,
-    /// DataFusion's aggregate that gives exactly the same on the Arrow form, if there is one
-    /// ("count", "min", "max", "sum", "bool_and" ...): used instead, because it is faster.
+    /// The DataFusion aggregate with identical results on the Arrow form, if any ("count", "min", "max",
+    /// "sum", "bool_and" ...). It is preferred because it is faster.
     pub native: Option<&'static str>,
 }
 
@@ -205,38 +205,38 @@ pub type SetFn = fn(&dyn EvalContext, &[Datum]) -> Result<Vec<Vec<Datum>>, SqlEr
 pub enum SetBody {
     /// Computes the rows.
     Computed(SetFn),
-    /// The cluster is asked, by the executor: the answer may have to be waited for.
+    /// A cluster request. The executor sends it, because the response is asynchronous.
     Cluster(ClusterCall),
 }
 
-/// What the cluster is asked by a function.
+/// A function's request to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterCall {
-    /// What has changed of its metadata.
+    /// Changes to the cluster metadata.
     Watch,
-    /// The revision up to which everything has happened.
+    /// The metadata revision up to which all commits are visible.
     Revision,
-    /// How the rows of a table differ between two moments.
+    /// The differences in a table's rows between two timestamps.
     Diff,
 }
 
-/// What kind of function it is, with its body.
+/// The kind of a function, with its implementation.
 pub enum FunctionBody {
-    /// Value in, value out.
+    /// A scalar function.
     Scalar {
         /// On single values.
         eval: ScalarFn,
         /// On columns.
         vector: Option<VectorFn>,
     },
-    /// Many rows in, one value out.
+    /// An aggregate function.
     Aggregate(AggregateImpl),
     /// A window function that is not an aggregate; DataFusion's of that name gives the values.
     Window {
         /// DataFusion's name ("row_number", "rank", "lag" ...).
         native: &'static str,
     },
-    /// One row in, many out.
+    /// A set-returning function.
     Set {
         /// The body.
         body: SetBody,
@@ -248,7 +248,7 @@ pub enum FunctionBody {
 
 /// A row of pg_proc.
 pub struct Function {
-    /// Its number: PostgreSQL's own.
+    /// Its OID, as in PostgreSQL.
     pub oid: Oid,
     /// Its name, folded; that of a function of pontoon_internal begins with the schema and a dot.
     pub name: &'static str,
@@ -264,14 +264,13 @@ pub struct Function {
     pub strict: bool,
     /// See [`Volatility`].
     pub volatility: Volatility,
-    /// Whether a single call on short arguments may take long: it makes long values, or searches.
+    /// Whether a single call on short arguments may run long, by building large values or by searching.
     pub is_long: bool,
     /// Its body.
     pub body: FunctionBody,
 }
 
-/// Functions that take values of any type and show their text, and those for which the padding of
-/// `char(n)` counts.
+/// Functions that print arguments of any type as text, and those sensitive to `char(n)` padding.
 const SHOWS: &[&str] = &[
     "anytextcat",
     "bpchariclike",
@@ -303,8 +302,8 @@ const SHOWS: &[&str] = &[
 ];
 
 impl Function {
-    /// Whether an argument of that type must be cast to text before the call: the function shows its
-    /// text, which the value alone does not tell (names of objects, the padding of `char(n)`).
+    /// Whether an argument of this type must be cast to text before the call, because the function uses its
+    /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
         let untold = match ty.oid {
             Oid::BPCHAR => ty.blanks().is_some() || ty.typmod == OWN_BLANKS,
@@ -333,8 +332,7 @@ impl Function {
     }
 }
 
-/// Functions are told apart by their numbers: the compiler may give one function several addresses,
-/// and several functions one.
+/// Functions compare by OID: the compiler may duplicate or merge function addresses.
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
         self.oid == other.oid
@@ -352,7 +350,7 @@ impl std::fmt::Debug for Function {
 /// A row of pg_operator.
 #[derive(Debug)]
 pub struct Operator {
-    /// Its number: PostgreSQL's own.
+    /// Its OID, as in PostgreSQL.
     pub oid: Oid,
     /// Its name ("+").
     pub name: &'static str,
@@ -360,12 +358,11 @@ pub struct Operator {
     pub left: Oid,
     /// Right argument.
     pub right: Oid,
-    /// The function that does the work (also result type).
+    /// The implementing function, which also gives the result type.
     pub function: &'static Function,
-    /// Comparison meaning, for planning: what native comparison gives the same truth value on the
-    /// Arrow forms (or on the sort keys) of both sides.
+    /// For planning: the equivalent native comparison on the Arrow forms (or sort keys) of both sides.
     pub comparison: Option<Comparison>,
-    /// oprcom, oprnegate by name.
+    /// The name of the commutator (oprcom).
     pub commutator: Option<&'static str>,
     /// The operator that is true where this one is false.
     pub negator: Option<&'static str>,
@@ -388,14 +385,14 @@ pub enum Comparison {
     Ge,
 }
 
-/// When a cast is applied without being asked for.
+/// The contexts in which a cast may be applied.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CastContext {
     /// Anywhere.
     Implicit,
     /// When a value is stored in a column.
     Assignment,
-    /// Only when written.
+    /// Only in an explicit cast.
     Explicit,
 }
 
@@ -413,12 +410,12 @@ pub enum CastMethod {
 /// A row of pg_cast.
 #[derive(Debug)]
 pub struct Cast {
-    /// From.
+    /// Source type.
     pub source: Oid,
-    /// To.
+    /// Target type.
     pub target: Oid,
-    /// When.
+    /// castcontext.
     pub context: CastContext,
-    /// How.
+    /// castmethod.
     pub method: CastMethod,
 }

@@ -1,5 +1,5 @@
-//! Bytes whose order and equality are PostgreSQL's, for any type; they delimit themselves, so
-//! that several can follow each other in a key.
+//! Sort keys: an encoding of any type that preserves PostgreSQL's order and equality. Keys are
+//! self-delimiting, so they can be concatenated.
 //!
 //! Invariant: `append(a) < append(b)` exactly when `compare(a, b)` is less.
 

@@ -1,10 +1,10 @@
-//! [`StatementStatistics`]: a row of `pg_stat_statements`, as nodes send and add them.
+//! [`StatementStatistics`]: a row of `pg_stat_statements`, exchanged between nodes and summed.
 
 use serde::{Deserialize, Serialize};
 
 use super::oid::Oid;
 
-/// What all successful runs of one statement have taken.
+/// Totals over all successful executions of one statement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct StatementStatistics {
     /// Its database.
@@ -35,7 +35,7 @@ pub struct Durations {
 }
 
 impl Durations {
-    /// Of a single one.
+    /// The summary of a single duration.
     pub fn of(ms: f64) -> Self {
         Self {
             calls: 1,
@@ -46,7 +46,7 @@ impl Durations {
         }
     }
 
-    /// Adds others.
+    /// Merges another summary.
     pub fn add(&mut self, other: Self) {
         self.calls += other.calls;
         self.total_ms += other.total_ms;
@@ -60,14 +60,14 @@ impl Durations {
         self.total_ms / self.calls as f64
     }
 
-    /// Their standard deviation, as of a population.
+    /// Their population standard deviation.
     pub fn deviation_ms(&self) -> f64 {
         let variance = self.squares / self.calls as f64 - self.mean_ms().powi(2);
         variance.max(0.0).sqrt()
     }
 }
 
-/// Chooses statements; `None` chooses any.
+/// Selects statements; a `None` field matches any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StatementFilter {
     /// Their database.

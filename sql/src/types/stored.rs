@@ -1,8 +1,8 @@
-//! [`Stored`]: the things whose size the catalog shows.
+//! [`Stored`]: the objects whose size the catalog reports.
 
 use super::oid::Oid;
 
-/// Something that takes room in the store.
+/// An object that occupies disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stored {
     /// The rows of a table, or the entries of one of its indexes.
@@ -14,10 +14,10 @@ pub enum Stored {
     },
     /// The tables and indexes of a database.
     Database(Oid),
-    /// What is left of dropped tables and indexes, of all databases.
+    /// The remaining data of dropped tables and indexes, in all databases.
     Dropped,
     /// All tables and indexes of all databases, the dropped ones too.
     Tables,
-    /// The catalog of all databases, and the positions of sequences.
+    /// The catalog of all databases, and the sequence counters.
     Catalog,
 }

@@ -7,20 +7,20 @@ use super::oid::Oid;
 use super::registry::{CatalogLookup, EvalContext};
 use crate::error::{SqlError, SqlState};
 
-/// Knows the time, which is always the same, and what it is given.
+/// An evaluation context with a fixed clock.
 pub(crate) struct Fixed {
     pub(crate) zone: Zone,
-    /// The relation that every name of one means, with its name in the schema public.
+    /// The relation that every name resolves to, with its name in the schema public.
     pub(crate) relation: Option<(Oid, &'static str)>,
     /// The one variable and its value.
     pub(crate) setting: Option<(&'static str, &'static str)>,
 }
 
 impl Fixed {
-    /// Knows nothing but the time, in UTC.
+    /// A context in UTC without a relation or setting.
     pub(crate) const UTC: Self = Self::in_zone(Zone::UTC);
 
-    /// Knows nothing but the time, in a zone.
+    /// A context in `zone` without a relation or setting.
     pub(crate) const fn in_zone(zone: Zone) -> Self {
         Self {
             zone,

@@ -1,5 +1,4 @@
-//! How values and functions travel between nodes: values in the form that they have in Arrow columns,
-//! functions as their numbers.
+//! Serialization between nodes: values in their Arrow representation, functions as OIDs.
 
 use bytes::Bytes;
 use serde::de::Error as _;
@@ -30,7 +29,7 @@ as_bytes!(ArrayValue);
 as_bytes!(Interval);
 as_bytes!(Numeric);
 
-/// A function of the registry, by its number.
+/// Serializes a registry function as its OID.
 pub mod function {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -38,7 +37,7 @@ pub mod function {
     use crate::types::Oid;
     use crate::types::registry::{Function, registry};
 
-    /// Writes the number.
+    /// Writes the OID.
     pub fn serialize<S: Serializer>(
         function: &&'static Function,
         to: S,
@@ -46,7 +45,7 @@ pub mod function {
         function.oid.serialize(to)
     }
 
-    /// Finds the function of a number.
+    /// Reads an OID and looks up its function.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<&'static Function, D::Error> {
         let oid = Oid::deserialize(from)?;
         let found = registry().function(oid);

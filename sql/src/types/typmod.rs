@@ -78,8 +78,8 @@ pub(super) fn interval_range(typmod: i32) -> Option<(IntervalUnit, IntervalUnit)
     Some((units.next_back().unwrap_or(last), last))
 }
 
-/// Brings a value to the modifier of its type. `explicit` is a cast that was written (cuts text),
-/// otherwise it is an assignment (refuses what is too long).
+/// Applies a type's modifier to a value. An `explicit` cast truncates overlong text; an assignment rejects
+/// it.
 pub fn apply(value: Datum, ty: PgType, explicit: bool) -> Result<Datum, SqlError> {
     if ty.typmod < 0 {
         return Ok(value);
@@ -195,7 +195,7 @@ fn round(micros: i64, digits: i32) -> i64 {
     }
 }
 
-/// The same of a time since 1970: away from the zero of PostgreSQL's clock, the year 2000.
+/// Rounds a timestamp counted from 1970, half away from PostgreSQL's epoch, 2000-01-01.
 fn round_instant(micros: i64, digits: i32) -> i64 {
     match micros {
         INFINITY | NEG_INFINITY => micros,
@@ -212,7 +212,7 @@ fn fit_interval(v: Interval, typmod: i32) -> Interval {
     let mut v = v;
     if fields != ALL_FIELDS && fields != 0 {
         if has(SECOND_BIT) {
-            // all of it stays
+            // nothing to truncate
         } else if has(MINUTE_BIT) {
             v.micros -= v.micros % MINUTE;
         } else if has(HOUR_BIT) {

@@ -1,6 +1,5 @@
-//! Hand-written kernels for what queries compute most: integer and float arithmetic, conversions
-//! between machine numbers, a few text functions. All give NULL where an argument is NULL and the
-//! same errors as the bodies on single values.
+//! Vectorized kernels for the most common operations: integer and float arithmetic, conversions between
+//! machine numbers, a few text functions. All propagate NULL and raise the same errors as the scalar bodies.
 
 use std::sync::Arc;
 
@@ -36,8 +35,7 @@ fn strings(columns: &[ArrayRef], i: usize) -> Result<&StringArray, SqlError> {
         .ok_or_else(|| SqlError::internal("a kernel got a column of another type"))
 }
 
-/// Applies a function to the rows where both sides have values. A column of one row stands for
-/// all rows.
+/// Applies a function to the rows where neither side is NULL. A one-row column is broadcast.
 fn binary<A, B, R>(
     a: &PrimitiveArray<A>,
     b: &PrimitiveArray<B>,
@@ -134,7 +132,7 @@ divisions! {
     div88 rem88 Int64Type, "bigint";
 }
 
-/// Infinite only if an operand was.
+/// Rejects an infinite result unless an operand was infinite.
 fn sound(v: f64, a: f64, b: f64) -> Result<f64, SqlError> {
     if v.is_infinite() && !a.is_infinite() && !b.is_infinite() {
         Err(float_overflow())

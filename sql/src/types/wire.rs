@@ -20,7 +20,7 @@ thread_local! {
     static SCRATCH: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Writes through a text buffer that the thread keeps.
+/// Writes through a thread-local text buffer.
 fn through_text(out: &mut Vec<u8>, write: impl FnOnce(&mut String)) {
     SCRATCH.with(|scratch| match scratch.try_borrow_mut() {
         Ok(mut text) => {

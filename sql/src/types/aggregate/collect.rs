@@ -12,7 +12,7 @@ use crate::types::json::{Json, append_datum, datum_to_value, key_text, quote};
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 
-/// What becomes of the collected rows.
+/// The result to build from the collected rows.
 #[derive(Clone, Copy)]
 enum Into {
     Text,
@@ -125,7 +125,7 @@ impl AggregateState for Collect {
                 Datum::Json(out.finish()?)
             }
             Into::Jsonb => {
-                // The values once more, and their text twice.
+                // Memory for one copy of the values and two of their text.
                 let _room = room::take(self.bytes * 3)?;
                 let items = self
                     .rows

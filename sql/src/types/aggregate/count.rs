@@ -32,7 +32,7 @@ fn count(_: &[PgType]) -> State {
     Box::new(Count(0))
 }
 
-/// A value folded by an operation that is its own merge.
+/// The state of an aggregate whose step function also merges partial states.
 struct Fold {
     value: Datum,
     step: fn(&Datum, &Datum) -> Datum,

@@ -1,5 +1,5 @@
-//! Aggregate functions. Each state takes rows, can be split into a partial state of plain values
-//! and merged from one, so that parts of a query can run apart.
+//! Aggregate functions. Each state accumulates rows, and exports and merges partial states of plain values,
+//! so that plan fragments can aggregate separately.
 
 mod collect;
 mod count;

@@ -61,7 +61,7 @@ impl Ordered {
         })
     }
 
-    /// The most frequent value; of several the first.
+    /// The most frequent value; the first one on a tie.
     fn mode(&self) -> Datum {
         let mut sorted: Vec<(usize, &Datum)> = self.values.iter().enumerate().collect();
         sorted.sort_by(|(i, a), (j, b)| compare(a, b).then(i.cmp(j)));

@@ -45,7 +45,7 @@ fn add_months(timestamp: i64, months: i64) -> Result<i64, SqlError> {
     civil.to_micros()
 }
 
-/// The same on a moment: months and days on the wall clock of the zone, the time in real time.
+/// Adds an interval to a timestamptz: months and days in the zone's local time, the rest as elapsed time.
 pub fn add_interval_tz(timestamp: i64, span: Interval, zone: Zone) -> Result<i64, SqlError> {
     if endless(timestamp) {
         return Ok(timestamp);
@@ -120,7 +120,7 @@ pub fn justify_days(span: Interval) -> Result<Interval, SqlError> {
     interval_of(months, days, span.micros)
 }
 
-/// Both, with one sign for all parts.
+/// Justifies hours and days, giving all parts the same sign.
 pub fn justify(span: Interval) -> Result<Interval, SqlError> {
     let mut days = i64::from(span.days) + span.micros / DAY;
     let mut micros = span.micros % DAY;
@@ -234,8 +234,7 @@ pub fn age(a: i64, b: i64) -> Result<Interval, SqlError> {
         days -= 1;
     }
     while days < 0 {
-        // days of the month of the earlier side when counting forward, of the later one's
-        // predecessor otherwise
+        // Borrow the days of the earlier timestamp's month, for either sign.
         days += if sign > 0 {
             days_in_month(y.year, y.month)
         } else {
@@ -258,7 +257,7 @@ pub fn add_time(time: i64, micros: i64) -> i64 {
     (time + micros % DAY).rem_euclid(DAY)
 }
 
-/// A zone that an interval stands for (`AT TIME ZONE interval`).
+/// The fixed-offset zone for `AT TIME ZONE interval`.
 pub fn interval_zone(span: Interval) -> Result<Zone, SqlError> {
     if span.months != 0 || span.days != 0 {
         let mut text = String::new();

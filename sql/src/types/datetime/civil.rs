@@ -129,7 +129,7 @@ pub fn check_timestamp(micros: i64) -> Result<i64, SqlError> {
     Ok(micros)
 }
 
-/// Day after the last that a timestamp can have: what microseconds since 1970 can count.
+/// Day after the last valid timestamp, limited by 64-bit microseconds since 1970.
 const TIMESTAMP_END: i64 = 106_751_991;
 
 /// A date of days since 1970-01-01; `22008` beyond the limits.

@@ -28,7 +28,7 @@ fn group(year: i64, size: i64) -> i64 {
     }
 }
 
-/// A part of a wall-clock time; `utc` is there for timestamptz: the moment and its offset.
+/// Extracts a field of a local time. For timestamptz, `utc` holds the instant and its offset.
 pub fn extract_timestamp(
     word: &str,
     local: i64,
@@ -50,7 +50,8 @@ pub fn extract_timestamp(
     extract_civil(word, &lower, Civil::from_micros(local), offset, ty)
 }
 
-/// A part of a finite date or wall-clock time, but for the epoch of a time. `lower` is `word` in lower case.
+/// Extracts a field of a finite date or local time, except the epoch of a timestamp. `lower` is `word` in
+/// lower case.
 fn extract_civil(
     word: &str,
     lower: &str,
@@ -115,7 +116,7 @@ fn extract_civil(
     })
 }
 
-/// Of an infinity: rising parts are infinite, the others NULL.
+/// Extracts a field of an infinity: monotonic fields are infinite, the others NULL.
 fn extract_infinite(
     word: &str,
     lower: &str,
@@ -144,7 +145,7 @@ fn extract_infinite(
     }
 }
 
-/// Parts below the hour, of microseconds of a day or of an interval.
+/// Extracts a time field from the microseconds of a day or an interval.
 fn time_part(unit: Unit, micros: i64) -> Option<Numeric> {
     Some(match unit {
         Unit::Microsecond => Numeric::from_i64(micros % MINUTE),
@@ -156,7 +157,7 @@ fn time_part(unit: Unit, micros: i64) -> Option<Numeric> {
     })
 }
 
-/// A part of a date.
+/// Extracts a field of a date.
 pub fn extract_date(word: &str, days: i32) -> Result<Option<Numeric>, SqlError> {
     let lower = word.to_ascii_lowercase();
     let below_day = unit(&lower).is_some_and(|u| {
@@ -173,7 +174,7 @@ pub fn extract_date(word: &str, days: i32) -> Result<Option<Numeric>, SqlError> 
             let part = extract_infinite(word, &lower, days == super::DATE_INFINITY, "date");
             return part.map_err(|_| unknown_unit(word, "date"));
         }
-        // Dates reach further than timestamps.
+        // Dates have a wider range than timestamps.
         _ => Civil::from_days(days.into()),
     };
     let integral = |v: Numeric| if v.is_finite() { v.truncate(0) } else { v };
@@ -183,7 +184,7 @@ pub fn extract_date(word: &str, days: i32) -> Result<Option<Numeric>, SqlError> 
     }
 }
 
-/// A part of a time of day.
+/// Extracts a field of a time of day.
 pub fn extract_time(word: &str, micros: i64, offset: Option<i32>) -> Result<Numeric, SqlError> {
     let ty = if offset.is_some() {
         "time with time zone"
@@ -220,7 +221,7 @@ pub fn extract_time(word: &str, micros: i64, offset: Option<i32>) -> Result<Nume
     }
 }
 
-/// Words that `extract` knows but that mean nothing without a calendar.
+/// Whether this `extract` field requires a date or a time zone.
 fn is_calendar_word(word: &str) -> bool {
     matches!(
         word,
@@ -235,7 +236,7 @@ fn is_calendar_word(word: &str) -> bool {
     )
 }
 
-/// A part of an interval.
+/// Extracts a field of an interval.
 pub fn extract_interval(word: &str, span: Interval) -> Result<Numeric, SqlError> {
     let lower = word.to_ascii_lowercase();
     let months = i64::from(span.months);
@@ -326,14 +327,14 @@ fn truncate_year(year: i64, unit: Unit) -> i64 {
     }
 }
 
-/// `date_trunc` on a moment, in a zone.
+/// `date_trunc` on a timestamptz, in a zone.
 pub fn truncate_tz(word: &str, utc: i64, zone: Zone) -> Result<i64, SqlError> {
     let local = zone.to_local(utc);
     let cut = truncate(word, local, "timestamp with time zone")?;
     if cut == INFINITY || cut == NEG_INFINITY {
         return Ok(cut);
     }
-    // below a day the offset of the moment itself holds (the repeated hour stays itself)
+    // units below a day keep the input's offset, so a repeated DST hour stays unambiguous
     if matches!(
         unit(&word.to_ascii_lowercase()),
         Some(Unit::Microsecond | Unit::Millisecond | Unit::Second | Unit::Minute | Unit::Hour)

@@ -1,4 +1,4 @@
-//! Intervals as text: PostgreSQL's own style, the SQL standard's and ISO 8601 in, the first out.
+//! Interval I/O: parses the PostgreSQL, SQL standard and ISO 8601 styles, and prints PostgreSQL's.
 
 use super::output::fraction;
 use super::words::{Shape, Unit, split, unit};
@@ -21,7 +21,7 @@ const MICROS_DAY: i128 = 86_400_000_000;
 #[derive(Clone, Copy)]
 struct Decimal(i128);
 
-/// Digits behind the point that are read.
+/// Number of fractional digits that are parsed.
 const DIGITS: u32 = 17;
 const UNIT: i128 = 10_i128.pow(DIGITS);
 
@@ -128,7 +128,7 @@ fn interval_overflow(text: &str) -> SqlError {
     )
 }
 
-/// "hh:mm[:ss[.f]]" or "mm:ss.f" in microseconds. `lacks_hours` makes "mm:ss" of two fields.
+/// Parses "hh:mm[:ss[.f]]" or "mm:ss.f" to microseconds. With `lacks_hours`, two fields are "mm:ss".
 fn clock(text: &str, lacks_hours: bool) -> Option<i128> {
     let (negative, body) = match text.split_at_checked(1) {
         Some(("-", rest)) => (true, rest),

@@ -1,4 +1,4 @@
-//! Input of dates and times: the fields of a text brought into a year, a month, a time, a zone.
+//! Date and time input: decodes the fields of a text into date, time and zone.
 
 use super::civil::{
     check_date, check_timestamp, days_from_civil, days_in_month, days_to_timestamp,
@@ -81,7 +81,7 @@ impl Read {
                     self.zone = Some(Zone::lookup(text).ok_or(Bad::Format)?);
                     return Ok(());
                 }
-                // "040506-08" behind a date: a time without separators, and its zone
+                // "040506-08" after a date: a time without separators, and its zone
                 if let Some((time, zone)) = text.split_once('-').filter(|_| self.has_date()) {
                     self.number(time, None)?;
                     return self.signed(&format!("-{zone}"));
@@ -148,7 +148,7 @@ impl Read {
             _ => {
                 if let Some(m) = month(word) {
                     if self.month.is_some() {
-                        // a number taken for the month was the day
+                        // the number parsed as the month is the day
                         if self.day.is_some() || self.text_month {
                             return Err(Bad::Format);
                         }
@@ -245,7 +245,7 @@ impl Read {
         Ok(())
     }
 
-    /// A number of a date, by which fields are still missing (order MDY).
+    /// Assigns a number to a date field, based on which fields are still missing (order MDY).
     fn date_number(&mut self, digits: &str) -> Result<(), Bad> {
         let value = i64::from(digits.parse::<i32>().map_err(|_| Bad::Overflow)?);
         let year = |read: &mut Self| {
@@ -274,7 +274,7 @@ impl Read {
             (true, false, true) => self.month = Some(value),
             (true, true, true) => {
                 if self.text_month && self.two_digit_year && digits.len() > 2 {
-                    // "08-Jan-1999" read as year, month, day before
+                    // "08-Jan-1999": the number parsed as the year is the day
                     self.day = self.year;
                     year(self);
                 } else {
@@ -457,11 +457,11 @@ fn read(text: &str) -> Result<Read, Bad> {
     Ok(read)
 }
 
-/// What a text says: a moment or wall-clock time, and the zone written in it.
+/// A parsed instant or local time, with the zone given in the text.
 enum Moment {
     /// Wall-clock days and microseconds, and the zone of the text.
     Local(i64, i64, Option<Zone>),
-    /// A moment (`now`).
+    /// An instant (`now`).
     Utc(i64),
     /// An infinity.
     Endless(i64),
@@ -634,7 +634,7 @@ pub fn parse_timetz(text: &str, cx: &dyn EvalContext) -> Result<(i64, i32), SqlE
     ))
 }
 
-/// Refuses arithmetic on infinities where there is no answer.
+/// Rejects an infinite timestamp, for operations that are undefined on it.
 pub(super) fn finite(micros: i64) -> Result<i64, SqlError> {
     if micros == INFINITY || micros == NEG_INFINITY {
         Err(datetime_out_of_range("timestamp"))

@@ -1,8 +1,8 @@
-//! Templates of `to_char`, `to_date` and `to_timestamp` on times: cut into keywords and text.
+//! Tokenizes the date/time templates of `to_char`, `to_date` and `to_timestamp`.
 
 use crate::interrupt::Steps;
 
-/// What a keyword stands for.
+/// A template keyword.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Key {
     /// `AD`, `BC`; with dots `A.D.`
@@ -77,7 +77,7 @@ pub(super) enum Key {
     Year(u8),
 }
 
-/// The keywords in capitals; one comes before those that it begins with.
+/// The keywords in upper case; each precedes the keywords that are its prefixes.
 const KEYWORDS: &[(&str, Key)] = &[
     ("A.D.", Key::Era { dots: true }),
     ("A.M.", Key::HalfDay { dots: true }),
@@ -135,7 +135,7 @@ const KEYWORDS: &[(&str, Key)] = &[
     ("Y", Key::Year(1)),
 ];
 
-/// How a keyword is written, and with it the name that it stands for.
+/// The letter case of a keyword, which determines that of its output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Case {
     /// `MONTH`
@@ -166,7 +166,7 @@ pub(super) struct Field<'a> {
 pub(super) enum Piece<'a> {
     /// A keyword.
     Field(Field<'a>),
-    /// A space, or a sign that is neither letter nor digit, outside of quotes.
+    /// A space or punctuation character outside quotes.
     Separator(char),
     /// Any other character.
     Text(char),
@@ -227,7 +227,7 @@ fn keyword(text: &str) -> Option<(Key, Case, &str, &str)> {
     })
 }
 
-/// Takes one of two spellings off the start of a text.
+/// Strips either spelling from the start of `text`; returns whether it was the upper-case one.
 fn strip(text: &mut &str, upper: &str, lower: &str) -> Option<bool> {
     let (tail, capitals) = match text.strip_prefix(upper) {
         Some(tail) => (tail, true),
@@ -253,7 +253,7 @@ pub fn follows_locale(template: &str) -> bool {
         })
 }
 
-/// Cuts a template. A modifier in front of what is no keyword is dropped.
+/// Tokenizes a template. A modifier that precedes no keyword is dropped.
 pub(super) fn cut(template: &str) -> Vec<Piece<'_>> {
     let (mut out, mut steps) = (Vec::new(), Steps::default());
     let mut rest = template;
@@ -297,7 +297,7 @@ pub(super) fn cut(template: &str) -> Vec<Piece<'_>> {
     out
 }
 
-/// Copies up to the next quote; gives what follows.
+/// Copies up to the next quote and returns the remaining text.
 fn quoted<'a>(text: &'a str, out: &mut Vec<Piece<'a>>) -> &'a str {
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

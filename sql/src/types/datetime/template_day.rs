@@ -1,6 +1,6 @@
-//! The moment that the fields of a text stand for, as `to_date` and `to_timestamp` put them together.
+//! Combines the fields parsed by `to_date` and `to_timestamp` into a date and time.
 //!
-//! PostgreSQL counts a field that is 0 as missing.
+//! As in PostgreSQL, a field that is 0 counts as missing.
 
 use super::civil::{civil_from_days, days_from_civil, days_in_month, is_leap, iso_week_start};
 use super::template::Key;
@@ -15,7 +15,7 @@ const JULIAN_1970: i64 = 2_440_588;
 const ZONE_HOURS_MAX: i64 = 15;
 const SIXTY: i64 = 60;
 
-/// Which calendar a field counts in; a template has fields of one alone.
+/// The date convention of a field; a template may not mix the two.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Calendar {
     Gregorian,
@@ -49,7 +49,7 @@ impl Calendar {
 pub(super) struct Slot(i64);
 
 impl Slot {
-    /// Refuses another value than the one before.
+    /// Sets the field; rejects a value that conflicts with an earlier one.
     pub(super) fn set(&mut self, value: i64, word: &str) -> Result<(), SqlError> {
         if self.0 != 0 && self.0 != value {
             return Err(invalid(
@@ -92,7 +92,7 @@ pub(super) struct Fields {
     /// The digits of FF1 to FF6, to which the seconds are rounded.
     precision: Option<u8>,
     pub(super) pm: Slot,
-    /// The hour is one of twelve.
+    /// The hour uses the 12-hour clock.
     pub(super) twelve: bool,
     /// 0: the text names no zone.
     pub(super) zone_sign: i32,
@@ -100,7 +100,7 @@ pub(super) struct Fields {
     pub(super) zone_minutes: Slot,
 }
 
-/// Years of fewer than four digits are those next to 2020.
+/// Expands a year of fewer than four digits to the one nearest 2020.
 fn near_2020(year: i64) -> i64 {
     match year {
         ..70 => year + 2000,
@@ -118,7 +118,7 @@ fn out_of_range(text: &str) -> SqlError {
     )
 }
 
-/// A fraction of a second that was read with that many characters, in units of the last of `width`.
+/// Scales a fraction of a second from `used` digits to `width` digits.
 fn fraction(value: i64, used: usize, width: usize) -> i64 {
     value * 10i64.pow(width.saturating_sub(used) as u32)
 }
@@ -138,7 +138,7 @@ impl Fields {
         Ok(())
     }
 
-    /// Takes a number that was read with `used` characters.
+    /// Stores a number that was parsed from `used` characters.
     pub(super) fn take(
         &mut self,
         key: Key,
@@ -175,13 +175,13 @@ impl Fields {
             Key::WeekOfMonth => (&mut self.week_of_month, value),
             Key::Century => (&mut self.century, value),
             Key::Julian => (&mut self.julian, value),
-            // a quarter does not tell the day
+            // a quarter does not determine the date
             _ => return Ok(()),
         };
         slot.set(value, word)
     }
 
-    /// The moment; `22007` or `22008` with the text where there is none.
+    /// The resulting date and time; `22007` or `22008`, quoting the text, if the fields are invalid.
     pub(super) fn finish(mut self, text: &str) -> Result<Read, SqlError> {
         let micros = self.time(text)?;
         Ok(Read {
@@ -321,7 +321,7 @@ impl Fields {
     }
 }
 
-/// Month and day of a day of a year; beyond the year a month that does not exist.
+/// Converts a day of the year to month and day; the month is 13 past the end of the year.
 fn month_of(year: i64, of_year: i64) -> (i64, i64) {
     let mut day = of_year;
     for month in 1..=12 {

@@ -1,6 +1,6 @@
-//! `to_date` and `to_timestamp`: a text read along a template.
+//! `to_date` and `to_timestamp`: parses a text according to a template.
 //!
-//! [`Reader`] takes the fields off the text, [`super::template_day`] makes a moment of them.
+//! [`Reader`] extracts the fields, and [`super::template_day`] combines them.
 
 use super::template::{Field, Key, Piece, cut, is_separator};
 use super::template_day::{Calendar, Fields};
@@ -8,7 +8,7 @@ use super::words::{DAYS, MONTHS};
 use super::zone::Zone;
 use crate::error::{SqlError, SqlState};
 
-/// What was read: the day, the time, a zone.
+/// The parsed date, time and zone.
 #[derive(Debug)]
 pub struct Read {
     /// Days since 1970-01-01.
@@ -19,7 +19,7 @@ pub struct Read {
     pub zone: Option<Zone>,
 }
 
-/// Of two months in roman numbers the longer one, which begins with the other, comes first.
+/// The months in Roman numerals; each precedes the numerals that are its prefixes.
 const ROMAN: [&str; 12] = [
     "XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I",
 ];
@@ -32,7 +32,7 @@ fn invalid_value(value: &str, word: &str, detail: impl Into<String>) -> SqlError
     invalid(format!("invalid value \"{value}\" for \"{word}\""), detail)
 }
 
-/// Reads a text along a template.
+/// Parses a text according to a template.
 pub fn read(text: &str, template: &str) -> Result<Read, SqlError> {
     let pieces = cut(template);
     let mut reader = Reader {
@@ -73,11 +73,11 @@ pub fn read(text: &str, template: &str) -> Result<Read, SqlError> {
 
 struct Reader<'a> {
     rest: &'a str,
-    /// Characters passed over that the template has not asked for yet.
+    /// Skipped input characters that the template has not yet accounted for.
     skipped: i32,
-    /// FX: every character of the template stands for one of the text.
+    /// FX: each template character consumes exactly one input character.
     exact: bool,
-    /// The last separator passed over was a minus.
+    /// The last skipped separator was a minus.
     behind_minus: bool,
 }
 
@@ -99,7 +99,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A separator of the template takes one of the text, if there is one.
+    /// A template separator consumes one input separator, if present.
     fn separator(&mut self) {
         if self.exact {
             return self.skip();
@@ -114,7 +114,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Any other character takes one of the text, perhaps one that was passed over before.
+    /// Any other template character consumes one input character, possibly one skipped earlier.
     fn text(&mut self) {
         if !self.exact && self.skipped > 0 {
             self.skipped -= 1;
@@ -123,8 +123,7 @@ impl Reader<'_> {
         }
     }
 
-    /// An integer of `width` digits, or of any number of them if it is `open`; and how many
-    /// characters it has.
+    /// Parses an integer of `width` digits, or of any width if `open`; also returns its length in characters.
     fn number(&mut self, word: &str, width: usize, open: bool) -> Result<(i64, usize), SqlError> {
         self.spaces();
         let hint = "If your source string is not fixed-width, try using the \"FM\" modifier.";
@@ -180,7 +179,7 @@ impl Reader<'_> {
         Ok((value, used))
     }
 
-    /// One of the names, or of their first letters; its position.
+    /// Matches one of `names`, each truncated to `letters` characters, and returns its index.
     fn name(&mut self, names: &[&str], letters: usize, word: &str) -> Result<i64, SqlError> {
         for (i, name) in names.iter().enumerate() {
             let name = name.get(..letters).unwrap_or(name);
@@ -199,7 +198,7 @@ impl Reader<'_> {
         ))
     }
 
-    /// `th` behind a number, whatever stands there.
+    /// Skips the two characters of an ordinal suffix without checking them.
     fn ordinal(&mut self, field: Field<'_>) {
         if field.ordinal.is_some() {
             self.skip();

@@ -1,4 +1,4 @@
-//! `to_char` on times: the fields of a template filled in.
+//! `to_char` for timestamps and intervals.
 
 use super::civil::{Civil, day_of_year, days_from_civil, iso_week, iso_week_start, weekday};
 use super::template::{Case, Field, Key, Piece, cut};
@@ -18,7 +18,7 @@ const ROMAN: [&str; 12] = [
     "I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII",
 ];
 
-/// What a template can ask of a value. The parts of an interval may be negative and of any size.
+/// The fields available to a template. Those of an interval may be negative and of any size.
 struct Parts {
     year: i64,
     month: i64,
@@ -30,11 +30,11 @@ struct Parts {
     /// Days since 1970-01-01.
     days: i64,
     interval: bool,
-    /// The moment and the zone in which it is shown.
+    /// The instant and its display zone.
     utc: Option<(i64, Zone)>,
 }
 
-/// A number with its width; the sign of a negative one mostly comes on top.
+/// A number and its width, which for most fields excludes a minus sign.
 struct Number(i64, usize);
 
 fn no_calendar() -> SqlError {
@@ -275,7 +275,7 @@ impl Parts {
     }
 }
 
-/// `to_char(timestamp, template)` of a finite timestamp; with a zone the moment is shown there.
+/// `to_char(timestamp, template)` of a finite timestamp, converted to `zone` if given.
 pub fn timestamp_to_char(
     micros: i64,
     zone: Option<Zone>,

@@ -102,7 +102,7 @@ pub(super) fn unit(word: &str) -> Option<Unit> {
     })
 }
 
-/// "st", "nd", "rd" or "th" for a number; `22P02` for what is none.
+/// "st", "nd", "rd" or "th" for a number; `22P02` for other text.
 pub fn ordinal(digits: &str, upper: bool) -> Result<&'static str, SqlError> {
     let mut last = digits.bytes().rev();
     let (unit, ten) = (last.next(), last.next());
@@ -122,7 +122,7 @@ pub fn ordinal(digits: &str, upper: bool) -> Result<&'static str, SqlError> {
     Ok(if upper { high } else { low })
 }
 
-/// What a field of a text looks like.
+/// The lexical class of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shape {
     /// Digits, perhaps with a fraction.
@@ -142,7 +142,7 @@ pub(super) enum Shape {
 /// A field: its shape and its text in lower case.
 pub(super) type Field = (Shape, String);
 
-/// Splits a text into fields by PostgreSQL's rules; `None` if a character fits nowhere.
+/// Splits a text into fields by PostgreSQL's rules; `None` on an invalid character.
 pub(super) fn split(text: &str) -> Option<Vec<Field>> {
     let bytes: Vec<u8> = text.bytes().map(|b| b.to_ascii_lowercase()).collect();
     let at = |i: usize| bytes.get(i).copied().unwrap_or(0);

@@ -18,10 +18,10 @@ pub enum Zone {
     Fixed(i32),
 }
 
-/// Last year of which chrono's tables know the transitions.
+/// Last year covered by chrono's transition tables.
 const LAST_YEAR: i64 = 2090;
 
-/// The same moment in a year that the tables know and that has the same calendar.
+/// Maps an instant to a year that the tables cover and that has the same calendar.
 fn known_year(micros: i64) -> i64 {
     if micros < days_from_civil(LAST_YEAR, 1, 1) * DAY {
         return micros;
@@ -66,15 +66,15 @@ impl Zone {
         })
     }
 
-    /// The zone of a name that is no abbreviation: one of the tz database in any case, or an
-    /// offset as POSIX has it, counted west (`UTC+3`, `<+03>-03`).
+    /// Looks up a zone by tz database name (case-insensitive) or POSIX offset, which is positive west of UTC
+    /// (`UTC+3`, `<+03>-03`). Abbreviations are not accepted.
     pub fn full_name(name: &str) -> Option<Self> {
         named(name)
             .map(Self::Named)
             .or_else(|| posix(name).map(Self::Fixed))
     }
 
-    /// The name by which SHOW TimeZone and clients know it.
+    /// The name reported to clients and by SHOW TimeZone.
     pub fn name(&self) -> String {
         match self {
             Self::Named(tz) => tz.name().to_owned(),
@@ -89,7 +89,7 @@ impl Zone {
         }
     }
 
-    /// Seconds east of UTC at a moment.
+    /// Seconds east of UTC at an instant.
     pub fn offset_at(&self, utc_micros: i64) -> i32 {
         match self {
             Self::Fixed(seconds) => *seconds,
@@ -99,7 +99,7 @@ impl Zone {
         }
     }
 
-    /// Abbreviation at a moment ("CET").
+    /// Abbreviation at an instant ("CET").
     pub fn abbreviation_at(&self, utc_micros: i64) -> String {
         match self {
             Self::Fixed(0) => "UTC".to_owned(),
@@ -113,8 +113,7 @@ impl Zone {
         }
     }
 
-    /// Seconds east of UTC for a wall-clock time: before a gap the offset before it, in an
-    /// overlap the later one.
+    /// Seconds east of UTC for a local time: in a gap the offset before it, in an overlap the later one.
     pub fn offset_of_local(&self, local_micros: i64) -> i32 {
         let Self::Named(tz) = self else {
             return self.offset_at(local_micros);
@@ -132,7 +131,7 @@ impl Zone {
             .unwrap_or(0)
     }
 
-    /// The moment of a wall-clock time.
+    /// Converts a local time to UTC.
     pub fn to_utc(&self, local_micros: i64) -> Result<i64, SqlError> {
         if local_micros == INFINITY || local_micros == NEG_INFINITY {
             return Ok(local_micros);
@@ -142,7 +141,7 @@ impl Zone {
         )
     }
 
-    /// The wall-clock time of a moment.
+    /// Converts a UTC instant to local time.
     pub fn to_local(&self, utc_micros: i64) -> i64 {
         if utc_micros == INFINITY || utc_micros == NEG_INFINITY {
             return utc_micros;
@@ -151,7 +150,7 @@ impl Zone {
     }
 }
 
-/// The zone of the tz database of that name, in any case.
+/// Looks up a zone of the tz database, ignoring case.
 fn named(name: &str) -> Option<chrono_tz::Tz> {
     static NAMES: LazyLock<HashMap<String, chrono_tz::Tz>> = LazyLock::new(|| {
         chrono_tz::TZ_VARIANTS
@@ -180,8 +179,8 @@ pub fn write_offset(seconds: i32, out: &mut String) {
     }
 }
 
-/// "+5:30", "-08", "<+05>-05", "EST5": signs count westwards in POSIX names, eastwards in plain
-/// ISO offsets only where the caller says so; PostgreSQL reads zone *names* the POSIX way.
+/// Parses "+5:30", "-08", "<+05>-05", "EST5" to seconds east of UTC. In the text, positive is west, unlike in
+/// ISO offsets: PostgreSQL reads zone *names* the POSIX way.
 fn posix(name: &str) -> Option<i32> {
     let rest = if let Some(quoted) = name.strip_prefix('<') {
         quoted.split_once('>')?.1

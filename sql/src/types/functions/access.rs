@@ -1,6 +1,5 @@
-//! Access rights: what an aclitem says. An aclitem is held as its text, `grantee=rights/grantor`,
-//! where an empty grantee is PUBLIC, each right is a letter, and `*` behind one is its grant
-//! option.
+//! ACL functions. An aclitem is held as its text, `grantee=privileges/grantor`: an empty grantee is PUBLIC,
+//! each privilege is a letter, and a following `*` is its grant option.
 
 use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
@@ -11,7 +10,7 @@ use crate::types::registry::EvalContext;
 
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
 
-/// Letters of rights and their names, in the order in which PostgreSQL shows them.
+/// Privilege letters and names, in PostgreSQL's display order.
 const RIGHTS: &[(char, &str)] = &[
     ('a', "INSERT"),
     ('r', "SELECT"),
@@ -33,7 +32,7 @@ fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> Value {
     cx.catalog().describe(function, &[arg])
 }
 
-/// The name of a role, its number if there is none.
+/// The name of a role, or its OID if the role does not exist.
 fn role_name(role: Oid, cx: &dyn EvalContext) -> Result<String, SqlError> {
     let name = describe("pg_get_userbyid", Datum::Oid(role), cx)?;
     Ok(match name.as_str() {
@@ -54,10 +53,10 @@ fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
     })
 }
 
-/// `acldefault(kind, owner)`: the rights on an object that nobody has granted any.
+/// `acldefault(kind, owner)`: the privileges on an object without explicit grants.
 fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let kind = a.text(0)?;
-    // Of PUBLIC and of the owner.
+    // The privileges of PUBLIC and of the owner.
     let (public, own) = match kind {
         "c" => ("", ""),
         "r" => ("", "arwdDxt"),
@@ -88,7 +87,7 @@ fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Array(ArrayValue::vector(Oid::ACLITEM, items).into()))
 }
 
-/// `aclexplode(acl)`: one row for each right of each item.
+/// `aclexplode(acl)`: one row for each privilege of each item.
 fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     let mut rows = Vec::new();
     for item in &a.array(0)?.items {

@@ -24,7 +24,7 @@ fn lock(a: &[Datum]) -> Result<AdvisoryLock, SqlError> {
     })
 }
 
-/// Takes a lock; says so if it does not wait for one that somebody has.
+/// Acquires a lock. The non-blocking variants return whether they succeeded.
 fn take(
     cx: &dyn EvalContext,
     a: &[Datum],

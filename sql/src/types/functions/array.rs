@@ -63,7 +63,7 @@ fn prepend(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (length, lower) = flat(array)?;
     let mut items = vec![a.datum(0).clone()];
     items.extend(array.items.iter().cloned());
-    // the new element goes before the first, whose subscript stays unless the array was empty
+    // the new element goes first, and the lower bound stays
     Ok(make(array.element, vec![(length + 1, lower)], items))
 }
 
@@ -153,7 +153,7 @@ fn cardinality(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int4(a.array(0)?.items.len() as i32))
 }
 
-/// Equal, NULLs with each other.
+/// Equality in which NULL equals NULL.
 fn same(a: &Datum, b: &Datum) -> bool {
     match (a.is_null(), b.is_null()) {
         (true, true) => true,

@@ -53,7 +53,7 @@ fn options(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     Ok(items.map(row).collect())
 }
 
-/// PostgreSQL's words.
+/// `pg_get_keywords`.
 fn keywords(_: &dyn EvalContext, _: &[Datum]) -> Rows {
     use crate::parse::keywords::{Category, all};
     let row = |k: &crate::parse::keywords::Keyword| {

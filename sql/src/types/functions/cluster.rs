@@ -1,5 +1,4 @@
-//! The functions of pontoon_internal, and `pontoon_diff`. What they ask the cluster is asked by the
-//! executor.
+//! The functions of pontoon_internal, and `pontoon_diff`. The executor sends their cluster requests.
 
 use crate::types::Oid;
 use crate::types::registry::{ClusterCall, SetBody};

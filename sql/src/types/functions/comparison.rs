@@ -24,7 +24,7 @@ fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
     })
 }
 
-/// Order of two `bpchar`, which may have blanks of their own.
+/// Compares two `bpchar` values, ignoring trailing blanks.
 fn char_order(args: &[Datum]) -> Ordering {
     fn letters(value: &Datum) -> &str {
         value.as_str().unwrap_or_default().trim_end_matches(' ')
@@ -114,7 +114,7 @@ fn smaller(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     Ok(args.datum(usize::from(order(cx, args)?.is_gt())).clone())
 }
 
-/// Operators that compare byte by byte whatever the collation: with our one collation the same.
+/// Bytewise pattern operators, which equal the regular ones under the only supported collation.
 fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     lt(cx, args)
 }

@@ -230,7 +230,7 @@ fn age_now_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     )?))
 }
 
-/// The parts of any kind of time.
+/// Extracts a field of any date/time type.
 fn part(cx: &dyn EvalContext, a: &[Datum]) -> Result<Option<Numeric>, SqlError> {
     let unit = a.text(0)?;
     match a.datum(1) {
@@ -500,7 +500,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("date_finite", finite),
     ("timestamp_finite", finite),
     ("interval_finite", finite),
-    // SQL-language functions of PostgreSQL, by number
+    // SQL-language functions of PostgreSQL, by OID
     ("sql_1386", age_now_tz),
     ("sql_2059", age_now),
     ("sql_1384", date_part),

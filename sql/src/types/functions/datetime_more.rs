@@ -127,8 +127,8 @@ fn overlaps(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     ) else {
         return Ok(Datum::Null);
     };
-    // The later start must lie before the other's end; if it does not, the later period's own end,
-    // which lies behind it, cannot help, unless it is unknown.
+    // The periods overlap if the later start precedes the earlier period's end. Otherwise the later period's
+    // end matters only if it is NULL.
     let ((_, early_end), (late, late_end)) = if x.0 <= y.0 { (x, y) } else { (y, x) };
     if x.0 == y.0 {
         return Ok(if early_end.is_none() || late_end.is_none() {

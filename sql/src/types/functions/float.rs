@@ -15,7 +15,7 @@ fn input_range() -> SqlError {
     )
 }
 
-/// Infinite only when an operand was, zero only when it may be.
+/// Rejects an infinite result unless an operand was infinite, and zero unless `zero_ok`.
 fn checked(v: f64, infinite_in: bool, zero_ok: bool) -> Result<f64, SqlError> {
     if v.is_infinite() && !infinite_in {
         return Err(float_overflow());
@@ -81,10 +81,10 @@ fn plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(a.datum(0).clone())
 }
 
-/// From here on one more or less does not change the square of a float8.
+/// Above this value, adding or subtracting 1 does not change the square of a float8.
 const LARGE: f64 = (1u32 << 28) as f64;
 
-/// asinh to the last digit of the C library, which Rust's own formula misses.
+/// asinh that matches the C library to the last digit, which Rust's does not.
 fn area_sine(v: f64) -> f64 {
     let x = v.abs();
     let area = if !v.is_finite() || x < 1.0 / LARGE {
@@ -100,7 +100,7 @@ fn area_sine(v: f64) -> f64 {
     area.copysign(v)
 }
 
-/// The same for acosh, of 1 and more.
+/// acosh that matches the C library, for arguments of at least 1.
 fn area_cosine(v: f64) -> f64 {
     if v > LARGE {
         v.ln() + LN_2
@@ -112,7 +112,7 @@ fn area_cosine(v: f64) -> f64 {
     }
 }
 
-/// The same for atanh, from -1 to 1.
+/// atanh that matches the C library, for arguments from -1 to 1.
 fn area_tangent(v: f64) -> f64 {
     let x = v.abs();
     let area = if x < 0.5 {
@@ -124,7 +124,7 @@ fn area_tangent(v: f64) -> f64 {
     area.copysign(v)
 }
 
-/// A function of one float8 whose result is infinite only for an infinite argument.
+/// Defines functions of one float8, without an implicit overflow check.
 macro_rules! plain {
     ($($name:ident |$v:ident| $body:expr;)*) => {$(
         fn $name(_: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -127,7 +127,7 @@ macro_rules! shifts {
 shifts!(shl4 shr4 int4 i32);
 shifts!(shl8 shr8 int8 i64);
 
-/// PostgreSQL shifts an int2 as a C int and cuts the result.
+/// PostgreSQL shifts an int2 as a C int and truncates the result.
 fn shl2(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int2(
         (a.int(0)? as i32).wrapping_shl(a.int(1)? as u32) as i16,

@@ -5,7 +5,7 @@ use crate::error::SqlError;
 use crate::types::datetime;
 use crate::types::registry::EvalContext;
 
-/// Locales whose signs and names are those of `C`.
+/// Locales with the same symbols and names as `C`.
 const PLAIN: &[&str] = &["", "C", "POSIX"];
 /// Locales that differ from `C` in their currency only.
 const ENGLISH: &[&str] = &["en_US", "en_GB", "en_AU", "en_CA"];

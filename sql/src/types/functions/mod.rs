@@ -53,7 +53,7 @@ pub(super) fn sets() -> Vec<Set> {
     [access::SETS, sequence::SETS, series::SETS, array_sets::SETS].concat()
 }
 
-/// DataFusion's name of a window function of ours.
+/// DataFusion's name for a window function.
 pub(super) fn window(source: &str) -> Option<&'static str> {
     Some(match source {
         "window_row_number" => "row_number",
@@ -71,7 +71,7 @@ pub(super) fn window(source: &str) -> Option<&'static str> {
     })
 }
 
-/// The body of a family of routines that are told by their name alone.
+/// The shared body of routines that are recognized by a name pattern.
 pub(super) fn family(source: &str) -> Option<super::registry::ScalarFn> {
     system_catalog::asks_privilege(source).then_some(system_catalog::privilege)
 }

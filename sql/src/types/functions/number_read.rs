@@ -1,4 +1,4 @@
-//! `to_number`: the digits of a text, found along a template.
+//! `to_number`: parses a number according to a template.
 
 use crate::error::SqlError;
 use crate::types::datum::Datum;
@@ -8,7 +8,7 @@ use crate::types::typmod;
 
 use super::number_template::{Mark, Template};
 
-/// Characters that no mark but that of a digit passes over.
+/// Characters that only a digit pattern may consume.
 const DATA: &str = "0123456789.,+-";
 
 /// `to_number(text, template)`.
@@ -56,7 +56,7 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
     }
 }
 
-/// Digits behind the point of a power of ten that divides a number read with `V`.
+/// Scale of the power of ten that divides a number parsed with `V`.
 const POWER_SCALE: u16 = 16;
 
 struct Reader<'a> {
@@ -65,7 +65,7 @@ struct Reader<'a> {
     at: usize,
     sign: char,
     digits: String,
-    /// Digits read before and behind the point.
+    /// Digits read before and after the decimal point.
     before: usize,
     after: usize,
     point: bool,
@@ -88,7 +88,7 @@ impl Reader<'_> {
         found
     }
 
-    /// Passes over that many characters, up to one that may belong to the number.
+    /// Skips up to `count` characters, stopping at one that may belong to the number.
     fn skip_other(&mut self, count: usize) {
         for _ in 0..count {
             if self.peek().is_none_or(|c| DATA.contains(c)) {
@@ -126,7 +126,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Takes a digit, the point, and a sign before or behind the number.
+    /// Consumes a digit or the decimal point, and a leading or trailing sign.
     fn number(&mut self, digit: bool) {
         self.skip_if(' ');
         let begun = self.before + self.after > 0;
@@ -154,7 +154,7 @@ impl Reader<'_> {
         if self.sign == ' ' && self.before + self.after > 0 {
             self.closing_sign(read);
         }
-        // whatever stands in the place of a digit takes that place
+        // any character at a digit position is consumed
         self.skip();
     }
 
@@ -172,7 +172,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The sign of `S` follows the last digit; another one may stand in the place of a digit.
+    /// The sign of `S` follows the last digit; other signs may occupy a digit position.
     fn closing_sign(&mut self, read: bool) {
         let rest = self.text.get(self.at..).unwrap_or("");
         let mut chars = rest.chars();

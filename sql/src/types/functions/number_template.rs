@@ -1,12 +1,12 @@
-//! Templates of `to_char` and `to_number` on numbers: cut into marks, checked and counted.
+//! Parses and validates the numeric templates of `to_char` and `to_number`.
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
 
-/// A mark that has a place in the text.
+/// A template pattern that occupies a position in the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Mark {
-    /// `9`: a digit, blank in front of the number.
+    /// `9`: a digit; a leading zero prints as a blank.
     Nine,
     /// `0`: a digit.
     Zero,
@@ -30,23 +30,23 @@ pub(super) enum Mark {
     Literal(char),
 }
 
-/// Where the sign of `S` stands.
+/// The position of the sign for `S`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Anchor {
     /// Before the number.
     Front,
-    /// Behind it.
+    /// After the number.
     Back,
 }
 
-/// A template with what its marks say together.
+/// A parsed template: its patterns and the properties derived from them.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Template {
     pub(super) marks: Vec<Mark>,
-    /// Digits before and behind the point.
+    /// Digits before and after the decimal point.
     pub(super) before: usize,
     pub(super) after: usize,
-    /// Digits behind `V`: the number is multiplied by as many tens.
+    /// Digits after `V`: the number is multiplied by ten to this power.
     pub(super) shift: usize,
     /// Digits before the first `0`, if there is one before the point.
     pub(super) zeros_from: Option<usize>,
@@ -78,7 +78,7 @@ fn refuse<T>(message: &str) -> Result<T, SqlError> {
     Err(SqlError::new(SqlState::SYNTAX_ERROR, message.to_owned()))
 }
 
-/// The keywords, in capitals; in small letters they mean the same.
+/// The keywords in upper case; lower case is also accepted.
 const KEYWORDS: [&str; 20] = [
     ",", ".", "0", "9", "B", "C", "D", "EEEE", "FM", "G", "L", "MI", "PL", "PR", "RN", "SG", "SP",
     "S", "TH", "V",
@@ -97,7 +97,7 @@ fn keyword(text: &str) -> Option<(&'static str, bool)> {
 }
 
 impl Template {
-    /// Cuts a template; `42601` where its marks exclude each other.
+    /// Parses a template; `42601` if its patterns conflict.
     pub(super) fn parse(text: &str) -> Result<Self, SqlError> {
         let (mut out, mut steps) = (Self::default(), Steps::default());
         let mut rest = text;
@@ -121,7 +121,7 @@ impl Template {
         Ok(out)
     }
 
-    /// Copies up to the next quote; gives what follows.
+    /// Copies up to the next quote and returns the remaining text.
     fn quoted<'a>(&mut self, text: &'a str) -> &'a str {
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
@@ -205,7 +205,7 @@ impl Template {
         })
     }
 
-    /// Marks that change how the others are written.
+    /// Applies a modifier, which changes how other patterns are printed.
     fn modify(&mut self, word: &str) -> Result<(), SqlError> {
         match word {
             "B" => {

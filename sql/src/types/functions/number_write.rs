@@ -1,4 +1,4 @@
-//! `to_char` on numbers: the digits are laid into the marks of a template.
+//! `to_char` for numbers: fills the patterns of a template with digits.
 
 use crate::error::SqlError;
 use crate::interrupt::Steps;
@@ -12,7 +12,7 @@ use crate::types::numeric::Numeric;
 use super::cast::integral;
 use super::number_template::{Anchor, Mark, Template};
 
-/// Significant digits that a float4 and a float8 have for sure.
+/// Guaranteed significant digits of float4 and float8.
 const FLOAT4_DIGITS: usize = 6;
 const FLOAT8_DIGITS: usize = 15;
 /// Width of a roman number.
@@ -51,7 +51,7 @@ pub(super) fn write(value: &Datum, mut template: Template) -> Result<String, Sql
     lay_out(&template, digits)
 }
 
-/// The digits of a value, rounded to those that the template has behind the point.
+/// The digits of a value, rounded to the template's scale.
 fn digits(value: &Datum, template: &mut Template) -> Result<Digits, SqlError> {
     let shift = u32::try_from(template.shift).unwrap_or(u32::MAX);
     template.before += template.shift;
@@ -88,7 +88,7 @@ fn integer(value: impl std::fmt::Display, after: usize) -> Digits {
     text.into()
 }
 
-/// A float with no more digits than its type has for sure.
+/// Formats a float, dropping fractional digits beyond `significant` digits in total.
 fn float(value: f64, significant: usize, template: &mut Template) -> Digits {
     let shown = |value: f64, after: usize| {
         if value.is_finite() {
@@ -103,7 +103,7 @@ fn float(value: f64, significant: usize, template: &mut Template) -> Digits {
     shown(value, template.after).into()
 }
 
-/// Finds where the number begins among the digits of the template; `#` where it does not fit.
+/// Aligns the number with the template's digit positions; prints `#` on overflow.
 fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     let Digits { mut text, negative } = digits;
     let length = text.find('.').unwrap_or(text.len());
@@ -124,25 +124,25 @@ fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     Ok(writer.out)
 }
 
-/// Walks through the marks and the digits at once.
+/// Iterates over the template's patterns and the digits together.
 struct Writer<'a> {
     template: &'a Template,
     digits: &'a [u8],
     negative: bool,
-    /// Digits of the template in front of the number.
+    /// Unused leading digit positions.
     pad: usize,
-    /// With FM: the last digit behind the point that counts, or the point.
+    /// With FM: the last significant fractional digit, or the decimal point.
     last: Option<usize>,
     anchor: Option<Anchor>,
     angle: bool,
-    /// The sign is written, or is not to be.
+    /// The sign is already written or is suppressed.
     signed: bool,
-    /// Marks that make up the number.
+    /// Number of patterns that make up the number.
     count: usize,
-    /// The mark among them, and the digit, that come next.
+    /// Indexes of the next pattern and the next digit.
     place: usize,
     next: usize,
-    /// A digit has been written by the last mark of a digit.
+    /// The last digit pattern wrote a digit.
     inside: bool,
     /// The number had fewer digits than the template: nothing follows.
     ended: bool,
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
             !negative && template.fill && template.sign.is_none()
         };
         let anchor = template.sign.map(|anchor| match anchor {
-            // all digits stand in front of it
+            // all digits precede the sign
             Anchor::Front if template.sign_after == template.before => Anchor::Back,
             anchor => anchor,
         });
@@ -318,7 +318,7 @@ fn last_digit(template: &Template, digits: &[u8], pad: usize) -> Option<usize> {
     Some(counting.max(kept))
 }
 
-/// The integer that a roman number shows.
+/// The integer value to print as a Roman numeral.
 fn whole(value: &Datum) -> Result<i64, SqlError> {
     match value {
         Datum::Float4(v) => Ok(f64::from(*v).round_ties_even() as i64),
@@ -361,7 +361,7 @@ fn roman(value: i64) -> String {
     out
 }
 
-/// Digits and signs have no meaning beside a roman number.
+/// Writes a Roman numeral; digit and sign patterns print no digits or signs.
 fn write_roman(template: &Template, value: i64) -> String {
     let mut out = String::new();
     for mark in &template.marks {
@@ -409,7 +409,7 @@ fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
     Ok(format!("{blank}{mantissa}e{exponent:+03}"))
 }
 
-/// What stands for NaN and the infinities: room for the sign, the point and the exponent.
+/// The placeholder for NaN and the infinities, with positions for the sign, point and exponent.
 fn unknown(template: &Template) -> String {
     let behind = "#".repeat(template.after + 4);
     format!(" {}.{behind}", "#".repeat(template.before))

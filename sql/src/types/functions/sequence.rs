@@ -1,4 +1,4 @@
-//! Functions that show where a sequence stands.
+//! Functions that report the state of a sequence.
 
 use crate::error::SqlError;
 use crate::types::body::{Args, Scalar, Set, Value};
@@ -6,7 +6,7 @@ use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
-/// NULL until a value was given out.
+/// NULL until the sequence has returned a value.
 fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let (last, called) = cx.sequence_position(a.oid(0)?)?;
     Ok(if called {

@@ -1,5 +1,4 @@
-//! Functions that describe catalog objects: answered by the catalog of the session, under the
-//! name of the SQL function.
+//! Catalog information functions. They delegate to the session's catalog by SQL function name.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +109,7 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     .map(Datum::Bool)
 }
 
-/// The arguments are a role, a database and a statement; one that is 0 or missing chooses any.
+/// The arguments are a role, a database and a query id; 0 or a missing one matches any.
 fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     const POSTGRES_ROLE: Oid = Oid(10);
     let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
@@ -256,7 +255,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("oidvectortypes", oidvectortypes),
 ];
 
-/// Whether a routine only asks for a privilege: there is one role and it has them all.
+/// Whether a routine is a privilege check; the single role has all privileges.
 pub(super) fn asks_privilege(source: &str) -> bool {
     (source.starts_with("has_") && source.contains("_privilege_"))
         || source.starts_with("pg_has_role_")

@@ -1,4 +1,4 @@
-//! Input: the value that a text stands for. Type modifiers are applied by [`super::super::typmod`].
+//! Text input: parses a text into a value. Type modifiers are applied by [`super::super::typmod`].
 
 use super::scalar::{parse_bool, parse_bytea, parse_float, parse_integer, parse_uuid};
 use crate::error::SqlError;

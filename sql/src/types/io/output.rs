@@ -75,7 +75,7 @@ pub fn quote_identifier(name: &str, cx: &dyn EvalContext, out: &mut String) {
     }
 }
 
-/// The element type of an array type and the like, for callers that hold only the value.
+/// Infers a type from a datum, for callers that hold only the value.
 pub(crate) fn type_of(value: &Datum) -> Oid {
     match value {
         Datum::Null => Oid::UNKNOWN,

@@ -103,7 +103,7 @@ pub(crate) fn append_datum(value: &Datum, zone: Zone, out: &mut String) {
     append_spaced(value, zone, ",", out);
 }
 
-/// Appends a value whose own elements or fields stand apart by a separator.
+/// Appends a value with `separator` between its top-level elements or fields.
 fn append_spaced(value: &Datum, zone: Zone, separator: &str, out: &mut String) {
     match value {
         Datum::Null => out.push_str("null"),
@@ -198,7 +198,7 @@ fn build_error(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// The key of an object in that place of a list of arguments.
+/// Converts the argument at `position` to an object key.
 fn key(value: &Datum, position: usize, zone: Zone) -> Result<String, SqlError> {
     if value.is_null() {
         return Err(build_error(format!(

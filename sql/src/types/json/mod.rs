@@ -32,7 +32,7 @@ pub(super) fn compare_text(a: &str, b: &str) -> Ordering {
 pub(super) fn append_key(text: &str, out: &mut Vec<u8>) {
     match parse_value(text) {
         Ok(value) => value.append_key(out),
-        // not ours: any total order will do
+        // not valid jsonb: any total order suffices
         Err(_) => super::sort_key::append_bytes(text.as_bytes(), out),
     }
 }

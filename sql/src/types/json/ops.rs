@@ -1,4 +1,4 @@
-//! Operators and functions that take JSON apart or change it.
+//! Operators and functions that extract from or modify JSON.
 
 use std::collections::HashSet;
 
@@ -20,7 +20,7 @@ fn parsed(a: &[Datum], i: usize) -> Result<Json, SqlError> {
     parse_value(a.text(i)?)
 }
 
-/// A jsonb value as the text operators give it: strings bare, null as NULL.
+/// A jsonb value as the text operators return it: strings unquoted, null as NULL.
 fn as_text(value: &Json) -> Datum {
     match value {
         Json::Null => Datum::Null,
@@ -28,7 +28,7 @@ fn as_text(value: &Json) -> Datum {
         other => Datum::text(other.to_text()),
     }
 }
-/// The same of a json value, in its text as written.
+/// Like `as_text` for a json value, keeping its source text.
 fn raw_text(value: &Raw<'_>) -> Datum {
     match &value.kind {
         RawKind::Null => Datum::Null,
@@ -89,7 +89,7 @@ fn jsonb_element_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(element_b(a)?.as_ref().map_or(Datum::Null, as_text))
 }
 
-/// The steps of a path: an array argument or spread texts; `None` if one is NULL.
+/// The steps of a path, from an array or variadic texts; `None` if one is NULL.
 fn path(a: &[Datum], from: usize) -> Result<Option<Vec<String>>, SqlError> {
     let items: Vec<&Datum> = match a.datum(from) {
         Datum::Array(array) if a.len() == from + 1 => array.items.iter().collect(),
@@ -243,7 +243,7 @@ fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 
-/// What to do at the end of a path.
+/// The operation to apply at the end of a path.
 enum Change {
     Delete,
     Set { value: Json, create: bool },

@@ -9,19 +9,19 @@ use super::value::Json;
 
 /// How deep values may nest.
 const DEPTH_MAX: usize = 1000;
-/// What one value takes, as it is read and as the jsonb value that is made of it.
+/// Memory per value, for both its parsed form and its jsonb form.
 const VALUE_BYTES: usize = size_of::<Raw<'_>>() + size_of::<Json>();
 
-/// A parsed value that remembers the text that it was written as.
+/// A parsed value with its source text.
 #[derive(Clone, Debug)]
 pub struct Raw<'a> {
     /// Its text, without surrounding space.
     pub text: &'a str,
-    /// What it is.
+    /// Its kind and content.
     pub kind: RawKind<'a>,
 }
 
-/// What a [`Raw`] is.
+/// The kind and content of a [`Raw`].
 #[derive(Clone, Debug)]
 pub enum RawKind<'a> {
     /// null
@@ -58,7 +58,7 @@ impl Raw<'_> {
         })
     }
 
-    /// What json_typeof says.
+    /// The result of json_typeof.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             RawKind::Null => "null",
@@ -99,7 +99,7 @@ struct Parser<'a> {
     at: usize,
     depth: usize,
     steps: Steps,
-    /// Values so far, which take more memory than their text.
+    /// Number of values parsed so far; they use more memory than their text.
     values: usize,
     growth: Growth,
 }

@@ -35,7 +35,7 @@ pub(super) fn key_order(a: &str, b: &str) -> Ordering {
 }
 
 impl Json {
-    /// An object of pairs in any order; of equal keys the last one stays.
+    /// Builds an object from pairs in any order; the last duplicate key wins.
     pub fn object(mut pairs: Vec<(String, Self)>) -> Self {
         pairs.reverse();
         pairs.sort_by(|(a, _), (b, _)| key_order(a, b));
@@ -63,7 +63,7 @@ impl Json {
         }
     }
 
-    /// What jsonb_typeof says.
+    /// The result of jsonb_typeof.
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -116,7 +116,7 @@ impl Json {
         }
     }
 
-    /// What jsonb_pretty prints.
+    /// Writes the output of jsonb_pretty.
     pub fn write_pretty(&self, indent: usize, out: &mut String) {
         let line = |depth: usize, out: &mut String| {
             out.push('\n');
@@ -178,7 +178,7 @@ impl Json {
     /// `self @> other`
     ///
     /// # Errors
-    /// When the statement must end: every element of an array may be compared with every other.
+    /// The statement is interrupted; array containment can take quadratic time.
     pub fn contains(&self, other: &Self) -> Result<bool, SqlError> {
         match (self, other) {
             // a top-level array contains a scalar that is one of its elements

@@ -10,7 +10,7 @@ use crate::types::fault::division_by_zero;
 
 /// Significant digits that a division yields at least.
 const MIN_SIGNIFICANT: i64 = 16;
-/// An operation on an integer of more bits takes longer than a look whether the statement must end.
+/// Above this many bits, an integer operation costs more than a cancellation check.
 pub(super) const LONG_BITS: u64 = 4_096;
 /// The most digits after the point that a division yields.
 const MAX_DISPLAY_SCALE: i64 = 1000;
@@ -146,7 +146,7 @@ impl Numeric {
         self.div_to(other, scale)
     }
 
-    /// The quotient of finite numbers, other than by zero, rounded to that scale.
+    /// Divides a finite number by a finite non-zero one, rounding to `scale`.
     pub(super) fn div_to(&self, other: &Self, scale: u16) -> Result<Self, SqlError> {
         let shift = i64::from(scale) + i64::from(other.scale()) - i64::from(self.scale());
         if let (Self::Small { unscaled: a, .. }, Self::Small { unscaled: b, .. }) = (self, other)
@@ -174,7 +174,7 @@ impl Numeric {
         Self::checked(div_round(&a, &b), u32::from(scale))
     }
 
-    /// `div(self, other)`: the quotient cut to an integer.
+    /// `div(self, other)`: the quotient truncated to an integer.
     pub fn div_trunc(&self, other: &Self) -> Result<Self, SqlError> {
         if self.is_nan() || other.is_nan() {
             return Ok(Self::NaN);
@@ -215,7 +215,7 @@ impl Numeric {
         self.cut(digits, true)
     }
 
-    /// Cuts to `digits` after the point.
+    /// Truncates to `digits` after the point.
     pub fn trunc(&self, digits: i32) -> Self {
         self.cut(digits, false)
     }

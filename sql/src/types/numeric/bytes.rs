@@ -1,11 +1,11 @@
-//! The form in which numerics lie in Arrow columns and in keys: bytes that sort by value, then
-//! two bytes of display scale.
+//! The encoding of numerics in Arrow columns and keys: order-preserving bytes, then two bytes of display
+//! scale.
 //!
 //! ```text
 //! class | exponent, 3 bytes biased | two digits a byte, each + 1 | 0 || scale, 2 bytes
 //! ```
-//! The digits carry no trailing zeros, so equal numbers have equal bytes before the scale.
-//! Negative numbers have the complement of all bytes between class and scale.
+//! The digits carry no trailing zeros, so equal numbers have equal bytes before the scale. Negative numbers
+//! have the complement of all bytes between class and scale.
 
 use super::value::{Numeric, pow10};
 use num_bigint::BigInt;
@@ -65,7 +65,7 @@ impl Numeric {
         out
     }
 
-    /// Reads the full form; `None` if these are not its bytes.
+    /// Decodes the full form; `None` if it is malformed.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (body, scale) = bytes.split_at_checked(bytes.len().checked_sub(2)?)?;
         let scale = u16::from_be_bytes([*scale.first()?, *scale.get(1)?]);

@@ -1,7 +1,7 @@
-//! Exact numbers of any size: value and display scale, with PostgreSQL's arithmetic.
+//! Arbitrary-precision decimals: value and display scale, with PostgreSQL's arithmetic.
 //!
-//! Nearly all values fit 128 bits; those are kept in place and computed with checked machine
-//! arithmetic. What does not fit spills to a big integer. NaN and the infinities are values too.
+//! Nearly all values fit 128 bits; those are stored inline and use checked machine arithmetic. Larger ones
+//! spill to a big integer. NaN and the infinities are values too.
 
 mod arith;
 mod bytes;

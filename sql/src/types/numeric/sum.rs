@@ -56,7 +56,7 @@ impl NumericSum {
         }
     }
 
-    /// Brings the sum to a greater scale.
+    /// Increases the scale of the sum.
     fn widen(&mut self, scale: u16) {
         let by = u32::from(scale - self.scale);
         match pow10_i128(by).and_then(|p| self.small.checked_mul(p)) {
@@ -88,7 +88,7 @@ impl NumericSum {
         self.count
     }
 
-    /// Takes in another sum of `count` numbers.
+    /// Merges a partial sum of `count` numbers.
     pub fn merge(&mut self, total: &Numeric, count: u64) {
         self.add(total);
         self.count = self.count - 1 + count;

@@ -8,7 +8,7 @@ use super::value::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, overflow, pow10};
 use crate::error::{SqlError, SqlState};
 use crate::types::fault::invalid_input;
 
-/// Digits that fit into an `i128` for sure.
+/// Digits that always fit an `i128`.
 const SMALL_DIGITS: usize = 38;
 /// The display scale that PostgreSQL sends with an infinity.
 const INFINITE_SCALE: u16 = 32;
@@ -37,7 +37,7 @@ impl Numeric {
         }
         let bytes = body.as_bytes();
         let (mut at, mut any, mut point) = (0, false, false);
-        // The digits from the first on that is not 0, and how many stand behind the point.
+        // The digits from the first non-zero one on, and the number of fractional digits.
         let (mut small, mut digits, mut scale) = (0i128, 0usize, 0i64);
         let mut long = String::new();
         while let Some(&b) = bytes.get(at) {
@@ -81,7 +81,7 @@ impl Numeric {
         if digits == 0 {
             scale = scale.max(0);
         }
-        // Before the digits become a number: that takes the square of their count.
+        // Check the limits first: converting the digits takes quadratic time.
         let integer_digits = i64::try_from(digits).unwrap_or(i64::MAX) - scale;
         if scale > i64::from(MAX_SCALE) || integer_digits > MAX_INTEGER_DIGITS {
             return Err(overflow());

@@ -39,7 +39,7 @@ fn fixed(value: &Numeric, scale: u32) -> BigInt {
     }
 }
 
-/// Looks whether the statement must end, where a step with numbers of this size takes longer.
+/// Checks for cancellation if the number is large enough to make a step slow.
 fn look(number: &BigInt) -> Result<(), SqlError> {
     if number.bits() > LONG_BITS {
         interrupt::check()?;
@@ -50,7 +50,7 @@ fn look(number: &BigInt) -> Result<(), SqlError> {
 /// e^x for |x| small, in units of 10^-scale, by halving the argument and the Taylor series.
 fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let unit = pow10(scale);
-    // x = k * ln2-free reduction: halve until small, square back
+    // argument reduction: halve until small, then square the result as often
     let bits = (x.abs() / &unit).bits() as u32 + 8;
     let work = scale + bits + 4;
     let extra = pow10(work - scale);
@@ -130,7 +130,7 @@ impl Numeric {
     fn ln_to(&self, scale: u16) -> Result<Self, SqlError> {
         let weight = self.decimal_exponent().unwrap_or(0).unsigned_abs() as u32;
         let work = u32::from(scale) + GUARD;
-        // the argument needs its own leading digits beyond the point
+        // an argument below 1 needs extra precision for its leading zeros
         let work_in = work + if *self < Self::new(1, 0) { weight } else { 0 };
         let ln = ln_fixed(&fixed(self, work_in), work_in)?;
         let ln = div_round(&ln, &pow10(work_in - u32::from(scale)));

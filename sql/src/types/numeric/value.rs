@@ -96,7 +96,7 @@ impl Numeric {
         }
     }
 
-    /// As [`Self::from_big`], refusing what PostgreSQL's format cannot hold.
+    /// Like [`Self::from_big`], but rejects values beyond the limits of PostgreSQL's format.
     pub(super) fn checked(unscaled: BigInt, scale: u32) -> Result<Self, SqlError> {
         let (unscaled, scale) = if scale > MAX_SCALE {
             (div_round(&unscaled, &pow10(scale - MAX_SCALE)), MAX_SCALE)
@@ -233,7 +233,7 @@ impl Numeric {
         })
     }
 
-    /// The same of finite numbers of any size.
+    /// Like `aligned`, for finite numbers of any size.
     pub(super) fn aligned_big(&self, other: &Self) -> (BigInt, BigInt, u16) {
         let scale = self.scale().max(other.scale());
         let widened = |v: &Self| v.unscaled() * pow10(u32::from(scale - v.scale()));
@@ -288,7 +288,7 @@ impl Numeric {
         }
     }
 
-    /// As [`Self::rescale`], cutting instead of rounding.
+    /// Like [`Self::rescale`], but truncates instead of rounding.
     pub fn truncate(&self, to: u16) -> Self {
         if !self.is_finite() || self.scale() <= to {
             return self.rescale(to);

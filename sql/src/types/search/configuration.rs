@@ -54,7 +54,7 @@ impl Configuration {
             .ok_or_else(|| unknown(name))
     }
 
-    /// The configuration of that number.
+    /// Looks up a configuration by OID.
     pub(crate) fn numbered(oid: Oid) -> Result<&'static Self, SqlError> {
         CONFIGURATIONS
             .iter()

@@ -10,7 +10,7 @@ use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::{EvalContext, registry};
 
-/// Refuses to sort or index these types and their arrays: their texts sort otherwise than their values.
+/// Rejects sorting or indexing these types and their arrays: their text order is not their value order.
 pub(crate) fn check_ordered(ty: Oid) -> Result<(), SqlError> {
     match registry().element_of(ty).unwrap_or(ty) {
         Oid::TSVECTOR | Oid::TSQUERY => {
@@ -37,7 +37,7 @@ fn default_configuration(cx: &dyn EvalContext) -> Result<&'static Configuration,
     Configuration::named(&cx.setting("default_text_search_config").unwrap_or_default())
 }
 
-/// The text of a call, and the configuration before it or the session's.
+/// The text argument of a call, and its configuration argument or else the session's default.
 fn document<'a>(
     cx: &dyn EvalContext,
     a: &'a [Datum],

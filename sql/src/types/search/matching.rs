@@ -36,7 +36,7 @@ impl Vector {
         })
     }
 
-    /// Where a part of a phrase begins in the document, and how far it reaches from there.
+    /// The start positions of a subphrase in the document, and its width.
     fn starts(&self, part: &QueryTree) -> Result<(BTreeSet<usize>, usize), SqlError> {
         interrupt::check()?;
         let (connective, left, right) = match part {

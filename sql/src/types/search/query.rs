@@ -1,13 +1,13 @@
-//! `tsquery`: its tree, its text, and how stop words fall out of it.
+//! `tsquery`: its tree, its text form, and stop word removal.
 
 use super::configuration::Configuration;
 use super::syntax::{ValueText, WEIGHTS, quoted};
 use crate::error::{SqlError, SqlState};
 use crate::types::datum::Datum;
 
-/// Operators of one query. Its tree is walked recursively.
+/// Maximum number of operators in a query, since its tree is walked recursively.
 const NODES_MAX: usize = 1_000;
-/// Nested parentheses and negations.
+/// Maximum nesting of parentheses and negations.
 const DEPTH_MAX: usize = 100;
 /// The largest distance of a phrase, as in PostgreSQL.
 const DISTANCE_MAX: u16 = 16_384;
@@ -35,7 +35,7 @@ impl Connective {
 #[derive(Clone, Default)]
 pub(super) struct Term {
     pub(super) lexeme: String,
-    /// A bit for each weight that counts; 0 for all.
+    /// A bit for each accepted weight; 0 for all.
     pub(super) weights: u8,
     pub(super) is_prefix: bool,
 }
@@ -52,8 +52,8 @@ pub(super) enum QueryTree {
 pub(super) struct TextQuery {
     /// `None` where there are only stop words.
     pub(super) tree: Option<QueryTree>,
-    /// The distances of phrases that fell out with stop words, before and behind it. Without a tree both
-    /// are its whole width.
+    /// The phrase distances of removed stop words on the left and right. Without a tree, both are the total
+    /// width.
     gaps: (u16, u16),
     nodes: usize,
 }
@@ -64,7 +64,7 @@ fn too_large() -> SqlError {
 }
 
 impl TextQuery {
-    /// Reads its text. With a configuration, operands are documents.
+    /// Parses a `tsquery`. With a configuration, each operand is normalized like a document.
     pub(super) fn parse(
         text: &str,
         configuration: Option<&Configuration>,
@@ -84,7 +84,7 @@ impl TextQuery {
         }
     }
 
-    /// The lexemes of a document, each like `model`, as a phrase or joined by AND.
+    /// A query of a document's lexemes with the flags of `model`, as a phrase or joined by AND.
     pub(super) fn of(
         document: &str,
         configuration: &Configuration,
@@ -184,7 +184,7 @@ impl TextQuery {
 }
 
 impl QueryTree {
-    /// Operators of a lower precedence than `least` stand in parentheses.
+    /// Writes the query, parenthesizing operators of lower precedence than `least`.
     fn write(&self, least: u8, out: &mut String) {
         match self {
             Self::Term(term) => {
@@ -242,7 +242,7 @@ impl QueryParser<'_> {
         Ok(query)
     }
 
-    /// What follows `<`.
+    /// Parses the phrase distance after `<`.
     fn distance(&mut self) -> Result<u16, SqlError> {
         let distance = if self.text.eat('-') {
             1

@@ -1,4 +1,4 @@
-//! What the texts of `tsvector` and `tsquery` share: lexemes, numbers and weights.
+//! Syntax shared by `tsvector` and `tsquery`: lexemes, numbers and weights.
 
 use crate::error::{SqlError, SqlState};
 
@@ -44,7 +44,7 @@ impl<'a> ValueText<'a> {
         self.rest.chars().next()
     }
 
-    /// Skips blanks; whether something follows.
+    /// Skips whitespace; returns whether input remains.
     pub(super) fn has_more(&mut self) -> bool {
         self.rest = self.rest.trim_start();
         !self.rest.is_empty()
@@ -68,7 +68,7 @@ impl<'a> ValueText<'a> {
         weight_of(letter).filter(|_| self.eat(letter))
     }
 
-    /// Digits; `u16::MAX` for more than that.
+    /// Parses a number, saturating at `u16::MAX`.
     pub(super) fn number(&mut self) -> Result<u16, SqlError> {
         let length = self.rest.bytes().take_while(u8::is_ascii_digit).count();
         let (digits, rest) = self.rest.split_at(length);

@@ -1,7 +1,7 @@
-//! Cuts a document into the tokens that PostgreSQL's default parser indexes.
+//! Splits a document into the tokens that PostgreSQL's default parser indexes.
 //!
-//! Beside words and numbers it knows hosts, URLs, e-mail addresses, paths and versions. A compound (a
-//! hyphenated word, a URL) is followed by its parts. Tags, entities and protocols are no tokens.
+//! Besides words and numbers it recognizes hosts, URLs, e-mail addresses, paths and versions. A compound (a
+//! hyphenated word, a URL) is followed by its parts. Tags, entities and protocols are skipped.
 
 use std::sync::LazyLock;
 
@@ -10,13 +10,13 @@ use regex::Regex;
 use crate::error::SqlError;
 use crate::interrupt;
 
-/// What a pattern finds.
+/// The kind of token that a pattern matches.
 #[derive(Clone, Copy)]
 enum Shape {
     Ignored,
     /// It is indexed as it is, in lower case.
     Literal,
-    /// The same, and its second and third group follow it.
+    /// Like `Literal`, followed by the second and third capture group as tokens.
     Url,
     /// One word, or several with hyphens.
     Words,
@@ -87,7 +87,7 @@ fn is_alphanumeric(c: char) -> bool {
     c.is_alphabetic() || c.is_ascii_digit()
 }
 
-/// Calls `take` with each token, and with whether it is a word that dictionaries know.
+/// Calls `take` with each token and whether it is a word that dictionaries apply to.
 pub(super) fn for_each(
     mut text: &str,
     mut take: impl FnMut(&str, bool) -> Result<(), SqlError>,
@@ -100,7 +100,7 @@ pub(super) fn for_each(
     Ok(())
 }
 
-/// Bytes of the separator with which a text begins: its first character, and what starts no token.
+/// Byte length of the leading separator: the first character and all following that cannot start a token.
 fn separator(text: &str) -> usize {
     let starts = |(_, c): &(usize, char)| is_alphanumeric(*c) || "<-+&/".contains(*c);
     text.char_indices()
@@ -109,7 +109,7 @@ fn separator(text: &str) -> usize {
         .map_or(text.len(), |(at, _)| at)
 }
 
-/// Takes what a text begins with; returns its bytes.
+/// Consumes the leading token or separator; returns its length in bytes.
 fn first(
     text: &str,
     take: &mut impl FnMut(&str, bool) -> Result<(), SqlError>,
@@ -139,7 +139,7 @@ fn first(
             for word in std::iter::once(token).chain(token.split('-').filter(|_| is_compound)) {
                 take(word, !word.contains(|c: char| c.is_ascii_digit()))?;
             }
-            // A hyphen behind a compound is no sign.
+            // A hyphen after a compound is not a minus sign.
             let has_hyphen = is_compound && text.as_bytes().get(token.len()) == Some(&b'-');
             return Ok(token.len() + usize::from(has_hyphen));
         }

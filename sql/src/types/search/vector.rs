@@ -8,7 +8,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt;
 use crate::types::datum::Datum;
 
-/// Later words have this position too. These limits are PostgreSQL's.
+/// Larger positions are clamped to this. These limits are PostgreSQL's.
 pub(super) const POSITION_MAX: u16 = 16_383;
 /// Positions of one lexeme; later ones are left out.
 const POSITIONS_MAX: usize = 255;
@@ -24,7 +24,7 @@ pub(crate) struct Vector {
 }
 
 impl Vector {
-    /// Reads its text.
+    /// Parses a `tsvector`.
     pub(crate) fn parse(text: &str) -> Result<Self, SqlError> {
         let (mut vector, mut text) = (Self::default(), ValueText::new("tsvector", text));
         while text.has_more() {
@@ -42,7 +42,7 @@ impl Vector {
         Ok(vector)
     }
 
-    /// That of a document.
+    /// Builds the `tsvector` of a document.
     pub(super) fn of(document: &str, configuration: &Configuration) -> Result<Self, SqlError> {
         let mut vector = Self::default();
         configuration.lexemes(document, |lexeme, position| {

@@ -58,8 +58,7 @@ fn shown(value: &Datum, cx: &dyn EvalContext) -> String {
         other => io::to_text(other, Oid::INVALID, cx),
     }
 }
-/// `||` of a text and anything else, which is cast to text: a truth value has another text then
-/// than its output.
+/// `||` of a text and any other type, which is cast to text. A boolean's cast differs from its output form.
 fn any_concat(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let cast = |value: &Datum| match value {
         Datum::Bool(v) => v.to_string(),
@@ -102,8 +101,8 @@ fn negative_length() -> SqlError {
     )
 }
 
-/// From where to where `substr(x, from, for)` takes, counted from 0; positions before the start
-/// count too, as in PostgreSQL.
+/// The zero-based bounds of `substr(x, from, for)`; positions before the start count towards the length, as
+/// in PostgreSQL.
 pub(super) fn substr_bounds(a: &[Datum]) -> Result<(usize, usize), SqlError> {
     let start = a.int(1)?;
     let end = if a.len() > 2 {
@@ -118,8 +117,8 @@ pub(super) fn substr_bounds(a: &[Datum]) -> Result<(usize, usize), SqlError> {
     Ok(((start.max(1) - 1) as usize, (end.max(1) - 1) as usize))
 }
 
-/// Where the head ends and the tail begins that `overlay(x, new, from, for)` keeps, counted from
-/// 0; `length` is that of what is new.
+/// The zero-based end of the prefix and start of the suffix that `overlay(x, new, from, for)` keeps; `length`
+/// is the length of `new`.
 pub(super) fn overlay_bounds(a: &[Datum], length: usize) -> Result<(usize, usize), SqlError> {
     let start = a.int(2)?;
     let count = if a.len() > 3 {

@@ -1,22 +1,22 @@
-//! lower, upper and initcap: one character for one, as the tables of the C library map them.
+//! lower, upper and initcap with one-to-one character mappings, as in the C library.
 //!
-//! Rust's mappings of whole texts differ: they choose the final form of a sigma by its place in the
-//! word and make several letters of one (`ß` becomes `SS`).
+//! Rust's string mappings differ: they choose the final form of sigma by position and expand some characters
+//! (`ß` becomes `SS`).
 
 use crate::interrupt::letters;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
-/// The small letter of a character.
+/// The lower case of a character.
 pub(super) fn lower_char(c: char) -> char {
     let mut mapped = c.to_lowercase();
-    // only U+0130, I with a dot above, has two: an i and the dot
+    // only U+0130, I with a dot above, maps to two characters: an i and the dot
     mapped.next().unwrap_or(c)
 }
 
-/// The capital letter of a character. One that has no single capital stays as it is, but for Greek
-/// letters with an iota below, whose capital has the iota beside it.
+/// The upper case of a character. One without a single-character mapping is unchanged, except Greek letters
+/// with iota subscript, which map to iota adscript.
 pub(super) fn upper_char(c: char) -> char {
     let mut mapped = c.to_uppercase();
     if let (Some(one), None) = (mapped.next(), mapped.next()) {
@@ -30,7 +30,7 @@ pub(super) fn upper_char(c: char) -> char {
     char::from_u32(c as u32 + above).unwrap_or(c)
 }
 
-/// Numbers that are no digits: superscripts, fractions, numbers in circles and brackets.
+/// Numeric characters other than digits: superscripts, fractions, circled and parenthesized numbers.
 fn is_sign_of_number(c: char) -> bool {
     matches!(c,
         '\u{b2}' | '\u{b3}' | '\u{b9}' | '\u{bc}'..='\u{be}' | '\u{2070}'..='\u{2089}'
@@ -40,12 +40,12 @@ fn is_sign_of_number(c: char) -> bool {
         | '\u{32b1}'..='\u{32bf}')
 }
 
-/// Whether a word goes on with the character.
+/// Whether the character is part of a word.
 fn is_of_word(c: char) -> bool {
     c.is_alphabetic() || (c.is_numeric() && !is_sign_of_number(c))
 }
 
-/// The text in small letters.
+/// The text in lower case.
 pub(in crate::types) fn lower(text: &str) -> String {
     if text.is_ascii() {
         text.to_ascii_lowercase()

@@ -175,7 +175,7 @@ fn identifier(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// `parse_ident(text, strict)`: only the strict form refuses other text behind the name.
+/// `parse_ident(text, strict)`: only the strict form rejects trailing text.
 fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let (text, is_strict) = (a.text(0)?, a.len() < 2 || a.bool(1)?);
     let bad = || invalid_parameter(format!("string is not a valid identifier: \"{text}\""));

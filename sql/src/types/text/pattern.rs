@@ -16,7 +16,7 @@ fn dangling() -> SqlError {
     )
 }
 
-/// Where the character behind the one at `at` begins.
+/// The offset of the character after the one at `at`.
 fn next_char(text: &[u8], at: usize) -> usize {
     let mut next = at + 1;
     while text.get(next).is_some_and(|b| b & 0xC0 == 0x80) {
@@ -25,12 +25,11 @@ fn next_char(text: &[u8], at: usize) -> usize {
     next
 }
 
-/// Whether text matches a LIKE pattern with backslash escapes. A backslash at the end of the
-/// pattern is an error only where text is left for it, and behind `%`, as in PostgreSQL's
-/// like_match.c.
+/// Whether text matches a LIKE pattern with backslash escapes. A trailing backslash is an error only if
+/// unmatched text remains or it follows `%`, as in PostgreSQL's like_match.c.
 pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
-    // where to go on after the last %: pattern position, text position
+    // backtrack point of the last %: pattern position, text position
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = Steps::default();
     loop {
@@ -87,7 +86,7 @@ pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
             let Some((after, start)) = retry else {
                 return Ok(false);
             };
-            // What has matched in vain is looked at again.
+            // Count the text that is rescanned after backtracking.
             steps.steps(t.saturating_sub(start) + 1)?;
             t = next_char(text, start);
             p = after;
@@ -234,7 +233,7 @@ fn similar_escape(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 
-/// `text ~ pattern`, or `~*` where letter case does not count.
+/// `text ~ pattern`, or the case-insensitive `~*`.
 fn matches(a: &[Datum], insensitive: bool) -> Result<bool, SqlError> {
     let options = Options::default().with_insensitive(insensitive);
     compile(a.text(1)?, options)?.is_match(a.text(0)?)

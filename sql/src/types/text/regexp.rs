@@ -1,4 +1,4 @@
-//! Compiled regular expressions by pattern and flags, and the search for all matches of one.
+//! Caches compiled regular expressions by pattern and flags, and iterates over matches.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,13 +7,13 @@ use super::regex::{Groups, Options, Regex};
 use crate::error::{SqlError, SqlState};
 use crate::room::Growth;
 
-/// Compiled expressions that a thread keeps.
+/// Maximum number of compiled expressions cached per thread.
 const CACHED_MAX: usize = 32;
 
-/// What the caller may keep of a match: an array of one text.
+/// Estimated memory that the caller retains per match: an array of one text.
 const MATCH_BYTES: usize = 128;
 
-/// States of all automata that a thread keeps, so that large patterns displace others.
+/// Maximum total of NFA states cached per thread, so that large patterns evict others.
 const CACHED_STATES_MAX: usize = 1 << 18;
 
 struct Cached {
@@ -23,7 +23,7 @@ struct Cached {
 }
 
 thread_local! {
-    /// The expression used last comes first.
+    /// Most recently used first.
     static CACHE: RefCell<Vec<Cached>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -58,7 +58,7 @@ pub(super) fn compile(pattern: &str, options: Options) -> Result<Rc<Regex>, SqlE
     Ok(regex)
 }
 
-/// The options that a `flags` argument stands for, and whether `g` is among them.
+/// Parses a `flags` argument; also returns whether it contains `g`.
 pub(super) fn flags(text: &str) -> Result<(Options, bool), SqlError> {
     let mut options = Options::default();
     let mut global = false;
@@ -98,7 +98,7 @@ pub(super) fn for_matches(
         growth.at(found * MATCH_BYTES)?;
         let (start, end) = whole(&groups);
         let next = text.get(end..).and_then(|rest| rest.chars().next());
-        // behind an empty match the search goes on one character later
+        // after an empty match the search resumes one character later
         at = match next {
             Some(c) if start == end => end + c.len_utf8(),
             None if start == end => end + 1,

@@ -27,7 +27,7 @@ fn options(a: &[Datum], i: usize) -> Result<(Options, bool), SqlError> {
     flags(a.text(i)?)
 }
 
-/// The options of a function that looks for one match or for all, without being told which.
+/// The options of a function that does not accept the `g` flag.
 fn options_without_global(a: &[Datum], i: usize, function: &str) -> Result<Options, SqlError> {
     let (options, global) = options(a, i)?;
     if global {
@@ -38,7 +38,7 @@ fn options_without_global(a: &[Datum], i: usize, function: &str) -> Result<Optio
     Ok(options)
 }
 
-/// What a group has captured.
+/// The text captured by a group.
 fn captured(text: &str, groups: &Groups, group: usize) -> Datum {
     let range = groups.get(group).copied().flatten();
     range
@@ -46,7 +46,7 @@ fn captured(text: &str, groups: &Groups, group: usize) -> Datum {
         .map_or(Datum::Null, Datum::text)
 }
 
-/// What the groups of a match have captured, or the whole match if there are none.
+/// The captures of a match, or the whole match if the pattern has no groups.
 fn captures(text: &str, groups: &Groups) -> Datum {
     let first = usize::from(groups.len() > 1);
     texts(
@@ -56,7 +56,7 @@ fn captures(text: &str, groups: &Groups) -> Datum {
     )
 }
 
-/// The byte offset of a character position from 1; behind the end if the text is shorter.
+/// The byte offset of a 1-based character position; past the end if the text is shorter.
 fn start_offset(text: &str, start: i64) -> usize {
     let before = usize::try_from(start - 1).unwrap_or(0);
     let mut rest = text.chars();
@@ -180,14 +180,14 @@ fn regexp_replace_at(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let start = bounded(a, 3, "start", 1, 1)?;
     let nth = bounded(a, 4, "n", 0, 1)?;
     let (options, global) = options(a, 5)?;
-    // a number goes before the flag
+    // an explicit `n` overrides the `g` flag
     let nth = if global && a.len() <= 4 { 0 } else { nth };
     let regex = compile(a.text(1)?, options)?;
     let from = start_offset(text, start);
     replace(&regex, text, a.text(2)?, from, nth)
 }
 
-/// The pieces between matches. An empty match does not split at the ends of the text, nor behind
+/// The pieces between matches. An empty match does not split at the ends of the text or directly after
 /// another match.
 fn pieces(a: &[Datum], function: &str) -> Result<Vec<Datum>, SqlError> {
     let options = options_without_global(a, 2, function)?;

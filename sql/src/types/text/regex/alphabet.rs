@@ -1,6 +1,6 @@
-//! The characters that a pattern tells apart, numbered.
+//! Character equivalence classes ("colors") of a pattern.
 //!
-//! Two characters have the same number ("color") if every set of the pattern has both or neither.
+//! Two characters have the same color if every set of the pattern contains both or neither.
 
 use std::collections::HashMap;
 
@@ -31,7 +31,7 @@ impl Alphabet {
         starts.dedup();
         let mut colors = vec![0_usize; starts.len()];
         let mut count = 1;
-        // every set splits the colors that it has in part
+        // each set splits the colors that it partly contains
         for set in sets {
             let mut split: HashMap<usize, usize> = HashMap::new();
             for_runs(set, &starts, |run| {
@@ -43,7 +43,7 @@ impl Alphabet {
                 }
             });
         }
-        // numbers whose last run was given another one are left out
+        // renumber to drop unused colors
         let mut names = HashMap::new();
         for color in &mut colors {
             let next = names.len();

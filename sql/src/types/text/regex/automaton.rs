@@ -1,15 +1,15 @@
-//! A deterministic automaton of a fragment, built while text is read.
+//! A lazily built DFA for a fragment of the NFA.
 //!
-//! A state of it is the set of the program's states that are reached at a position. The set is
-//! complete for the conditions that hold at that position, so a transition is known by the state,
-//! the color of the character read, and the conditions at the position behind it.
+//! A DFA state is the set of NFA states reached at a position, closed under the conditions that hold there. A
+//! transition is therefore keyed by the state, the color of the character read, and the conditions at the
+//! next position.
 
 use std::collections::HashMap;
 use std::rc::Rc;
 
 use super::program::{Fragment, Label, Program, State};
 
-/// Bytes of an automaton's states and transitions, beyond which it begins anew.
+/// Size limit in bytes of a DFA's states and transitions; beyond it they are cleared.
 const BYTES_MAX: usize = 512 * 1024;
 
 /// The longest row of transitions that is kept as an array.
@@ -21,10 +21,10 @@ pub(super) type Mask = u64;
 /// A state of an automaton.
 pub(super) type Id = u32;
 
-/// The state from which nothing is reached.
+/// The dead state, which leads to no match.
 pub(super) const DEAD: Id = 0;
 
-/// A transition that was not asked for yet.
+/// A transition that is not computed yet.
 const UNKNOWN: Id = Id::MAX;
 
 /// Which way text is read.
@@ -34,27 +34,27 @@ pub(super) enum Direction {
     Backward,
 }
 
-/// What an automaton finds.
+/// The search that a DFA performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Task {
     pub(super) fragment: Fragment,
     pub(super) direction: Direction,
-    /// Matches may begin at every position, not only where the automaton is told so.
+    /// Unanchored: matches may begin at every position, not only where the caller starts one.
     pub(super) everywhere: bool,
 }
 
-/// Room for the search for reachable states.
+/// Scratch space for computing reachable states.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     seen: Vec<u32>,
     round: u32,
     open: Vec<State>,
     found: Vec<State>,
-    /// States visited since the owner has last set this back.
+    /// States visited since the caller last reset this counter.
     pub(super) visits: u32,
 }
 
-/// The states and transitions of a task that are known.
+/// The states and transitions computed so far for a task.
 #[derive(Debug)]
 pub(super) struct Automaton {
     task: Task,
@@ -63,9 +63,9 @@ pub(super) struct Automaton {
     ids: HashMap<Rc<[State]>, Id>,
     /// Transitions by state and column, if a row is short enough.
     table: Vec<Id>,
-    /// Colors and one more, which stands for a start at the position.
+    /// One column per color, plus one for starting a match at the position.
     columns: usize,
-    /// Length of a row; 0 if the others are used.
+    /// Length of a row; 0 if transitions are in `others`.
     row: usize,
     others: HashMap<(Id, usize, Mask), Id>,
     bytes: usize,
@@ -98,7 +98,7 @@ impl Automaton {
         self.bytes
     }
 
-    /// Begins anew, with the dead state alone.
+    /// Clears all states except the dead state.
     fn forget(&mut self) {
         self.sets.clear();
         self.accepting.clear();
@@ -114,7 +114,7 @@ impl Automaton {
         self.accepting.get(state as usize) == Some(&true)
     }
 
-    /// The state behind a character of a color, where `mask` holds.
+    /// The next state after a character of this color, where `mask` holds.
     pub(super) fn step(
         &mut self,
         program: &Program,
@@ -156,7 +156,7 @@ impl Automaton {
         .unwrap_or(UNKNOWN)
     }
 
-    /// Finds a transition and remembers it.
+    /// Computes and caches a transition.
     fn explore(
         &mut self,
         program: &Program,
@@ -226,7 +226,7 @@ impl Automaton {
         next
     }
 
-    /// The state of a set.
+    /// The DFA state for a set of NFA states.
     fn intern(&mut self, set: &[State]) -> Id {
         if let Some(id) = self.ids.get(set) {
             return *id;
@@ -258,7 +258,7 @@ impl Marks {
         self.found.clear();
     }
 
-    /// Notes a state that is reached, once.
+    /// Marks a state as reached and queues it on the first visit.
     fn reach(&mut self, state: State) {
         if let Some(seen) = self.seen.get_mut(state as usize)
             && *seen != self.round

@@ -7,7 +7,7 @@ use super::escape::Escaped;
 use super::lexer::Lexer;
 use super::options::Syntax;
 
-/// The most characters of a range whose letter case is expanded.
+/// Maximum size of a range that is expanded for case-insensitive matching.
 const CASED_RANGE_MAX: u32 = 100_000;
 
 /// An end of a range, or a set that cannot be one.
@@ -16,7 +16,7 @@ enum Part {
     Set(CharSet),
 }
 
-/// The set of a bracket expression; `[` is taken.
+/// Parses a bracket expression after its `[`.
 pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<CharSet, PatternError> {
     let negative = lexer.eat('^');
     let mut ranges = Vec::new();
@@ -26,7 +26,7 @@ pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<CharSet, PatternError> {
             lexer.take();
             break;
         }
-        // a dash is a character at the ends and behind a range's dash
+        // a dash is literal at either end and after a range's dash
         let dash = lexer.peek(0) == Some('-') && !first && lexer.peek(1) != Some(']');
         if dash {
             return Err(PatternError::Range);
@@ -65,7 +65,7 @@ fn add(
     ranges: &mut Vec<(u32, u32)>,
 ) -> Result<(), PatternError> {
     if from > to {
-        // what follows is read first, and may be worse
+        // an error in the next token takes precedence
         if matches!(lexer.peek(0), None | Some('\\')) {
             part(lexer)?;
         }
@@ -105,7 +105,7 @@ fn part(lexer: &mut Lexer<'_>) -> Result<Part, PatternError> {
     }
 }
 
-/// `[.name.]`, `[=name=]` and `[:name:]` behind their first two characters.
+/// Parses `[.name.]`, `[=name=]` or `[:name:]` after its first two characters.
 fn named_part(lexer: &mut Lexer<'_>, kind: char) -> Result<Part, PatternError> {
     let mut name = Vec::new();
     while !(lexer.peek(0) == Some(kind) && lexer.peek(1) == Some(']')) {

@@ -56,7 +56,7 @@ fn ranges_of(members: &str) -> CharSet {
     })
 }
 
-/// The characters that a character stands for where letter case does not count.
+/// The lower and upper case of a character, for case-insensitive matching.
 pub(super) fn both_cases(c: u32) -> [u32; 2] {
     match char::from_u32(c) {
         Some(c) => [u32::from(lower_char(c)), u32::from(upper_char(c))],

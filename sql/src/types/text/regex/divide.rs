@@ -1,8 +1,8 @@
-//! Divides a match among the pieces of a pattern, which tells what the groups capture.
+//! Computes capture groups by dividing a match among the pieces of a pattern.
 //!
-//! A piece takes as much or as little as it prefers, of what leaves the pieces behind it a match of
-//! the rest. Without back references the first choice is right, and each piece is read a fixed
-//! number of times. With them a choice may fail later, and others are tried in turn.
+//! Each piece takes the longest or shortest text, by its greediness, that still lets the following pieces
+//! match the rest. Without back references the first choice is final, and each piece is scanned a fixed
+//! number of times. With them a choice may fail later, which causes backtracking.
 
 use super::automaton::Direction;
 use super::piece::{Kind, Piece};
@@ -15,8 +15,8 @@ use crate::types::text::case::lower_char;
 /// Where each group has matched; the first is the whole match.
 pub(in crate::types::text) type Groups = Vec<Option<(usize, usize)>>;
 
-/// Divides the text from `from` to `to`, which the piece's fragment matches. False if back
-/// references make it no match.
+/// Divides the text from `from` to `to`, which the piece's fragment matches. False if a back reference fails
+/// to match.
 pub(super) fn divide(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
@@ -61,7 +61,7 @@ pub(super) fn divide(
     }
 }
 
-/// Whether a text is another one, `min` to `max` times over.
+/// Whether `text` is `part` repeated `min` to `max` times.
 fn repeats(part: &str, text: &str, (min, max): (u32, Option<u32>), insensitive: bool) -> bool {
     if part.is_empty() || text.is_empty() {
         return text.is_empty() && (part.is_empty() || min == 0);
@@ -96,8 +96,8 @@ pub(super) fn whole(
     Ok(matches)
 }
 
-/// Where a piece that begins at `from` ends: at the best place that fits, or at the best one after
-/// the place that was tried before.
+/// The preferred end of a piece that begins at `from`, among those that satisfy `fits`. With `tried`, the
+/// next best one.
 pub(super) fn choice(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
@@ -124,14 +124,14 @@ pub(super) fn choice(
     Ok(end)
 }
 
-/// Forgets what the groups of a piece have captured.
+/// Clears the captures of a piece.
 pub(super) fn clear(piece: &Piece, groups: &mut Groups) {
     if let Some(groups) = groups.get_mut(piece.groups.clone()) {
         groups.fill(None);
     }
 }
 
-/// From where the pieces behind each piece match up to `to`, the last piece first.
+/// For each piece, last first: the positions from which the following pieces match up to `to`.
 fn rests(
     scanner: &mut Scanner<'_>,
     pieces: &[Piece],

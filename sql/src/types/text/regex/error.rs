@@ -1,11 +1,11 @@
-//! What is wrong with a regular expression, in PostgreSQL's words.
+//! Regular expression errors, with PostgreSQL's messages.
 
 use crate::error::{SqlError, SqlState};
 
 /// An error in the text of a regular expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PatternError {
-    /// `***` is followed by something else than `=` or `:`.
+    /// `***` is not followed by `=` or `:`.
     Director,
     /// `[.x.]` or `[=x=]` names no character.
     CollatingElement,

@@ -1,11 +1,11 @@
-//! What a backslash and the characters behind it mean in AREs.
+//! Backslash escapes in AREs.
 
 use super::char_set::CharSet;
 use super::class::named;
 use super::error::PatternError;
 use super::lexer::{Lexer, Token};
 
-/// What an escape stands for.
+/// A decoded escape.
 pub(super) enum Escaped {
     Char(u32),
     Class(CharSet),
@@ -14,7 +14,7 @@ pub(super) enum Escaped {
 }
 
 impl Lexer<'_> {
-    /// What a backslash of an ARE and the characters behind it mean.
+    /// Parses a backslash escape of an ARE.
     pub(super) fn escape(&mut self) -> Result<Token, PatternError> {
         let c = self.peek(0).ok_or(PatternError::Escape)?;
         let edge = match c {
@@ -36,7 +36,7 @@ impl Lexer<'_> {
         Ok(edge)
     }
 
-    /// An escape that also has a meaning within brackets; the backslash is taken.
+    /// Parses an escape that is also valid within brackets, after its backslash.
     pub(super) fn character_escape(&mut self) -> Result<Escaped, PatternError> {
         let class = |name| named(name).cloned().ok_or(PatternError::Class);
         let c = self.take().ok_or(PatternError::Escape)?;
@@ -92,7 +92,7 @@ impl Lexer<'_> {
         Ok(number)
     }
 
-    /// One to three octal digits, of which the last is left where the code exceeds a byte.
+    /// Parses one to three octal digits, stopping before one that would exceed a byte.
     fn octal(&mut self) -> u32 {
         let mut number = 0;
         for _ in 0..3 {

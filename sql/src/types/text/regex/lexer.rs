@@ -1,7 +1,7 @@
-//! Tokens of regular expressions in PostgreSQL's four syntaxes.
+//! Tokenizes regular expressions in PostgreSQL's four syntaxes.
 //!
-//! The lexer knows the options, takes those at the start of a pattern into account, and expands
-//! letter case: a token is a set of characters or an operator.
+//! The lexer applies the options, including those embedded at the start of a pattern, and expands letter
+//! case: a token is a set of characters or an operator.
 
 use super::bracket;
 use super::char_set::CharSet;
@@ -61,16 +61,16 @@ pub(super) struct Repeat {
     pub(super) min: u32,
     /// None is no limit.
     pub(super) max: Option<u32>,
-    /// Prefers the longest match, the shortest, or what the operand prefers.
+    /// Greedy, non-greedy, or `None` to inherit from the operand.
     pub(super) greedy: Option<bool>,
 }
 
-/// What stands before the next token, as far as BREs ask.
+/// The kind of the previous token, on which BRE syntax depends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Before {
     Start,
     Open,
-    /// `^` as a condition.
+    /// `^` as an anchor.
     Anchor,
     Other,
 }
@@ -81,12 +81,12 @@ pub(super) struct Lexer<'a> {
     pub(super) at: usize,
     pub(super) options: Options,
     before: Before,
-    /// Capturing groups opened so far; the parser counts them, as it knows what is a group.
+    /// Capturing groups opened so far; maintained by the parser, which decides whether a group captures.
     pub(super) groups: usize,
 }
 
 impl<'a> Lexer<'a> {
-    /// A lexer behind the pattern's directors and embedded options, which change `options`.
+    /// Creates a lexer and consumes the pattern's directors and embedded options, which override `options`.
     pub(super) fn new(pattern: &'a [char], options: Options) -> Result<Self, PatternError> {
         let mut lexer = Self {
             pattern,
@@ -187,7 +187,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The set that a character of the pattern stands for.
+    /// The character set that a literal matches.
     pub(super) fn plain(&self, c: u32) -> Token {
         Token::Set(if self.options.insensitive {
             CharSet::new(both_cases(c).map(|c| (c, c)).to_vec())
@@ -206,7 +206,7 @@ impl<'a> Lexer<'a> {
             match self.options.syntax {
                 Syntax::Literal => break self.plain(u32::from(c)),
                 Syntax::Basic => break self.basic(c)?,
-                // a comment is no token
+                // skip a comment
                 Syntax::Advanced if c == '(' && self.starts_with("?#") => {
                     while self.take().is_some_and(|c| c != ')') {}
                 }
@@ -289,7 +289,7 @@ impl<'a> Lexer<'a> {
         })
     }
 
-    /// What follows `(?`.
+    /// Parses the rest of a token that starts with `(?`.
     fn special(&mut self) -> Result<Token, PatternError> {
         let around = |ahead, negative| Ok(Token::Around { ahead, negative });
         match self.take() {

@@ -17,15 +17,14 @@ use crate::error::SqlError;
 /// Bytes of text that are matched before it pays to compile the pattern for the `regex` crate too.
 const QUICK_AFTER_BYTES: usize = 1 << 16;
 
-/// What a text costs besides its length, in bytes.
+/// Fixed cost per input text, in bytes.
 const TEXT_BYTES: usize = 16;
 
-/// The most work, in bytes of text times states, that is given to the `regex` crate at once: it
-/// cannot be interrupted.
+/// Work limit for one call of the `regex` crate, in text bytes times states: it cannot be interrupted.
 const QUICK_WORK_MAX: usize = 1 << 26;
 
-/// Matches that the `regex` crate looks for in one text. It may read on to the end of the text for
-/// each of them; the automaton finds where all begin in one pass.
+/// Maximum searches by the `regex` crate in one text. Each may scan to the end of the text, while the DFA
+/// finds all match starts in one pass.
 const QUICK_MATCHES_MAX: u32 = 4;
 
 /// A compiled pattern.
@@ -33,9 +32,9 @@ pub(in crate::types::text) struct Regex {
     pattern: Pattern,
     program: Program,
     root: Piece,
-    /// What earlier texts have found out; taken by the search that runs.
+    /// DFA cache from earlier searches; the running search takes it.
     cache: Cell<Cache>,
-    /// The pattern for the `regex` crate, if it can be had.
+    /// The pattern compiled by the `regex` crate, if it is translatable.
     quick: OnceCell<Option<regex::Regex>>,
     /// Bytes of text so far.
     read: Cell<usize>,
@@ -67,7 +66,7 @@ impl Regex {
         self.pattern.groups
     }
 
-    /// Number of states of the automaton, which tells how large the compiled pattern is.
+    /// Number of NFA states, a measure of the compiled pattern's size.
     pub(in crate::types::text) fn states(&self) -> usize {
         self.program.states
     }
@@ -98,7 +97,7 @@ impl Regex {
         Ok(found)
     }
 
-    /// What tells faster where a match begins, if the text and the pattern's use call for it.
+    /// The `regex` crate's fast path for match starts, if the text size and the pattern's usage warrant it.
     fn quick(&self, text: &str) -> Option<&regex::Regex> {
         if text.len().saturating_mul(self.program.states) > QUICK_WORK_MAX {
             return None;
@@ -132,7 +131,7 @@ impl Regex {
 pub(in crate::types::text) struct Matcher<'a> {
     regex: &'a Regex,
     quick: Option<&'a regex::Regex>,
-    /// Matches that it has looked for.
+    /// Searches done with the fast path.
     quick_matches: u32,
     scanner: Scanner<'a>,
     /// Where matches begin, once that is known.

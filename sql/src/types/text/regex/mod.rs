@@ -1,14 +1,13 @@
 //! Regular expressions as PostgreSQL has them: its syntax, its errors, and its choice among the
 //! possible matches.
 //!
-//! A match is the one that begins first; of those, the longest or the shortest, as the pattern as a
-//! whole prefers. Automata find it, in time proportional to text and pattern. Groups are told by
-//! dividing the match afterwards. Only back references make it necessary to try possibilities one
-//! after the other.
+//! The match is the leftmost one; among those, the longest or shortest, by the greediness of the whole
+//! pattern. Automata find it in time proportional to text and pattern. Captures are computed afterwards by
+//! dividing the match. Only back references require backtracking.
 //!
 //! ```text
 //! lexer, bracket --> parser --> program (graph of states, alphabet) --> automaton, scan
-//!                          \--> piece (what a match is divided into) --> divide, repeat
+//!                          \--> piece (tree of subexpressions) --> divide, repeat
 //! ```
 
 mod alphabet;

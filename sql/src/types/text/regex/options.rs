@@ -1,4 +1,4 @@
-//! How a pattern is read and how it treats letter case and line breaks.
+//! Regular expression options: syntax, case sensitivity and newline handling.
 
 /// The syntax of a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -9,7 +9,7 @@ pub(super) enum Syntax {
     Extended,
     /// BREs of POSIX.
     Basic,
-    /// Every character stands for itself.
+    /// Every character is literal.
     Literal,
 }
 
@@ -17,7 +17,7 @@ pub(super) enum Syntax {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::types::text) struct Options {
     pub(super) syntax: Syntax,
-    /// Upper and lower case are the same.
+    /// Case-insensitive matching.
     pub(super) insensitive: bool,
     /// White space and comments in the pattern are skipped.
     pub(super) expanded: bool,
@@ -68,7 +68,7 @@ impl Options {
         true
     }
 
-    /// The options, with letter case counting or not.
+    /// The options with case sensitivity overridden.
     pub(in crate::types::text) fn with_insensitive(self, insensitive: bool) -> Self {
         Self {
             insensitive,
@@ -82,7 +82,7 @@ impl Options {
             && (self.expanded || self.newline_stops || self.newline_anchors)
     }
 
-    /// Makes every character of the pattern stand for itself.
+    /// Makes every character of the pattern literal.
     pub(super) fn make_literal(&mut self) {
         *self = Self {
             syntax: Syntax::Literal,

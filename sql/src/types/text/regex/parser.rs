@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 200;
 pub(super) enum Condition {
     TextStart,
     TextEnd,
-    /// The start of the text or behind a line break.
+    /// The start of the text or after a line break.
     LineStart,
     /// The end of the text or before a line break.
     LineEnd,
@@ -32,18 +32,18 @@ pub(super) enum Node {
     /// One character of `Pattern::sets`.
     Set(usize),
     Condition(Condition),
-    /// One behind the other; none match the empty text.
+    /// Concatenation; an empty one matches the empty text.
     Sequence(Vec<Node>),
-    /// One of several.
+    /// Alternation.
     Either(Vec<Node>),
     /// A capturing group.
     Group(usize, Box<Node>),
-    /// What that group has matched.
+    /// A back reference to that group.
     Backref(usize),
     Repeat(Box<Node>, Repeat),
 }
 
-/// `(?=...)` and its relatives.
+/// A lookahead or lookbehind constraint.
 #[derive(Clone, Debug)]
 pub(super) struct Around {
     pub(super) node: Node,
@@ -51,16 +51,16 @@ pub(super) struct Around {
     pub(super) negative: bool,
 }
 
-/// A pattern that has been read.
+/// A parsed pattern.
 #[derive(Debug)]
 pub(super) struct Pattern {
     pub(super) root: Node,
-    /// An inner constraint has a smaller index than the one it stands in.
+    /// A nested constraint has a smaller index than the enclosing one.
     pub(super) arounds: Vec<Around>,
     pub(super) sets: Vec<CharSet>,
     /// Number of capturing groups.
     pub(super) groups: usize,
-    /// Letter case does not count.
+    /// Case-insensitive matching.
     pub(super) insensitive: bool,
 }
 
@@ -75,11 +75,11 @@ struct Parser<'a> {
     depth: usize,
     /// Look-around constraints around the current position; in them groups do not capture.
     constraints: usize,
-    /// Atoms that were read: no more than the program may visit.
+    /// Atoms parsed so far, bounded by the NFA builder's visit limit.
     atoms: u32,
 }
 
-/// Reads a pattern.
+/// Parses a pattern.
 pub(super) fn parse(pattern: &str, options: Options) -> Result<Pattern, PatternError> {
     let pattern: Vec<char> = pattern.chars().collect();
     let mut parser = Parser {
@@ -186,7 +186,7 @@ impl Parser<'_> {
             return Err(PatternError::TooComplex);
         }
         let token = match token {
-            // POSIX lets a `)` without a `(` stand for itself
+            // in POSIX an unmatched `)` is literal
             Token::Close if self.lexer.options.syntax == Syntax::Extended => {
                 self.lexer.plain(u32::from(')'))
             }

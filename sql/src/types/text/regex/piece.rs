@@ -1,12 +1,12 @@
-//! The parts of a pattern between which a match is divided.
+//! The tree of subexpressions ("pieces") among which a match is divided.
 //!
-//! PostgreSQL does not let each quantifier choose for itself. A concatenation is cut into pieces:
-//! neighbours that capture nothing and prefer the same length are one piece, which is given as much
-//! or as little text as a whole as it prefers. What lies within such a piece never matters, so a
-//! piece is either plain, a fragment of the automaton, or has pieces of its own.
+//! PostgreSQL does not apply greediness per quantifier. A concatenation is split into pieces: adjacent items
+//! without captures and with the same greediness form one piece, which matches the longest or shortest text
+//! as a whole. Its inner structure never matters, so a piece is either a plain NFA fragment or has child
+//! pieces.
 //!
-//! A part prefers what its first quantifier prefers; `{m}` prefers what its operand does; several
-//! alternatives always prefer the longest.
+//! A subexpression has the greediness of its first quantifier, `{m}` has that of its operand, and an
+//! alternation is always greedy.
 
 use std::ops::Range;
 
@@ -15,18 +15,18 @@ use super::lexer::Repeat;
 use super::parser::{Node, Pattern};
 use super::program::{Builder, Fragment, Label, State};
 
-/// The length of a match that a part of a pattern prefers.
+/// The greediness of a subexpression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Preference {
     Longest,
     Shortest,
 }
 
-/// What the parts around a part have to know of it.
+/// The properties of a subexpression that affect the enclosing ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Traits {
     preference: Option<Preference>,
-    /// Parts of it prefer different lengths.
+    /// It has both greedy and non-greedy parts.
     mixed: bool,
     captures: bool,
     backrefs: bool,
@@ -52,13 +52,13 @@ impl Traits {
     }
 }
 
-/// A part of a pattern that is given a part of the match.
+/// A subexpression that is assigned a part of the match.
 #[derive(Debug)]
 pub(super) struct Piece {
     pub(super) kind: Kind,
     pub(super) fragment: Fragment,
     pub(super) shortest: bool,
-    /// A match of the fragment may turn out to be none, because of back references.
+    /// It has back references, so a match of the fragment may be a false positive.
     pub(super) uncertain: bool,
     /// The groups within.
     pub(super) groups: Range<usize>,
@@ -69,19 +69,19 @@ pub(super) struct Piece {
 pub(super) enum Kind {
     /// Not at all.
     Plain,
-    /// The text is what the group captures.
+    /// A group that captures the text.
     Group(usize, Box<Piece>),
-    /// Among one or more pieces in a row.
+    /// A concatenation of one or more pieces.
     Sequence(Vec<Piece>),
-    /// It belongs to one of these.
+    /// An alternation.
     Either(Vec<Piece>),
-    /// Among several matches of the same piece.
+    /// Repetitions of one piece.
     Repeat {
         piece: Box<Piece>,
         min: u32,
         max: Option<u32>,
     },
-    /// It has to be the text of a group, some times over.
+    /// A back reference, repeated `min` to `max` times.
     Backref {
         group: usize,
         min: u32,
@@ -169,7 +169,7 @@ fn backref<'p>(group: usize, min: u32, max: Option<u32>, wish: Option<Preference
     }
 }
 
-/// Cuts a concatenation into pieces.
+/// Splits a concatenation into pieces.
 fn sequence(nodes: &[Node]) -> Draft<'_> {
     let mut pieces: Vec<Draft<'_>> = Vec::new();
     let mut run = Vec::new();
@@ -279,7 +279,7 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
     }
 }
 
-/// Adds a part behind a state.
+/// Adds a piece to the NFA, starting at `entry`.
 fn add<'p>(
     draft: Draft<'p>,
     entry: State,

@@ -10,19 +10,19 @@ use super::alphabet::Alphabet;
 use super::error::PatternError;
 use super::parser::{Condition, Node, Pattern};
 
-/// The most states of a program. PostgreSQL's limit is on memory and allows about as many.
+/// Maximum number of NFA states. PostgreSQL's limit is on memory and allows about as many.
 const STATES_MAX: u32 = 60_000;
 
-/// The most parts of a pattern that are visited while bounds are expanded.
+/// Maximum number of pattern nodes visited while expanding bounds.
 pub(super) const VISITS_MAX: u32 = 1_000_000;
 
-/// The most different conditions of a pattern: the bits of a mask.
+/// Maximum number of distinct conditions in a pattern: the bits of a mask.
 const CONDITIONS_MAX: usize = 64;
 
 /// A state, numbered from 0.
 pub(super) type State = u32;
 
-/// What it takes to follow an edge.
+/// The label of an NFA edge.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Label {
     Nothing,
@@ -97,7 +97,7 @@ pub(super) struct Program {
     pub(super) conditions: Vec<Condition>,
     pub(super) arounds: Vec<AroundFragment>,
     pub(super) alphabet: Alphabet,
-    /// Letter case does not count.
+    /// Case-insensitive matching.
     pub(super) insensitive: bool,
 }
 
@@ -193,12 +193,12 @@ impl<'p> Builder<'p> {
         Ok(to)
     }
 
-    /// Adds a part behind a state and returns the state behind the part.
+    /// Adds a node starting at state `from` and returns its exit state.
     pub(super) fn add(&mut self, node: &'p Node, from: State) -> Result<State, PatternError> {
         self.add_node(node, from, true)
     }
 
-    /// Adds what a back reference may match: the group without its conditions, repeated.
+    /// Approximates a back reference by its group without conditions, repeated.
     pub(super) fn add_backref(
         &mut self,
         group: usize,

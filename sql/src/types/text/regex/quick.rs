@@ -1,8 +1,7 @@
-//! The same pattern for the `regex` crate.
+//! Translates a pattern for the `regex` crate, as a fast path.
 //!
-//! That crate chooses other matches, but agrees on whether there is one and on where the first
-//! begins, and finds that faster. Patterns with conditions that it lacks, or for which its classes
-//! differ, do without.
+//! That crate chooses different matches, but agrees on whether one exists and where the first begins, and is
+//! faster. Patterns with conditions that it lacks, or for which its classes differ, are not translated.
 
 use std::fmt::Write;
 
@@ -12,10 +11,10 @@ use super::parser::{Condition, Node, Pattern};
 /// The longest translation, in bytes; sets are written out in full.
 const LENGTH_MAX: usize = 1 << 16;
 
-/// The most bytes of the compiled form.
+/// Size limit of the compiled form, in bytes.
 const SIZE_MAX: usize = 1 << 20;
 
-/// Compiles a pattern for the crate; none if that cannot say the same, or takes too much.
+/// Compiles a pattern with the `regex` crate; `None` if it has no equivalent or exceeds the limits.
 pub(super) fn compile(pattern: &Pattern) -> Option<regex::Regex> {
     let mut translation = String::new();
     write_node(&pattern.root, &pattern.sets, &mut translation)?;

@@ -1,7 +1,6 @@
-//! Divides a match among repetitions of a piece that captures, of which the last one counts.
+//! Divides a match among the repetitions of a capturing piece; the last repetition's captures are kept.
 //!
-//! Each repetition takes as much or as little as the piece prefers. None is empty unless the
-//! smallest number of repetitions asks for it.
+//! Each repetition follows the piece's greediness. None is empty unless the minimum count requires it.
 
 use super::automaton::Direction;
 use super::divide::{Groups, choice, clear, divide, whole};
@@ -43,7 +42,7 @@ fn last_start(
     max: Option<u32>,
     (from, to): (usize, usize),
 ) -> Result<usize, SqlError> {
-    // from where `to` is reached, by the number of repetitions; the last entry holds for more
+    // the positions that reach `to`, by repetition count; the last entry also covers higher counts
     let mut reach = vec![Positions::new(from, to)];
     if let Some(end) = reach.first_mut() {
         end.insert(to);
@@ -89,7 +88,7 @@ fn last_start(
     Ok(start)
 }
 
-/// Tries the ends of each repetition in turn.
+/// Backtracks over the end of each repetition.
 fn search(
     scanner: &mut Scanner<'_>,
     piece: &Piece,

@@ -1,6 +1,6 @@
 //! Runs automata over a text.
 //!
-//! Every run takes time in proportion to the text, and gives way to a cancelled statement.
+//! Every run is linear in the text and checks for cancellation.
 
 use std::collections::HashMap;
 
@@ -12,17 +12,16 @@ use super::program::{Fragment, Program};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt;
 
-/// Steps between two looks at whether the statement is cancelled: characters read and states
-/// visited.
+/// Steps (characters read and states visited) between cancellation checks.
 const STEPS_PER_LOOK: u32 = 1 << 14;
 
-/// Looks after which a search with back references is given up; some seconds.
+/// Cancellation checks after which a search with back references fails; a few seconds.
 const LOOKS_MAX: u32 = 1 << 16;
 
 /// Bytes of automata that are kept from one text to the next.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// Automata that texts of a pattern have built, and room for work.
+/// The DFAs built so far for a pattern, and scratch space.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     automata: HashMap<Task, Automaton>,
@@ -47,20 +46,20 @@ pub(super) enum Starts<'a> {
     Here,
     /// At every position.
     Everywhere,
-    /// At these.
+    /// At these positions.
     At(&'a Positions),
-    /// At these and wherever another match has ended, which is added.
+    /// At these positions and at the end of each match, which is added to the set.
     Chained(&'a mut Positions),
 }
 
-/// A text that is matched.
+/// The state of matching one text.
 pub(super) struct Scanner<'a> {
     program: &'a Program,
     text: &'a str,
     /// Where the look-around constraints hold.
     arounds: Vec<Positions>,
     pub(super) cache: Cache,
-    /// Whether possibilities are tried one after the other, of which there may be too many.
+    /// Whether the search backtracks and therefore has a work limit.
     tries: bool,
     looks: u32,
 }
@@ -98,7 +97,7 @@ impl<'a> Scanner<'a> {
         Ok(scanner)
     }
 
-    /// Whether letter case does not count.
+    /// Whether matching is case-insensitive.
     pub(super) fn insensitive(&self) -> bool {
         self.program.insensitive
     }
@@ -117,8 +116,7 @@ impl<'a> Scanner<'a> {
         at - before.map_or(0, char::len_utf8)
     }
 
-    /// Reads from one position to another and calls `ends` wherever a match ends, until it says
-    /// that this is enough.
+    /// Scans from `from` to `to` and calls `ends` at each match end, until the callback stops the scan.
     pub(super) fn run(
         &mut self,
         fragment: Fragment,
@@ -178,8 +176,8 @@ impl<'a> Scanner<'a> {
 }
 
 impl Starts<'_> {
-    /// Whether a match has to be begun at a position, which is the `first` of the run or one where
-    /// another match has `ended`.
+    /// Whether to start a match at `at`. `first` marks the start of the run, `ended` the end of another
+    /// match.
     fn contain(&mut self, at: usize, first: bool, ended: bool) -> bool {
         match self {
             // the automaton itself begins matches at later positions, if it has to
@@ -195,7 +193,7 @@ impl Starts<'_> {
     }
 }
 
-/// Ends the match if the statement is cancelled, or if there are too many possibilities.
+/// Fails if the statement is cancelled or backtracking exceeds its limit.
 fn look(looks: u32, tries: bool) -> Result<(), SqlError> {
     if tries && looks > LOOKS_MAX {
         return Err(SqlError::new(
@@ -206,7 +204,7 @@ fn look(looks: u32, tries: bool) -> Result<(), SqlError> {
     interrupt::check()
 }
 
-/// What conditions depend on.
+/// The inputs for evaluating conditions.
 struct Context<'a> {
     program: &'a Program,
     text: &'a str,
