@@ -152,16 +152,16 @@ states! {
     DATA_CORRUPTED = b"XX001";
 }
 
-/// How serious a message is.
+/// Severity of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Severity {
     /// The statement failed.
     Error,
     /// The session ends.
     Fatal,
-    /// A warning; the statement goes on.
+    /// A warning; the statement continues.
     Warning,
-    /// Information; the statement goes on.
+    /// Information; the statement continues.
     Notice,
 }
 
@@ -173,7 +173,7 @@ pub struct SqlError(pub Box<Fields>);
 /// The fields of a [`SqlError`].
 #[derive(Clone, Debug)]
 pub struct Fields {
-    /// How serious.
+    /// Severity.
     pub severity: Severity,
     /// The SQLSTATE.
     pub state: SqlState,
@@ -242,7 +242,7 @@ impl SqlError {
         e
     }
 
-    /// `0A000`: something that PostgreSQL has and we have not.
+    /// `0A000`: a PostgreSQL feature that Pontoon does not support.
     pub fn unsupported(what: impl fmt::Display) -> Self {
         Self::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -250,13 +250,12 @@ impl SqlError {
         )
     }
 
-    /// `XX000`: an invariant of ours does not hold; says so instead of ending the process.
+    /// `XX000`: reports a violated invariant instead of aborting the process.
     pub fn internal(what: impl fmt::Display) -> Self {
         Self::new(SqlState::INTERNAL_ERROR, format!("internal error: {what}"))
     }
 
-    /// Whether the values of some rows are its cause, so that it would not have come up without them
-    /// (classes 21 and 22).
+    /// Whether row values cause the error: a cardinality violation or data exception (classes 21 and 22).
     pub fn is_of_data(&self) -> bool {
         matches!(self.state.0, [b'2', b'1' | b'2', ..])
     }

@@ -1,9 +1,9 @@
-//! Whether the statement that computes on this thread must end early.
+//! Cooperative interruption of the statement running on this thread.
 //!
-//! A statement ends early when another connection cancels it, when its `statement_timeout` has
-//! passed, and when its client has hung up. A wait ends then ([`Bounds::run`] of
-//! `session/cancel` drops the future); computing ends only where the code looks. So every loop that
-//! input can make long calls [`check`], or counts its steps with [`Steps`], and passes the error on:
+//! A statement is interrupted by a cancel request, by `statement_timeout`, or by a client disconnect. A
+//! waiting statement stops at once ([`Bounds::run`] in `session/cancel` drops the future); CPU-bound code
+//! stops only at an interrupt check. Every loop that input can make long therefore calls [`check`], or counts
+//! its steps with [`Steps`], and propagates the error:
 //!
 //! ```ignore
 //! let mut steps = interrupt::Steps::default();
@@ -13,15 +13,15 @@
 //! }
 //! ```
 //!
-//! * [`check`] costs some tens of nanoseconds. Call it every few thousand cheap steps, or before each
-//!   expensive one; not less often than every 10 ms.
-//! * [`Steps::step`] costs a nanosecond: it counts, and looks every few thousand steps.
-//! * [`sort_by`] sorts and looks meanwhile.
-//! * [`caught`] runs code that returns no errors, such as the output of values, and looks meanwhile.
-//! * None of them knows a session: the statement is the one that [`Bounds::watch`] or `Bounds::run` has set
-//!   for this thread. Without one, as in unit tests, they always succeed.
+//! * [`check`] costs tens of nanoseconds. Call it every few thousand cheap steps, or before each expensive
+//!   one, and at least every 10 ms.
+//! * [`Steps::step`] costs a nanosecond: it counts, and checks every few thousand steps.
+//! * [`sort_by`] is an interruptible sort.
+//! * [`caught`] makes infallible code, such as value output, interruptible.
+//! * None of them takes a session: they use the thread-local that [`Bounds::watch`] or `Bounds::run` sets.
+//!   Without it, as in unit tests, they always succeed.
 //!
-//! What is looked at is no promise: after an error of these the statement has to return it.
+//! A check does not stop the statement by itself: the caller must propagate its error.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
@@ -37,29 +37,29 @@ use tokio::sync::Notify;
 
 use crate::error::{SqlError, SqlState};
 
-/// Cheap steps between two looks.
+/// Cheap steps between two checks.
 const STEPS: u32 = 4_096;
-/// How often a statement that computes looks whether its client is there.
+/// Interval at which a CPU-bound statement checks for a client disconnect.
 const CLIENT_EVERY_MS: u64 = 100;
 
 thread_local! {
     static CURRENT: RefCell<Option<Bounds>> = const { RefCell::new(None) };
-    /// [`caught`] runs on this thread.
+    /// Whether this thread is inside [`caught`].
     static CATCHES: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The start of the clock of [`Flag::next_look_ms`].
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Fails with `57014` when the statement that computes on this thread must end.
+/// Fails with `57014` if the statement running on this thread is interrupted.
 ///
 /// # Errors
-/// The statement was cancelled, has taken too long, or has no client any more.
+/// The statement was cancelled or timed out, or its client disconnected.
 pub fn check() -> Result<(), SqlError> {
     CURRENT.with_borrow(|current| current.as_ref().map_or(Ok(()), Bounds::check))
 }
 
-/// Counts bytes that the statement of this thread has made; returns how many there were before.
+/// Adds to the bytes allocated by this thread's statement; returns the previous total.
 pub(crate) fn count_made(bytes: usize) -> usize {
     CURRENT.with_borrow(|current| {
         let flag = current.as_ref().map(|bounds| &bounds.cancel.0);
@@ -72,7 +72,7 @@ pub(crate) fn count_made(bytes: usize) -> usize {
 pub struct Steps(u32);
 
 impl Steps {
-    /// One more step.
+    /// Counts one step.
     ///
     /// # Errors
     /// Those of [`check`].
@@ -81,7 +81,7 @@ impl Steps {
         self.steps(1)
     }
 
-    /// So many steps at once.
+    /// Counts `count` steps.
     ///
     /// # Errors
     /// Those of [`check`].
@@ -97,7 +97,7 @@ impl Steps {
         check()
     }
 
-    /// One more step of code that [`caught`] runs: leaves it by unwinding. Elsewhere it does nothing.
+    /// Counts one step and, on an interrupt, unwinds to [`caught`]. Has no effect outside it.
     #[inline]
     pub fn look(&mut self) {
         if let Err(error) = self.step() {
@@ -113,20 +113,20 @@ pub(crate) fn look() {
     }
 }
 
-/// Leaves code that [`caught`] runs, by unwinding. Elsewhere it does nothing.
+/// Unwinds to [`caught`] with `error`. Has no effect outside it.
 pub(crate) fn leave(error: SqlError) {
     if CATCHES.get() {
         resume_unwind(Box::new(error));
     }
 }
 
-/// The characters of a text, for code that [`caught`] runs.
+/// Iterates over the characters of `text`; interruptible inside [`caught`].
 pub(crate) fn letters(text: &str) -> impl Iterator<Item = char> {
     let mut steps = Steps::default();
     text.chars().inspect(move |_| steps.look())
 }
 
-/// Adds a text with a character before each that `escape` names one for; for code that [`caught`] runs.
+/// Appends `text`, prefixing each character with its `escape`, if any; interruptible inside [`caught`].
 pub(crate) fn push_escaped(text: &str, escape: impl Fn(char) -> Option<char>, out: &mut String) {
     let (mut steps, mut rest) = (Steps::default(), text);
     while let Some(at) = rest.find(|c| escape(c).is_some()) {
@@ -143,16 +143,16 @@ pub(crate) fn push_escaped(text: &str, escape: impl Fn(char) -> Option<char>, ou
     out.push_str(rest);
 }
 
-/// Sorts as `slice::sort_by` does, and looks now and then.
+/// `slice::sort_by` with periodic interrupt checks.
 ///
 /// # Errors
-/// Those of [`check`]; the items are in no order then.
+/// Those of [`check`]; the order of the items is then unspecified.
 pub fn sort_by<T>(
     items: &mut [T],
     mut compare: impl FnMut(&T, &T) -> Ordering,
 ) -> Result<(), SqlError> {
     let mut steps = Steps::default();
-    // The items are all there when the sort is left.
+    // Unwinding out of the sort loses no items.
     caught(|| {
         items.sort_by(|a, b| {
             steps.look();
@@ -161,10 +161,10 @@ pub fn sort_by<T>(
     })
 }
 
-/// Runs code that has no way to pass an error on, but calls [`Steps::look`].
+/// Runs code that cannot return an error but calls [`Steps::look`], and catches its interrupt.
 ///
 /// # Errors
-/// Those of [`check`]; what the code had begun is not complete then.
+/// Those of [`check`]; the work of `body` is then incomplete.
 pub fn caught<T>(body: impl FnOnce() -> T) -> Result<T, SqlError> {
     let outer = CATCHES.replace(true);
     let done = catch_unwind(AssertUnwindSafe(body));
@@ -176,10 +176,10 @@ pub fn caught<T>(body: impl FnOnce() -> T) -> Result<T, SqlError> {
     }
 }
 
-/// Tells whether the client of a session has hung up; called by the thread that computes.
+/// Callback that reports whether the client has disconnected; called on the statement's thread.
 pub type HungUp = Box<dyn Fn() -> bool + Send + Sync>;
 
-/// The request to cancel what a session does; usable from any task.
+/// Cancels a session's current statement; usable from any task.
 #[derive(Clone, Default)]
 pub struct CancelHandle(Arc<Flag>);
 
@@ -188,37 +188,37 @@ struct Flag {
     raised: AtomicBool,
     changed: Notify,
     hung_up: OnceLock<HungUp>,
-    /// Milliseconds since [`EPOCH`] at which the client is looked for again.
+    /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
     next_look_ms: AtomicU64,
     /// See [`count_made`].
     made: AtomicUsize,
 }
 
 impl CancelHandle {
-    /// Asks for the end of the statement that runs now; without effect when none runs.
+    /// Cancels the running statement, if any.
     pub fn cancel(&self) {
         self.0.raised.store(true, Atomic::Release);
         self.0.changed.notify_waiters();
     }
 
-    /// Has statements that compute ask now and then whether their client is there; set once.
+    /// Registers the callback that CPU-bound statements poll to detect a disconnect; set once.
     pub fn watch_client(&self, hung_up: HungUp) {
         // A session has one client.
         let _ = self.0.hung_up.set(hung_up);
     }
 
-    /// Whether a cancel was asked for since the statement began.
+    /// Whether a cancel was requested since the statement began.
     pub(crate) fn is_raised(&self) -> bool {
         self.0.raised.load(Atomic::Acquire)
     }
 
-    /// A statement begins: requests that came before it are void.
+    /// Discards earlier cancel requests and resets the allocation count at the start of a statement.
     pub(crate) fn clear(&self) {
         self.0.raised.store(false, Atomic::Release);
         self.0.made.store(0, Atomic::Relaxed);
     }
 
-    /// Returns when a cancel is asked for.
+    /// Waits for a cancel request.
     pub(crate) async fn raised(&self) {
         loop {
             let changed = self.0.changed.notified();
@@ -229,7 +229,7 @@ impl CancelHandle {
         }
     }
 
-    /// Looks for the client if that was not done lately, and cancels when there is none.
+    /// Cancels the statement if the client has disconnected. The check is rate-limited.
     fn look_for_client(&self, now: Instant) {
         let Some(hung_up) = self.0.hung_up.get() else {
             return;
@@ -256,7 +256,7 @@ impl fmt::Debug for CancelHandle {
     }
 }
 
-/// What bounds a statement. Cheap to clone.
+/// A statement's cancel handle and deadline. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
     /// Cancel requests.
@@ -266,7 +266,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Fails when the statement must end.
+    /// Fails if the statement is cancelled or past its deadline.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         if self.cancel.is_raised() {
             return Err(cancelled());
@@ -280,20 +280,20 @@ impl Bounds {
         Ok(())
     }
 
-    /// Runs what computes for this statement: [`check`] looks at these bounds meanwhile.
+    /// Runs `body` with these bounds installed for [`check`].
     pub(crate) fn watch<T>(&self, body: impl FnOnce() -> T) -> T {
         let _restore = Restore(CURRENT.replace(Some(self.clone())));
         body()
     }
 
-    /// The same for a future, whenever it is polled.
+    /// Installs these bounds during each poll of `work`.
     pub(crate) async fn watched<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|cx| self.watch(|| work.as_mut().poll(cx))).await
     }
 }
 
-/// Puts back what was before, also after a panic.
+/// Restores the previous bounds on drop, including during a panic.
 struct Restore(Option<Bounds>);
 
 impl Drop for Restore {
@@ -329,7 +329,7 @@ mod tests {
         }
     }
 
-    /// Steps until the statement is told to end.
+    /// Loops until the statement is interrupted.
     fn endless() -> SqlError {
         let mut steps = Steps::default();
         loop {
@@ -363,7 +363,7 @@ mod tests {
         assert!(sorted.is_ok() && items.is_sorted());
         items.reverse();
         statement.cancel.cancel();
-        // The runs of the sort are found at once, so the order is to be new.
+        // Shuffle first: the sort finishes presorted runs at once.
         items.sort_by_key(|n| n.wrapping_mul(2_654_435_761));
         let sorted = statement.watch(|| sort_by(&mut items, u32::cmp));
         assert_eq!(sorted.unwrap_err().state, SqlState::QUERY_CANCELED);

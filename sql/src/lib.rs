@@ -1,12 +1,12 @@
 //! PostgreSQL's SQL over the transactional key-value store: types, catalog, binder, planning and
 //! execution with DataFusion, sessions.
 //!
-//! The life of a statement: `parse` makes a syntax tree, `bind` resolves names and types by
-//! PostgreSQL's rules into the tree of [`bind::tree`], and that is run either by `point` (compiled
-//! key access) or by `plan` and `exec` (DataFusion). `session` owns transactions, prepared
-//! statements and portals; the server speaks to it alone.
+//! The life of a statement: `parse` builds a syntax tree, `bind` resolves names and types by PostgreSQL's
+//! rules into the tree of [`bind::tree`], and that is run either by `point` (compiled key access) or by
+//! `plan` and `exec` (DataFusion). `session` owns transactions, prepared statements and portals, and is the
+//! server's entry point.
 
-// What waits is made of many small things that wait, and the compiler follows them all.
+// Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
 
 pub mod bind;

@@ -1,16 +1,15 @@
-//! Where a session runs: at home, on the one thread that reads its socket, or away, on the threads of
-//! long statements ([`crate::threads`]).
+//! Moves a session between its session thread (`Home`), which reads its socket, and the thread pool for long
+//! statements (`Away`, see [`crate::threads`]).
 //!
-//! At home nothing passes from one processor to another between a request and its answer, which is
-//! most of the cost of a short statement otherwise. But a session that computes for long at home holds
-//! up the other sessions of that home, and no idle thread can help them. So work that may be long
-//! announces itself, with [`leave`], before it begins. Work that turns out to be long gives way, with
-//! [`pause_when_long`]: at home by leaving it, elsewhere by a look at the socket and the clock. Work
-//! that cannot pause, such as binding and planning, keeps its thread and has another take over the home
-//! ([`vacate_when_long`]).
+//! The session thread serves a request without a cross-core handoff, which would dominate the cost of a short
+//! statement. But a long computation there blocks the thread's other sessions, and idle threads cannot steal
+//! them. Work that may be long therefore calls [`leave`] before it begins. Work that turns out to be long
+//! calls [`pause_when_long`], which moves it to the pool or, if it is there already, yields so that the
+//! socket and timers are polled. Work that cannot yield, such as binding and planning, keeps its thread and
+//! hands the other sessions to a new one ([`vacate_when_long`]).
 //!
-//! The executor of a session polls it through [`poll`], and carries the session's future over when
-//! told to. Without such an executor, as in tests, nothing here waits.
+//! A session's executor polls it through [`poll`] and moves the future on request. Without such an executor,
+//! as in tests, nothing here waits.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -19,11 +18,11 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Work that has gone on for so long without a pause is long.
+/// Time without a yield after which work counts as long.
 const LONG: Duration = Duration::from_millis(1);
-/// Work that has not paused at home for so long cannot. A change of threads costs a small part of it.
+/// Time after which work on a session thread is assumed unable to yield. A handoff costs a fraction of it.
 const VACATES_AFTER: Duration = Duration::from_millis(20);
-/// How long the next thread of a home may take to start.
+/// Timeout for the replacement session thread to start.
 const TAKEOVER_MAX: Duration = Duration::from_millis(100);
 
 /// Where a session runs now.
@@ -31,7 +30,7 @@ const TAKEOVER_MAX: Duration = Duration::from_millis(100);
 pub enum Place {
     /// On the thread that reads its socket.
     Home,
-    /// On the threads of long statements.
+    /// On the long-statement pool.
     Away,
 }
 
@@ -39,9 +38,9 @@ pub enum Place {
 struct State {
     /// `None` outside of any session.
     place: Option<Place>,
-    /// It wants to go to the other place.
+    /// The session has requested a move to the other place.
     moves: bool,
-    /// When this poll last had another thread serve its home.
+    /// When this poll last handed its Tokio worker to another thread.
     vacated: Option<Instant>,
     began: Option<Instant>,
 }
@@ -57,7 +56,7 @@ thread_local! {
     static STATE: Cell<State> = const { Cell::new(NOWHERE) };
 }
 
-/// Puts back what was before, also when a session panics.
+/// Restores the previous state on drop, including during a panic.
 struct Restore(State);
 
 impl Drop for Restore {
@@ -66,8 +65,8 @@ impl Drop for Restore {
     }
 }
 
-/// Polls a session at its place. True when it is to be polled at the other one from now on: nothing
-/// of it goes on before.
+/// Polls a session at `place`. Returns true if the session must move to the other place; it makes no progress
+/// until it is polled there.
 pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) {
     let state = State {
         place: Some(place),
@@ -80,23 +79,23 @@ pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) 
     (polled, STATE.get().moves)
 }
 
-/// Runs what blocks its thread: a wait in there cannot be carried elsewhere.
+/// Runs blocking code with moves disabled: a blocking wait cannot change threads.
 pub(crate) fn pinned<T>(body: impl FnOnce() -> T) -> T {
     let _restore = Restore(STATE.replace(NOWHERE));
     body()
 }
 
-/// Whether this session runs at home, where others wait while it computes.
+/// Whether this session runs on its session thread, where computing blocks other sessions.
 pub(crate) fn is_home() -> bool {
     STATE.get().place == Some(Place::Home)
 }
 
-/// Continues on the threads of long statements: what follows may be long.
+/// Moves to the long-statement pool, ahead of work that may be long.
 pub async fn leave() {
     away_from(Place::Home).await;
 }
 
-/// Ends this poll if it has been long already, so that the session sees what has happened meanwhile.
+/// Yields if this poll has run long, so that the session can handle pending events.
 pub async fn pause_when_long() {
     let state = STATE.get();
     if state.began.is_some_and(|began| began.elapsed() >= LONG) {
@@ -107,11 +106,11 @@ pub async fn pause_when_long() {
     }
 }
 
-/// Has another thread serve the home if this poll has been long already.
+/// Hands this thread's other sessions to another thread if this poll has run long.
 ///
-/// Tokio offers its worker to another thread during `block_in_place`, and takes it back afterwards unless
-/// that thread has it by then. It has when it has run a task, unless it offers the worker in turn at that
-/// moment and this thread gets it back. So the offer is repeated; without the worker it has no effect.
+/// Tokio offers the worker to another thread during `block_in_place`, and reclaims it afterwards unless that
+/// thread has taken it. Running a task proves the takeover, except when that thread offers the worker at the
+/// same moment and this one reclaims it. The offer is therefore repeated; without the worker it is a no-op.
 pub(crate) fn vacate_when_long(now: Instant) {
     let state = STATE.get();
     let is_long = |began| now.saturating_duration_since(began) >= VACATES_AFTER;
@@ -125,7 +124,7 @@ pub(crate) fn vacate_when_long(now: Instant) {
     tokio::task::block_in_place(|| {
         let (runs, has_run) = std::sync::mpsc::channel();
         home.spawn(async move { runs.send(()) });
-        // After a timeout the next offer follows.
+        // After a timeout, a later call retries.
         let _ = has_run.recv_timeout(TAKEOVER_MAX);
     });
     STATE.set(State {
@@ -134,7 +133,7 @@ pub(crate) fn vacate_when_long(now: Instant) {
     });
 }
 
-/// Goes on at home.
+/// Moves back to the session thread.
 pub async fn go_home() {
     away_from(Place::Away).await;
 }
@@ -149,7 +148,7 @@ async fn away_from(place: Place) {
             moves: true,
             ..state
         });
-        // Combinators poll again only what was woken.
+        // Combinators poll only futures that were woken.
         cx.waker().wake_by_ref();
         Poll::Pending
     })

@@ -1,17 +1,16 @@
-//! Room for what statements make large: texts, arrays, documents, rows that are held.
+//! Admission control for large allocations by statements: strings, arrays, documents, buffered rows.
 //!
-//! Memory that a limit of its own bounds (the column cache, DataFusion's operators) is not asked for
-//! here. Everything else that input can make larger than [`LARGE`] asks first, so that the process
-//! stays below the limit that the node sets with [`limit`]:
+//! Memory with a separate limit (the column cache, DataFusion's operators) is not reserved here. Any other
+//! allocation that input can make larger than [`LARGE`] is checked first, so that the process stays below the
+//! limit that the node sets with [`limit`]:
 //!
-//! * [`take`] asks for a size that is known, and keeps it until the value is there;
-//! * [`made`] asks for the values, keys and columns that are made for many rows;
-//! * [`push`], [`push_row`] and [`rows`] ask for lists of short items;
-//! * [`Growth`] asks again and again for what grows in a loop, [`Buffer`] for a text, [`Written`] for
-//!   the output of values.
+//! * [`take`] reserves a known size until the value is built;
+//! * [`made`] accounts for values, keys and columns built for many rows;
+//! * [`push`], [`push_row`] and [`rows`] account for lists of small items;
+//! * [`Growth`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`Written`] value output.
 //!
-//! The measure is the memory of the process, as the operating system tells it. Who finds no room waits
-//! a little while for others to end, and fails with `53200` then.
+//! Usage is the resident set size of the process. A statement that would exceed the limit waits briefly for
+//! others to finish, then fails with `53200`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -25,32 +24,32 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt;
 use crate::place;
 
-/// What is smaller is not asked for.
+/// Smaller allocations need no reservation.
 pub const LARGE: usize = 16 << 20;
-/// What one text may hold, as in PostgreSQL.
+/// Maximum size of a text value, as in PostgreSQL.
 pub(crate) const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
 /// A shorter value is not counted: the limit on the number of rows bounds those.
 const COUNTED_MIN: usize = 256;
-/// What is written between two looks.
+/// Bytes written between two interrupt checks.
 const PIECE: usize = 1 << 20;
-/// The text of a short value.
+/// Bytes reserved for the text form of a short value.
 const SHORT: usize = 128;
-/// How long a statement waits for room.
+/// How long a statement waits for memory.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How often it looks meanwhile.
+/// Polling interval during that wait.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What the process may use before nothing large is made any more.
+/// Process memory above which large allocations are refused.
 static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
-/// What was taken and may not be in use yet.
+/// Bytes reserved but possibly not yet resident.
 static TAKEN: Mutex<usize> = Mutex::new(0);
 
-/// Sets what the process may use before nothing large is made any more; without it there is no limit.
+/// Sets the process memory above which large allocations are refused. The default is unlimited.
 pub fn limit(bytes: usize) {
     BYTES_MAX.store(bytes, Ordering::Relaxed);
 }
 
-/// Memory that the process uses, where the system tells it.
+/// Resident set size of the process, if the operating system reports it.
 pub fn used_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status
@@ -60,7 +59,7 @@ pub fn used_bytes() -> Option<usize> {
     Some(kib * 1024)
 }
 
-/// Bytes that are reserved for a value, until it is made and the memory of the process includes it.
+/// A memory reservation, held until the value is built and counts towards the resident set size.
 #[derive(Debug)]
 pub struct Room(usize);
 
@@ -72,10 +71,10 @@ impl Drop for Room {
     }
 }
 
-/// Finds room for so many bytes more.
+/// Reserves `bytes` of memory.
 ///
 /// # Errors
-/// `53200` when there is none for a while; those of [`interrupt::check`].
+/// `53200` if the memory is still unavailable after a short wait; those of [`interrupt::check`].
 #[inline]
 pub fn take(bytes: usize) -> Result<Room, SqlError> {
     if bytes < LARGE {
@@ -85,7 +84,7 @@ pub fn take(bytes: usize) -> Result<Room, SqlError> {
 }
 
 fn take_large(bytes: usize) -> Result<Room, SqlError> {
-    // What makes so much takes long.
+    // Building a value of this size is slow.
     interrupt::check()?;
     let most = BYTES_MAX.load(Ordering::Relaxed);
     if most == usize::MAX {
@@ -103,7 +102,7 @@ fn take_large(bytes: usize) -> Result<Room, SqlError> {
             return Ok(Room(bytes));
         }
         drop(taken);
-        // Others wait for this thread at home.
+        // Waiting on a session thread would block its other sessions.
         if place::is_home() || since.elapsed() > PATIENCE {
             return Err(no_room(bytes, used, most));
         }
@@ -120,8 +119,8 @@ fn no_room(bytes: usize, used: usize, most: usize) -> SqlError {
         .with_hint("Make smaller values, or start the node with more --memory-bytes.")
 }
 
-/// Counts a value, key or column that the statement of this thread has made, and asks for room now and then:
-/// the rows that hold it may be many.
+/// Accounts for a value, key or column built by this thread's statement. Checks the memory limit
+/// periodically, because many rows may each hold one.
 ///
 /// # Errors
 /// Those of [`take`].
@@ -133,13 +132,13 @@ pub(crate) fn made(bytes: usize) -> Result<(), SqlError> {
     kept(bytes)
 }
 
-/// [`made`] for any size, where no limit on rows bounds their number: the inputs that aggregates keep.
+/// [`made`] without the minimum size, for values that no row limit bounds: inputs retained by aggregates.
 pub(crate) fn kept(bytes: usize) -> Result<(), SqlError> {
     let before = interrupt::count_made(bytes);
     counted(before, before + bytes)
 }
 
-/// Asks for room when a count of bytes passes a multiple of [`LARGE`].
+/// Checks the memory limit when a byte count crosses a multiple of [`LARGE`].
 ///
 /// # Errors
 /// Those of [`take`].
@@ -175,7 +174,7 @@ pub(crate) fn push_row<T>(rows: &mut Vec<Vec<T>>, row: Vec<T>) -> Result<(), Sql
     push(rows, row, owned)
 }
 
-/// Collects rows with [`push_row`], and checks meanwhile whether the statement must end.
+/// Collects rows with [`push_row`], checking for interrupts.
 pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>, SqlError> {
     let mut out = Vec::with_capacity(rows.size_hint().0);
     let mut steps = interrupt::Steps::default();
@@ -186,12 +185,12 @@ pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>,
     Ok(out)
 }
 
-/// What grows in a loop, and asks for room whenever it has grown by [`LARGE`].
+/// Tracks a growing allocation and checks the memory limit every [`LARGE`] bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Growth(usize);
 
 impl Growth {
-    /// It holds so many bytes now.
+    /// Records the current size.
     ///
     /// # Errors
     /// Those of [`take`].
@@ -205,7 +204,7 @@ impl Growth {
     }
 }
 
-/// Watches a text to which the items of a value are written, by code that [`interrupt::caught`] runs.
+/// Interrupt and memory checks for writing a value's items to a string inside [`interrupt::caught`].
 #[derive(Debug)]
 pub(crate) struct Written {
     steps: interrupt::Steps,
@@ -213,7 +212,7 @@ pub(crate) struct Written {
 }
 
 impl Written {
-    /// Begins with what the text holds.
+    /// Starts at the current length of `text`.
     pub(crate) fn to(text: &str) -> Self {
         Self {
             steps: interrupt::Steps::default(),
@@ -221,7 +220,7 @@ impl Written {
         }
     }
 
-    /// One more item. Leaves the code where the statement must end, or the text has no room.
+    /// Counts one item. Unwinds on an interrupt or at the memory limit.
     #[inline]
     pub(crate) fn look(&mut self, text: &str) {
         self.steps.look();
@@ -231,14 +230,14 @@ impl Written {
     }
 }
 
-/// A text that is put together from parts: as long as PostgreSQL's string buffers, with room for it.
+/// A string builder that enforces PostgreSQL's maximum string length and the memory limit.
 #[derive(Debug, Default)]
 pub(crate) struct Buffer {
     text: String,
 }
 
 impl Buffer {
-    /// A buffer that will hold so many bytes.
+    /// Creates a buffer with capacity for `bytes`.
     ///
     /// # Errors
     /// Those of [`Buffer::push`].
@@ -248,21 +247,21 @@ impl Buffer {
         Ok(empty)
     }
 
-    /// Adds a part.
+    /// Appends `part`.
     ///
     /// # Errors
-    /// `54000` when the text would be longer than it can be; those of [`take`].
+    /// `54000` if the string would exceed the maximum length; those of [`take`].
     #[inline]
     pub(crate) fn push(&mut self, part: &str) -> Result<(), SqlError> {
         self.reserve(part.len())?;
-        // Capacity takes no memory until it is written, so other statements may have its room by now.
+        // Capacity is not resident until written, so other statements may have used that memory by now.
         counted(self.text.len(), self.text.len() + part.len())?;
         let _room = take(part.len())?;
         self.text.push_str(part);
         Ok(())
     }
 
-    /// Adds a part so many times, and looks now and then whether the statement must end.
+    /// Appends `times` copies of `part`, checking for interrupts.
     ///
     /// # Errors
     /// Those of [`Buffer::push`] and [`interrupt::check`].
@@ -281,12 +280,12 @@ impl Buffer {
         self.push(piece.get(..part.len() * times).unwrap_or_default())
     }
 
-    /// Adds what `write` writes, which is one value.
+    /// Appends one value, formatted by `write`.
     ///
     /// # Errors
     /// Those of [`Buffer::push`].
     pub(crate) fn write(&mut self, write: impl FnOnce(&mut String)) -> Result<(), SqlError> {
-        // Most values are short; others are seen below.
+        // Most values are short; longer ones are checked below.
         self.reserve(SHORT)?;
         let (length, capacity) = (self.text.len(), self.text.capacity());
         write(&mut self.text);
@@ -297,16 +296,16 @@ impl Buffer {
         counted(length, self.text.len())
     }
 
-    /// The text.
+    /// Returns the string.
     ///
     /// # Errors
-    /// Those of [`take`]: a value is a copy.
+    /// Those of [`take`], because the result is a copy.
     pub(crate) fn finish(self) -> Result<Arc<str>, SqlError> {
         let _room = take(self.text.len())?;
         Ok(self.text.into())
     }
 
-    /// Makes room for more: while the text moves to a larger place, both are there.
+    /// Reserves `more` bytes. During reallocation both the old and the new buffer are live.
     #[inline]
     fn reserve(&mut self, more: usize) -> Result<(), SqlError> {
         if more > self.text.capacity() - self.text.len() {

@@ -1,14 +1,13 @@
-//! The threads of long statements, apart from those of Raft, leases and the traffic between nodes.
+//! The thread pool for long statements, separate from the threads for Raft, leases and inter-node traffic.
 //!
-//! A [`LongThreads`] polls each of its tasks on a thread of its own for as long as the task computes:
-//! as many tasks as want to compute do so at one time, and the operating system shares the processors
-//! among them, as among the processes of PostgreSQL. So a task that never gives way, such as a join
-//! that finds nothing, holds up no other. A task that waits has no thread. On Linux the threads have
-//! a lower priority than all others of the process; other systems know priorities of processes only.
+//! [`LongThreads`] gives each runnable task a dedicated thread, and the operating system schedules them as it
+//! does PostgreSQL's backends. A task that never yields, such as a join without matches, therefore blocks no
+//! other task. A waiting task holds no thread. On Linux these threads have a lower priority than the rest of
+//! the process; other systems have per-process priorities only.
 //!
-//! Timers, sockets and tasks that are started on these threads belong to one more thread, which does
-//! not compute: they go on whatever statements do. That runtime counts as one of a single thread, for
-//! which DataFusion starts no tasks but does all work where it is polled; so it all stays here.
+//! One extra thread, which runs no statements, drives the timers, sockets and tasks created on the pool, so
+//! they progress under any load. It is a current-thread runtime, on which DataFusion spawns no tasks and does
+//! all work in the polling thread. Query execution therefore stays on the pool.
 
 use std::future::Future;
 use std::io;
@@ -21,28 +20,27 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// Tasks that compute at one time; more wait until one of them gives way.
+/// Maximum number of concurrently running tasks; others queue until a thread is free.
 const COMPUTING_MAX: usize = 1_024;
-/// Stack of a thread that runs statements. Trees of statements are copied, evaluated and dropped by
-/// recursion, and may be as deep as [`crate::parse::depth`] allows. Only what is used takes memory.
+/// Stack size of a thread that runs statements. Statement trees are cloned, evaluated and dropped
+/// recursively, and may be as deep as [`crate::parse::depth`] allows. Only touched pages take memory.
 pub const STACK_BYTES: usize = 32 << 20;
-/// By how much the priority is lower, as `nice` counts: a thread gets a third of the time that one
-/// of the others gets which competes with it.
+/// `nice` increment: a pool thread gets a third of the CPU time of a competing normal thread.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 5;
 
-/// Threads on which long statements compute.
+/// The thread pool for long statements.
 pub struct LongThreads {
     runtime: Handle,
-    /// Dropped: the runtime ends.
+    /// Dropping it shuts the runtime down.
     _alive: oneshot::Sender<()>,
 }
 
 impl LongThreads {
-    /// Starts the thread for timers and sockets; the others come when they are needed.
+    /// Starts the thread for timers and sockets; workers start on demand.
     ///
     /// # Errors
-    /// Those of the system when it has no thread or descriptor left.
+    /// The operating system is out of threads or file descriptors.
     pub fn start() -> io::Result<Arc<Self>> {
         let lower_priority = lowered_priority();
         let runtime = Builder::new_current_thread()
@@ -57,7 +55,7 @@ impl LongThreads {
         std::thread::Builder::new()
             .name("pontoon-events".to_owned())
             .spawn(move || {
-                // An error says that the sender is gone, and that is what is waited for.
+                // The error means that the sender was dropped, which is the shutdown signal.
                 let _ = runtime.block_on(ended);
                 runtime.shutdown_background();
             })?;
@@ -67,7 +65,7 @@ impl LongThreads {
         }))
     }
 
-    /// Runs a task here.
+    /// Runs a task on the pool.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task = Arc::new(Task {
             future: Mutex::new(Some(Box::pin(task))),
@@ -82,7 +80,7 @@ impl LongThreads {
 const IDLE: u8 = 0;
 /// A thread polls it.
 const POLLED: u8 = 1;
-/// It is to be polled, by a thread to come or again by the one that polls it.
+/// The task needs a poll, by a new thread or by the one currently polling it.
 const WOKEN: u8 = 2;
 
 struct Task {
@@ -97,7 +95,7 @@ impl Wake for Task {
     fn wake(self: Arc<Self>) {
         if self.stage.swap(WOKEN, Ordering::AcqRel) == IDLE {
             let runtime = self.runtime.clone();
-            // Without effect when the node stops.
+            // A no-op during shutdown.
             drop(runtime.spawn_blocking(move || self.run()));
         }
     }
@@ -128,8 +126,8 @@ impl Task {
     }
 }
 
-/// Gives the calling thread a lower priority than that of the thread which calls this. A new thread
-/// has the priority of its creator, which may be one of ours: so what is set is no difference.
+/// Returns a callback that lowers its thread's priority below that of this function's caller. The value is
+/// absolute, because a new thread inherits the priority of its creator, which may be a pool thread.
 #[cfg(target_os = "linux")]
 fn lowered_priority() -> impl Fn() + Send + Sync + 'static {
     use rustix::process::{getpriority_process, setpriority_process};
@@ -141,7 +139,7 @@ fn lowered_priority() -> impl Fn() + Send + Sync + 'static {
     }
 }
 
-/// Elsewhere threads have no priorities of their own.
+/// Other systems have no per-thread priorities.
 #[cfg(not(target_os = "linux"))]
 fn lowered_priority() -> impl Fn() + Send + Sync + 'static {
     || {}
