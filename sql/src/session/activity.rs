@@ -1,4 +1,4 @@
-//! What a session tells of its statements: to `pg_stat_activity`, and to the node's log.
+//! Reports a session's statements to `pg_stat_activity` and to the node's log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::types::backend::{Backend, BackendState};
 const SHOWN_BYTES_MAX: usize = 1_023;
 /// Bytes of a statement that the log shows.
 const LOGGED_BYTES_MAX: usize = 64 << 10;
-/// The target of the lines that a user has asked for.
+/// Tracing target of the log lines that users enable through settings.
 pub const STATEMENT_LOG: &str = "pontoon_sql::statements";
 
 /// The whole characters within the first `bytes` of a text.
@@ -26,7 +26,7 @@ fn beginning(text: &str, bytes: usize) -> &str {
 }
 
 impl Shared {
-    /// The session as others see it; `None` for one within the process.
+    /// The session's `pg_stat_activity` entry; `None` for an internal session.
     pub(super) fn backend(&self) -> Option<Backend> {
         let (client, started) = self.connection?;
         Some(Backend {
@@ -42,7 +42,7 @@ impl Shared {
 }
 
 impl Session {
-    /// Shows that the session works on this text from `now` on.
+    /// Marks the session as active on `text` since `now`.
     pub(super) fn show_active(&self, text: &str, now: i64) {
         let mut activity = self.shared.activity.lock();
         activity.state = BackendState::Active;
@@ -53,7 +53,7 @@ impl Session {
         activity.query.push_str(beginning(text, SHOWN_BYTES_MAX));
     }
 
-    /// Shows that the session waits for its client. The server calls it with each ReadyForQuery.
+    /// Marks the session as idle. The server calls it with each ReadyForQuery.
     pub fn show_idle(&self) {
         let mut activity = self.shared.activity.lock();
         activity.state_changed = now_micros();
@@ -67,7 +67,7 @@ impl Session {
         }
     }
 
-    /// A statement begins: it is logged if `log_statement` asks for its kind.
+    /// Records the start of a statement, and logs it if `log_statement` covers its kind.
     pub(super) fn note_start(&mut self, parsed: &Parsed) {
         self.start_counting(parsed);
         let values = self.shared.values();
@@ -82,8 +82,8 @@ impl Session {
             .map(|limit| (Arc::clone(&parsed.text), limit));
     }
 
-    /// The statement has ended, with so many rows or with an error. It is counted, and logged if it has
-    /// taken `log_min_duration_statement`.
+    /// Records the end of a statement; `rows` is `None` after an error. Updates the statistics, and logs the
+    /// statement if it took at least `log_min_duration_statement`.
     pub fn note_end(&mut self, duration: Duration, rows: Option<u64>) {
         self.end_counting(duration, rows);
         if let Some((text, limit)) = self.timed.take()

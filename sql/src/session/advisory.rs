@@ -1,10 +1,10 @@
-//! Advisory locks: which a session has, how often, and until when.
+//! A session's advisory locks, with their hold counts and scopes.
 //!
-//! Each is a lock of the store that lasts until it is given back ([`LastingLock`]), however often the
-//! session has taken it. One that was taken for itself alone stays so until all of it is given back.
+//! Each maps to one session lock in the store ([`LastingLock`]), whatever its hold count. Once acquired
+//! exclusively, it stays exclusive until every hold is released.
 //!
-//! A statement that is run again, or done again with its transaction, has taken its locks already: what
-//! the transaction has asked is kept with its answers, and is answered so once more.
+//! A retried statement or replayed transaction already holds its locks. The transaction's calls are therefore
+//! recorded with their results, and a repeated call returns the recorded result.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::error::{Severity, SqlError, SqlState};
 use crate::types::Oid;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
-/// Locks that a session has at most, and calls that a transaction makes.
+/// Maximum locks per session, and calls per transaction.
 const MOST: usize = 10_000;
 
-/// The first byte of the names of advisory locks among those of the store.
+/// Prefix byte of advisory locks in the store's lock namespace.
 const KIND: u8 = b'a';
 
-/// How often something was taken for the session.
+/// Session-level hold counts.
 #[derive(Clone, Copy, Default)]
 struct Counts {
     exclusive: u32,
@@ -51,7 +51,7 @@ impl Counts {
 struct Held {
     lock: Arc<LastingLock>,
     for_session: Counts,
-    /// How often for the open transaction.
+    /// Transaction-level hold count.
     for_transaction: u32,
 }
 
@@ -64,24 +64,24 @@ impl Held {
 #[derive(Default)]
 struct State {
     held: BTreeMap<AdvisoryLock, Held>,
-    /// Those that were taken for the open transaction, in order.
+    /// Transaction-level locks, in acquisition order.
     in_transaction: Vec<AdvisoryLock>,
-    /// What the open transaction has asked, and the answers.
+    /// The open transaction's calls and their results.
     done: Vec<(AdvisoryCall, bool)>,
-    /// The same from before it was begun again.
+    /// Calls and results of the previous attempt.
     before: VecDeque<(AdvisoryCall, bool)>,
-    /// A lock was taken since the transaction has looked at the time.
+    /// A lock was acquired after the transaction took its read timestamp.
     is_behind: bool,
 }
 
 impl State {
-    /// Takes out a lock that is free by now.
+    /// Removes and returns a lock if no holds remain.
     fn take_free(&mut self, lock: &AdvisoryLock) -> Option<Arc<LastingLock>> {
         self.held.get(lock).filter(|held| held.is_free())?;
         self.held.remove(lock).map(|held| held.lock)
     }
 
-    /// Gives up what the transaction has taken after the first so many.
+    /// Drops the transaction-level holds from index `from` on; returns the locks to release.
     fn leave(&mut self, from: usize) -> Vec<Arc<LastingLock>> {
         let from = from.min(self.in_transaction.len());
         let mut free = Vec::new();
@@ -98,9 +98,9 @@ impl State {
 /// The advisory locks of a session.
 #[derive(Default)]
 pub(crate) struct AdvisoryLocks {
-    /// Whether there was ever one: most sessions have none.
+    /// Whether the session has ever used an advisory lock; most never do.
     used: AtomicBool,
-    /// Parts of one statement may ask at the same time.
+    /// Serializes concurrent calls within a statement.
     turn: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
@@ -175,7 +175,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// The lock, if it was free or was waited for.
+    /// Acquires the lock; `None` if it is unavailable and the call does not wait.
     async fn take(
         &self,
         session: &Arc<Shared>,
@@ -208,7 +208,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Gives back all that was taken for the session.
+    /// Releases all session-level holds.
     pub(crate) async fn give_back_all(&self) {
         let free: Vec<_> = {
             let Some(mut state) = self.state() else {
@@ -225,7 +225,7 @@ impl AdvisoryLocks {
         give_back(free).await;
     }
 
-    /// The transaction is over: what was taken for it is to be given back.
+    /// Drops all transaction-level holds; returns the locks to release.
     pub(super) fn end_transaction(&self) -> Vec<Arc<LastingLock>> {
         let Some(mut state) = self.state() else {
             return Vec::new();
@@ -241,18 +241,18 @@ impl AdvisoryLocks {
         self.state().map_or(0, |state| state.in_transaction.len())
     }
 
-    /// What was taken for the transaction after so many is to be given back.
+    /// Drops the transaction-level holds after the first `count`; returns the locks to release.
     pub(super) fn return_to(&self, count: usize) -> Vec<Arc<LastingLock>> {
         self.state()
             .map_or_else(Vec::new, |mut state| state.leave(count))
     }
 
-    /// How much the transaction has asked, for [`Self::begin_again`].
+    /// Number of calls the transaction has made, for [`Self::begin_again`].
     pub(super) fn asked(&self) -> usize {
         self.state().map_or(0, |state| state.done.len())
     }
 
-    /// What the transaction has asked after so much is about to be asked again.
+    /// Prepares to replay the transaction's calls from index `from` on.
     pub(super) fn begin_again(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.done.len());
@@ -262,26 +262,26 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Whether the open transaction reads as of before a lock that it has by now: it wants to see what
-    /// others did under that. Says so once.
+    /// Whether the transaction's snapshot predates a lock it now holds, and so may miss the previous holder's
+    /// writes. Clears the flag.
     pub(super) fn is_behind(&self) -> bool {
         self.state()
             .is_some_and(|mut state| std::mem::take(&mut state.is_behind))
     }
 
-    /// Whether there is any.
+    /// Whether the session holds any lock.
     pub(super) fn is_any(&self) -> bool {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
-    /// Whether one was lost: somebody else may have it by now.
+    /// Whether a lock was lost, so that another session may hold it.
     pub(super) fn is_one_lost(&self) -> bool {
         self.state()
             .is_some_and(|state| state.held.values().any(|held| !held.lock.is_held()))
     }
 }
 
-/// Answers the functions of advisory locks.
+/// Executes an advisory lock function.
 pub(super) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
@@ -305,7 +305,7 @@ pub(super) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<boo
     Ok(answer)
 }
 
-/// Gives locks back, and waits until others find them free.
+/// Releases locks and waits until the release is visible to other sessions.
 pub(super) async fn give_back(locks: impl IntoIterator<Item = Arc<LastingLock>>) {
     for lock in locks {
         lock.give_back().await;
@@ -329,7 +329,7 @@ fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
     name
 }
 
-/// The advisory lock whose key in the store this is, and its database.
+/// Decodes a store key into its advisory lock and database.
 pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
     let name = pontoon_kv::keys::lasting_lock_name(key)?;
     let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;

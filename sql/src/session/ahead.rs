@@ -1,8 +1,8 @@
-//! What the next statements of a client will ask of the store, where it has sent them already.
+//! Prefetches rows for pipelined statements.
 //!
-//! JDBC's batches and libpq's pipelines send many statements before they read an answer. Rows that other
-//! nodes lead are then asked for together, when the first of the statements runs: see
-//! [`pontoon_kv::Txn::ask_ahead`]. It changes nothing but how long they take.
+//! JDBC batches and libpq pipelines send many statements before they read a response. When the first one
+//! runs, the rows in ranges led by other nodes are requested in a batch: see [`pontoon_kv::Txn::ask_ahead`].
+//! This affects only latency.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::state::Session;
 use crate::exec::{self, ExecContext, Executable};
 use crate::types::Datum;
 
-/// A statement that comes next, and its parameters.
+/// A pipelined statement and its parameters.
 pub(super) type Next = (Arc<Prepared>, Arc<[Datum]>);
 
 impl Session {
@@ -24,9 +24,8 @@ impl Session {
         self.ahead.is_empty() && self.shared.engine.db.has_others()
     }
 
-    /// Says which statements the client has sent to be run after the one of `portal`, in the same
-    /// transaction: their names and parameters. It looks no further than one that it does not understand:
-    /// that one gets its error when its turn comes.
+    /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
+    /// Stops at the first unsupported or invalid one, which reports any error when it runs.
     pub fn foresee<'a>(
         &mut self,
         portal: &str,
@@ -48,7 +47,7 @@ impl Session {
         }
     }
 
-    /// A statement is run: the next ones come after it.
+    /// Advances the queue past `prepared`, or clears it on a mismatch.
     pub(super) fn pass(&mut self, prepared: &Arc<Prepared>) {
         match self.ahead.pop_front() {
             Some((next, _)) if Arc::ptr_eq(&next, prepared) => {}
@@ -56,8 +55,8 @@ impl Session {
         }
     }
 
-    /// Asks for the rows of a statement that is about to run, and of those after it; `None` when there is
-    /// nothing to ask.
+    /// Prefetches the rows of `statement` and of the statements pipelined after it; `None` if there is
+    /// nothing to prefetch.
     pub(super) fn ask_ahead<'a>(
         &self,
         statement: &Executable,
@@ -65,7 +64,7 @@ impl Session {
         runner: &'a Runner,
     ) -> Option<BoxFuture<'a, ()>> {
         let own = exec::rows_ahead(statement, cx)?;
-        // One row that is only read needs one message anyway.
+        // A plain read of one row takes one round trip anyway.
         if self.ahead.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some()) {
             return None;
         }

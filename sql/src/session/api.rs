@@ -1,4 +1,4 @@
-//! The vocabulary between the server and a session. No logic.
+//! Types exchanged between the server and a session. No logic.
 
 use std::sync::Arc;
 
@@ -58,13 +58,13 @@ impl RowBatch {
     }
 }
 
-/// Rows that arrive while the client reads them.
+/// A stream of result rows.
 pub trait RowSource: Send {
     /// The next rows, `None` at the end.
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>>;
 }
 
-/// What one statement gives.
+/// The result of one statement.
 pub enum Outcome {
     /// Rows, then a command tag made of `tag` and the number of rows ("SELECT 5"). A write with
     /// RETURNING has done its work before the first row.
@@ -73,7 +73,7 @@ pub enum Outcome {
         columns: Arc<[OutputColumn]>,
         /// Rows.
         source: Box<dyn RowSource>,
-        /// What the tag is made of.
+        /// How to build the command tag.
         tag: RowsTag,
     },
     /// No rows; the tag is complete ("INSERT 0 1").
@@ -99,13 +99,13 @@ pub enum RowsTag {
 pub trait CopySink: Send {
     /// Number of columns and whether the format is binary.
     fn shape(&self) -> (usize, bool);
-    /// Takes a piece of the stream, cut anywhere.
+    /// Consumes a chunk of the stream, split at any byte.
     fn data<'a>(&'a mut self, piece: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>>;
-    /// The client has sent everything; gives the tag.
+    /// Ends the input and returns the command tag.
     fn done(self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>>;
 }
 
-/// Gives the data of COPY TO STDOUT.
+/// Produces the data of COPY TO STDOUT.
 pub trait CopySource: Send {
     /// Number of columns and whether the format is binary.
     fn shape(&self) -> (usize, bool);
@@ -115,7 +115,7 @@ pub trait CopySource: Send {
     fn tag(&self) -> String;
 }
 
-/// What Describe answers for a statement.
+/// The response to Describe for a statement.
 #[derive(Clone, Debug)]
 pub struct StatementDescription {
     /// Types of the parameters.
@@ -133,7 +133,7 @@ pub struct WireValue {
     pub format: Format,
 }
 
-/// Something to tell the client beside results.
+/// An asynchronous message to the client.
 #[derive(Clone, Debug)]
 pub enum SideMessage {
     /// NOTICE, WARNING, INFO.

@@ -1,5 +1,5 @@
-//! Ending a statement that waits: by another connection's cancel request, or by its time. Those that
-//! compute look for themselves ([`crate::interrupt`]).
+//! Interrupts a waiting statement on a cancel request or timeout. CPU-bound statements poll instead
+//! ([`crate::interrupt`]).
 
 use std::future::Future;
 
@@ -10,8 +10,8 @@ use crate::place;
 pub(crate) use crate::interrupt::{Bounds, CancelHandle};
 
 impl Bounds {
-    /// Commits. The client hears in time that the outcome is not known when it is not; a cancel does
-    /// not end a commit, as in PostgreSQL.
+    /// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
+    /// cancel request does not interrupt a commit.
     pub(crate) async fn see_through(&self, txn: &pontoon_kv::Txn) -> Result<(), SqlError> {
         let committed = match self.deadline {
             None => txn.commit().await,
@@ -23,7 +23,7 @@ impl Bounds {
         committed.map(drop).map_err(SqlError::from)
     }
 
-    /// Runs `work` until it is done or the statement must end; then it is dropped.
+    /// Runs `work` to completion, or drops it on a cancel request or timeout.
     pub(crate) async fn run<T>(
         &self,
         work: impl Future<Output = Result<T, SqlError>>,
@@ -46,14 +46,14 @@ impl Bounds {
     }
 }
 
-/// What is known of a commit when its statement must end.
+/// The ambiguous-outcome error for a commit that timed out.
 fn open_commit() -> SqlError {
     SqlError::from(pontoon_kv::Error::Ambiguous)
         .with_detail("The statement timeout passed before a majority had answered.")
 }
 
-/// Waits for a future from code that is not async (functions called by the executors). Other
-/// tasks of this thread go on elsewhere meanwhile.
+/// Blocks on a future from synchronous code (functions called by the executors). This thread's other tasks
+/// move to another thread meanwhile.
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     use tokio::runtime::{Handle, RuntimeFlavor};
     place::pinned(|| match Handle::try_current() {

@@ -14,7 +14,7 @@ use crate::parse::statement::Name;
 use crate::types::Oid;
 
 impl Session {
-    /// SET CONSTRAINTS; no names stand for ALL.
+    /// SET CONSTRAINTS; empty `names` means ALL.
     pub(super) async fn set_constraints(
         &mut self,
         names: &[Name],
@@ -33,21 +33,21 @@ impl Session {
         }
         let tx = self.transaction();
         if tx.has_begun() {
-            // Earlier statements would run again under other modes.
+            // A replay would run earlier statements under different modes.
             tx.log = None;
         }
         self.shared.deferred.set(constraints, deferred);
         self.check_deferred(false).await
     }
 
-    /// Checks what is no longer deferred; everything, if the transaction `commits`.
+    /// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
     pub(super) async fn check_deferred(&mut self, commits: bool) -> Result<(), SqlError> {
         if !self.shared.deferred.is_pending(None) {
             return Ok(());
         }
         let checked = async move {
             let (txn, catalog) = self.begin_work().await?;
-            // The statements of the events have named the tables.
+            // The statements that queued the events already registered the catalog dependencies.
             txn.rest_on(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));

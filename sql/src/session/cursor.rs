@@ -1,5 +1,5 @@
-//! DECLARE, FETCH, MOVE, CLOSE. A cursor reads its rows when they are asked for and keeps those
-//! that it has read as long as it may have to go back.
+//! DECLARE, FETCH, MOVE, CLOSE. A cursor reads rows on demand and buffers them while it may still scroll
+//! back.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct Cursor {
     savepoints_before: Option<u64>,
     scroll: bool,
     source: Option<Box<dyn RowSource>>,
-    /// Rows read of the source, from number `start`.
+    /// Buffered rows, from offset `start` of the source.
     rows: Vec<Vec<Datum>>,
     start: i64,
     /// Number of the row that the cursor is on, from 1; 0 before the first.
@@ -35,7 +35,7 @@ impl Cursor {
         self.savepoints_before.is_some_and(|set| set >= savepoint)
     }
 
-    /// Its transaction has committed.
+    /// Detaches a WITH HOLD cursor from its committed transaction.
     pub(super) fn commit(&mut self) {
         self.savepoints_before.take_if(|_| self.held);
     }
@@ -63,7 +63,7 @@ impl Cursor {
         self.rows.get(index).cloned()
     }
 
-    /// Forgets rows that a cursor which only goes forward has passed.
+    /// Discards the rows that a forward-only cursor has passed.
     fn forget_passed(&mut self) {
         if self.scroll {
             return;
@@ -132,7 +132,7 @@ impl Cursor {
     }
 
     async fn jump(&mut self, target: i64, out: &mut Vec<Vec<Datum>>) -> Result<(), SqlError> {
-        // To return the current row again is a step back too.
+        // Refetching the current row also counts as a backward scan.
         if target < self.at || (target == self.at && (1..=self.count()).contains(&target)) {
             self.check_backward()?;
         }
@@ -192,7 +192,7 @@ impl Session {
         Ok(Outcome::Done("DECLARE CURSOR".to_owned()))
     }
 
-    /// Reads the cursors that outlive the transaction to their end, before it commits.
+    /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
         for cursor in self.cursors.values_mut().filter(|c| c.held) {
             cursor.read_to(i64::MAX).await?;

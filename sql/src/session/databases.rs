@@ -1,8 +1,8 @@
-//! Which sessions use which database, in the whole cluster.
+//! Checks cluster-wide which sessions use a database.
 //!
-//! A database is dropped, renamed or copied only while no other session uses it. That is a courtesy: a
-//! session that connects meanwhile, or whose node does not answer, cannot commit to tables that are
-//! dropped, and ends with its next statement.
+//! A database is dropped, renamed or copied only while no other session uses it. The check is best-effort: a
+//! session that connects concurrently, or whose node does not respond, cannot commit to dropped tables and is
+//! terminated at its next statement.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,12 +21,12 @@ use crate::error::{SqlError, SqlState};
 use crate::exec::remote::SessionsOf;
 use crate::parse::statement::DatabaseCommand;
 
-/// How long other sessions get to end, as in PostgreSQL.
+/// How long to wait for other sessions to exit, as in PostgreSQL.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
-/// How often they are counted meanwhile.
+/// Polling interval during that wait.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
-/// How long a new session waits for the newest list of databases when the node knows its database. So a
-/// node that is cut off still accepts sessions.
+/// How long a new session waits for the latest database list when its database is cached. The timeout lets a
+/// partitioned node still accept sessions.
 const KNOWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
 
 impl Shared {
@@ -68,8 +68,8 @@ impl Engine {
 }
 
 impl Session {
-    /// What a command needs before it changes the catalog: no transaction block, and no other session in
-    /// its database. Everything else that is wrong with it is left to the change.
+    /// Checks the preconditions of a database command: no transaction block, and no other session in the
+    /// database. The catalog change reports all other errors.
     pub(super) async fn prepare_database_command(
         &mut self,
         name: &str,

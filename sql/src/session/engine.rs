@@ -1,5 +1,4 @@
-//! What all sessions of a node share: the store, the catalog cache, sequences and DataFusion's
-//! runtime.
+//! State shared by all sessions of a node: the store, the catalog cache, sequences and DataFusion's runtime.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,14 +22,14 @@ use crate::exec;
 use crate::threads::LongThreads;
 use crate::types::Oid;
 
-/// How an engine is opened.
+/// Resource limits of an engine.
 #[derive(Clone, Debug)]
 pub struct EngineConfig {
     /// Bytes that all queries together may hold in memory.
     pub memory_bytes: usize,
-    /// Bytes that all queries together may put into files when memory is short.
+    /// Bytes that all queries together may spill to disk.
     pub disk_bytes: u64,
-    /// Bytes of tables that are kept decoded for scans to come.
+    /// Capacity of the column cache, in bytes.
     pub columns_bytes: usize,
 }
 
@@ -44,7 +43,7 @@ impl Default for EngineConfig {
     }
 }
 
-/// How a session is opened.
+/// Startup parameters of a session.
 #[derive(Clone, Debug)]
 pub struct SessionStart {
     /// Role.
@@ -53,9 +52,9 @@ pub struct SessionStart {
     pub database: String,
     /// Variables that the client set in its start-up message.
     pub settings: Vec<(String, String)>,
-    /// Number of the backend.
+    /// Backend process id.
     pub pid: i32,
-    /// Where its client is; `None` for a session within the process.
+    /// Client address; `None` for an internal session.
     pub client: Option<SocketAddr>,
 }
 
@@ -109,17 +108,17 @@ impl Engine {
         self.db.node().id()
     }
 
-    /// Memory of tables that are kept by columns.
+    /// Memory used by the column cache.
     pub fn column_cache_bytes(&self) -> u64 {
         self.runtime.columns().memory() as u64
     }
 
-    /// The threads on which long statements compute.
+    /// The thread pool for long statements.
     pub fn long_threads(&self) -> Arc<LongThreads> {
         Arc::clone(&self.threads)
     }
 
-    /// A transaction that only reads.
+    /// Begins a read-only transaction.
     pub(super) async fn begin_reading(&self) -> Result<Txn, SqlError> {
         let options = TxnOptions {
             read_only: true,
@@ -150,7 +149,7 @@ impl Engine {
         Ok(Session::new(shared))
     }
 
-    /// Wakes the removal of dropped storages; called after a commit that dropped some.
+    /// Wakes the job that removes dropped storage; called after a commit that dropped some.
     pub(crate) fn wake_removal(&self) {
         self.removal.notify_one();
     }
@@ -158,17 +157,17 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // Lets the removal see that there is no engine any more.
+        // Wakes the removal job so that it exits.
         self.removal.notify_one();
     }
 }
 
-/// The computed table of that name.
+/// Looks up a virtual table by name.
 pub(crate) fn virtual_table(schema: &str, name: &str) -> Option<&'static VirtualTable> {
     crate::pg_catalog::find(schema, name)
 }
 
-/// The computed table of that number.
+/// Looks up a virtual table by OID.
 pub(crate) fn virtual_table_by_oid(oid: Oid) -> Option<&'static VirtualTable> {
     crate::pg_catalog::TABLES.iter().find(|t| t.oid == oid)
 }

@@ -1,4 +1,4 @@
-//! What functions may know: the statement's view of its session, transaction and catalog.
+//! The evaluation context of SQL functions: a statement's view of its session, transaction and catalog.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -35,16 +35,16 @@ use crate::types::statistics::{StatementFilter, StatementStatistics};
 use crate::types::stored::Stored;
 use crate::types::{Datum, Oid};
 
-/// The role that exists from the start.
+/// The bootstrap role.
 pub(crate) const DATABASE_OWNER: &str = "postgres";
 
-/// What a session shares with the statements that it runs.
+/// State that a session shares with its statements.
 pub(crate) struct Shared {
     pub(crate) engine: Arc<Engine>,
     /// The catalog of its database.
     pub(crate) catalog: Arc<CatalogCache>,
     pub(super) termination: Termination,
-    /// Where its client is, and when that connected; `None` within the process.
+    /// Client address and connection time; `None` for an internal session.
     pub(super) connection: Option<(SocketAddr, i64)>,
     pub(super) activity: Mutex<Activity>,
     pub(crate) user: String,
@@ -59,18 +59,18 @@ pub(crate) struct Shared {
     random: Mutex<SmallRng>,
 }
 
-/// The values that the session took of sequences.
+/// Sequence values obtained by the session.
 #[derive(Default)]
 struct TakenValues {
     by_sequence: BTreeMap<Oid, i64>,
     last: Option<Oid>,
     /// In this transaction, in order.
     in_transaction: Vec<(Oid, i64)>,
-    /// Those that a transaction which is done again takes again.
+    /// Values for a transaction replay to reuse.
     again: BTreeMap<Oid, VecDeque<i64>>,
 }
 
-/// Values that are kept for a transaction to be done again.
+/// Maximum number of sequence values recorded for replay.
 const KEPT_MAX: usize = 10_000;
 
 impl TakenValues {
@@ -82,7 +82,7 @@ impl TakenValues {
         }
     }
 
-    /// A value that was taken before in what is done again.
+    /// The next recorded value to reuse during replay.
     fn taken_before(&mut self, sequence: Oid) -> Option<i64> {
         self.again.get_mut(&sequence)?.pop_front()
     }
@@ -115,7 +115,7 @@ impl Shared {
         }
     }
 
-    /// Where the position of a sequence is kept.
+    /// The allocator for `sequence`: the session's if it is temporary, otherwise the node's.
     pub(crate) fn sequences_of(&self, sequence: &SequenceDesc) -> &Sequences {
         match sequence.schema {
             TEMPORARY => &self.temporary.sequences,
@@ -143,7 +143,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Keeps a notice or warning for the client, unless it does not want it.
+    /// Queues a notice or warning for the client, subject to `client_min_messages`.
     pub(crate) fn notice(&self, notice: SqlError) {
         let values = self.values();
         let wanted = match notice.severity {
@@ -155,14 +155,14 @@ impl Shared {
         }
     }
 
-    /// Keeps several.
+    /// Queues several notices.
     pub(crate) fn notice_all(&self, notices: &[SqlError]) {
         for notice in notices {
             self.notice(notice.clone());
         }
     }
 
-    /// Everything that the client is to be told.
+    /// Drains the queued notices and parameter reports.
     pub(crate) fn take_messages(&self) -> Vec<SideMessage> {
         let mut messages = std::mem::take(&mut *self.messages.lock());
         let reports = self.settings.lock().take_reports();
@@ -174,14 +174,14 @@ impl Shared {
         messages
     }
 
-    /// The transaction has committed.
+    /// Clears per-transaction state after a commit.
     pub(super) fn end_transaction(&self) {
         self.settings.lock().end_transaction();
         self.deferred.clear();
         self.forget_taken();
     }
 
-    /// The transaction was rolled back: the variables are again what they were.
+    /// Restores the variables and clears per-transaction state after a rollback.
     pub(super) fn take_back(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
         self.deferred.clear();
@@ -194,8 +194,7 @@ impl Shared {
         taken.again.clear();
     }
 
-    /// What was done in the transaction is about to be done again. Returns how many messages there are
-    /// for the client.
+    /// Prepares a transaction replay. Returns the number of queued client messages.
     pub(super) fn begin_again(&self) -> usize {
         let mut taken = self.sequences.lock();
         taken.again.clear();
@@ -205,12 +204,12 @@ impl Shared {
         self.messages.lock().len()
     }
 
-    /// It was done again: the client has had the messages that came of it.
+    /// Discards the messages from a replay, which duplicate those of the first attempt.
     pub(super) fn end_again(&self, messages: usize) {
         self.messages.lock().truncate(messages);
     }
 
-    /// Forgets the values taken of sequences (DISCARD).
+    /// Discards the session's sequence state (DISCARD).
     pub(crate) fn forget_sequences(&self) {
         *self.sequences.lock() = TakenValues::default();
     }
@@ -225,7 +224,7 @@ pub(crate) fn now_micros() -> i64 {
         .unwrap_or(0)
 }
 
-/// One statement.
+/// The evaluation context of one statement.
 pub(crate) struct StatementContext {
     pub(crate) shared: Arc<Shared>,
     pub(crate) catalog: Arc<CatalogSnapshot>,

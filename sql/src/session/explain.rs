@@ -1,4 +1,4 @@
-//! The statement EXPLAIN: its options, and the binding of what it explains. [`crate::exec`] writes the plan.
+//! EXPLAIN: parses the options and binds the explained statement. [`crate::exec`] formats the plan.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::parse::Statement;
 use crate::parse::statement::Explain;
 use crate::types::Datum;
 
-/// What the option SETTINGS shows in PostgreSQL besides the category "Query Tuning".
+/// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [
     "effective_io_concurrency",
     "force_parallel_mode",
@@ -100,7 +100,7 @@ fn settings_line(values: &Values) -> Option<String> {
     (!changed.is_empty()).then(|| format!("Settings: {}", changed.join(", ")))
 }
 
-/// The options of an EXPLAIN. Of one that is given twice the last counts.
+/// Parses the options of EXPLAIN. For a repeated option the last value wins.
 pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlError> {
     let (mut options, mut timing, mut summary) = (ExplainOptions::default(), None, None);
     for (name, value) in &explain.options {

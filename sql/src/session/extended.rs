@@ -26,12 +26,12 @@ pub(crate) struct Portal {
 }
 
 impl Portal {
-    /// What it will run.
+    /// The portal's statement and parameters.
     pub(super) fn next(&self) -> Next {
         (Arc::clone(&self.prepared), Arc::clone(&self.params))
     }
 
-    /// Whether it was run.
+    /// Whether execution has started.
     pub(super) fn is_started(&self) -> bool {
         self.started
     }
@@ -121,7 +121,7 @@ impl Session {
         if !(prepared.is_long() && place::is_home()) {
             return Ok(prepared);
         }
-        // Away from home its constants are computed.
+        // Rebind on the long-statement pool, where its constants are folded.
         place::leave().await;
         Prepared::bindable(parsed, &types, &runner, &catalog)
     }
@@ -216,7 +216,7 @@ impl Session {
         Ok(())
     }
 
-    /// The parameters of a statement.
+    /// Decodes the parameters of a statement.
     pub(super) fn decoded(
         &self,
         prepared: &Prepared,

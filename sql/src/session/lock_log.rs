@@ -10,7 +10,7 @@ use super::advisory::named;
 use super::eval::Shared;
 use crate::pg_catalog::lock_mode;
 
-/// Logs the waits of one session. It does not keep the session alive, which owns its advisory locks.
+/// Logs one session's lock waits. The reference is weak because the session owns its advisory locks.
 pub(super) struct LockLog(Weak<Shared>);
 
 impl LockLog {
@@ -52,7 +52,7 @@ impl WaitObserver for LockLog {
     }
 }
 
-/// What a key is the lock of, in words.
+/// Describes the object that a lock key refers to.
 fn object(shared: &Shared, key: &[u8]) -> String {
     if let Some((lock, database)) = named(key) {
         let (class, object, numbers) = (lock.class, lock.object, lock.numbers);

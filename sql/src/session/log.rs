@@ -1,15 +1,15 @@
-//! [`Log`]: what an open transaction has done and told its client, so that it can be done again.
+//! [`Log`]: records an open transaction's statements and results for transaction replay.
 //!
-//! A transaction fails when others have changed what it read or wants to write. The client need not
-//! see that: if the same statements, done at a new timestamp, tell it the same, then the transaction
-//! has simply taken place later. If they tell it anything else, it hears of the conflict.
+//! A transaction fails when another has changed rows that it read or wants to write. Replay hides the
+//! conflict: if the same statements return the same results at a new timestamp, the transaction simply
+//! serializes later. If any result differs, the client receives the conflict.
 //!
-//! What was told is kept as a digest. The order of rows does not count: where it is asked for, equal
-//! rows come in an equal order. Values that were taken of sequences are taken again.
+//! Results are stored as digests that ignore row order: under ORDER BY, the same rows sort the same way.
+//! Sequence values from the first attempt are reused.
 //!
-//! Invariant: what is done again is all that was done. Statements that have an effect outside of the
-//! transaction, or of which the client may not have seen the end, are not in the log, and one that is
-//! missing in it makes it void.
+//! Invariant: a replay covers the whole transaction. Statements with effects outside the transaction, or
+//! whose results the client may not have read completely, are not logged, and a missing statement invalidates
+//! the log.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
@@ -28,14 +28,14 @@ use crate::error::{SqlError, SqlState};
 use crate::parse;
 use crate::types::{Datum, arrow};
 
-/// Statements of a transaction that are kept.
+/// Maximum statements and savepoints logged per transaction.
 const STEPS_MAX: usize = 1_000;
-/// Rows of a statement that are looked at.
+/// Maximum rows hashed per statement.
 const ROWS_MAX: u64 = 10_000;
-/// How often a transaction is done again.
+/// Maximum replay attempts.
 const AGAIN_MAX: u32 = 20;
 
-/// What a transaction has done.
+/// The replay log of a transaction.
 #[derive(Default)]
 pub(crate) struct Log {
     steps: Vec<Step>,
@@ -48,11 +48,11 @@ enum Step {
     Savepoint(u64),
 }
 
-/// A query or write that was done.
+/// An executed query or write.
 struct Done {
     what: What,
     params: Arc<[Datum]>,
-    /// The variables of then.
+    /// The variables at the time of execution.
     values: Arc<Values>,
     /// Microseconds since 1970 at its start.
     time: i64,
@@ -64,7 +64,7 @@ enum What {
     Prepared(Arc<Prepared>),
 }
 
-/// What a client was told by one statement.
+/// Digest of the result that one statement sent to the client.
 #[derive(Default)]
 struct Told(Mutex<Digest>);
 
@@ -73,9 +73,9 @@ struct Digest {
     /// The tag, of a statement without rows.
     tag: Option<String>,
     rows: u64,
-    /// Of the hashes of the rows.
+    /// Sum of the row hashes.
     sum: u64,
-    /// The client has heard all of it.
+    /// The client has received the complete result.
     ended: bool,
 }
 
@@ -92,14 +92,14 @@ impl Digest {
     fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
         let mut hashing = Hashing(DefaultHasher::new());
         for value in row {
-            // Neither fails.
+            // Neither formatting nor hashing fails.
             let _ = write!(hashing, "{value:?}\0");
         }
         self.rows += 1;
         self.sum = self.sum.wrapping_add(hashing.0.finish());
     }
 
-    /// Adds rows; `None` is their end.
+    /// Adds rows; `None` marks the end of the result.
     fn add(&mut self, batch: Option<&RowBatch>, columns: &[OutputColumn]) {
         match batch {
             None => self.ended = self.rows <= ROWS_MAX,
@@ -125,7 +125,7 @@ impl Digest {
         }
     }
 
-    /// What a statement tells, read to its end.
+    /// Drains a statement's result and returns its digest.
     async fn of(outcome: Outcome) -> Result<Self, SqlError> {
         let mut digest = Self::default();
         match outcome {
@@ -148,7 +148,7 @@ impl Digest {
     }
 }
 
-/// Rows that are noted on their way to the client.
+/// A row source that hashes the rows sent to the client.
 struct ToldRows {
     inner: Box<dyn RowSource>,
     columns: Arc<[OutputColumn]>,
@@ -167,20 +167,20 @@ impl RowSource for ToldRows {
 }
 
 impl Log {
-    /// Notes that a savepoint was set.
+    /// Records a savepoint.
     pub(super) fn add_savepoint(&mut self, number: u64) {
         self.steps.push(Step::Savepoint(number));
     }
 
-    /// Whether it has all of so many statements.
+    /// Whether the log covers all `statements` of the transaction.
     fn is_whole(&self, statements: u32) -> bool {
         self.statements > 0 && self.statements == statements && self.steps.len() <= STEPS_MAX
     }
 }
 
 impl Session {
-    /// Notes a statement that was done, and what it tells as that is told. `values` are the variables
-    /// with which it was done.
+    /// Logs an executed statement and hashes its result as it streams. `values` are the variables it ran
+    /// with.
     pub(super) fn note_done(
         &mut self,
         work: &Work<'_>,
@@ -192,7 +192,7 @@ impl Session {
         let Some(tx) = &mut self.transaction else {
             return outcome;
         };
-        // Outside of a block a query is the last thing in most transactions: nothing is kept of it.
+        // A query outside a block usually ends its transaction, so it is not logged.
         let kept = tx.block || matches!(outcome, Outcome::Done(_));
         let full = |log: &Log| log.steps.len() >= STEPS_MAX;
         let Some(log) = tx.log.as_mut().filter(|log| kept && !full(log)) else {
@@ -237,11 +237,11 @@ impl Session {
         }
     }
 
-    /// Does again all that the open transaction has done, in a new one of the store, after a conflict.
+    /// Replays the open transaction in a new KV transaction after a conflict.
     ///
     /// # Errors
-    /// The conflict, when the client would be told something else than it was, or too many others are
-    /// in the way; whatever ends the statement that runs now.
+    /// The conflict, if a result differs or the attempts are exhausted; a cancel or timeout of the current
+    /// statement.
     pub(super) fn do_again(
         &mut self,
         conflict: SqlError,
@@ -266,7 +266,7 @@ impl Session {
                         return Ok(());
                     }
                     Err(error) if is_conflict(&error) => last = Some(error),
-                    // As a cancel does.
+                    // The statement was cancelled or timed out.
                     Err(error) if self.bounds().check().is_err() => return Err(error),
                     Ok(false) | Err(_) => return Err(conflict),
                 }
@@ -276,7 +276,7 @@ impl Session {
         .boxed()
     }
 
-    /// Does what is in the log; whether all was told as before.
+    /// Replays the log; returns whether all results match.
     async fn repeat(&mut self, log: &Log) -> Result<bool, SqlError> {
         let (time, messages) = (self.statement_time, self.shared.begin_again());
         self.transaction().statements = 0;
@@ -326,7 +326,7 @@ impl Session {
     }
 }
 
-/// Whether an error says that other transactions were in the way.
+/// Whether an error is a serialization failure or a deadlock.
 pub(super) fn is_conflict(error: &SqlError) -> bool {
     matches!(
         error.state,

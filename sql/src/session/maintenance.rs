@@ -12,7 +12,7 @@ use crate::parse::statement::Maintenance;
 /// The largest value of the option PARALLEL.
 const WORKERS_MAX: i32 = 1_024;
 
-/// The options that change the answer.
+/// The options that affect the response.
 struct MaintenanceOptions {
     analyze: bool,
     verbose: bool,

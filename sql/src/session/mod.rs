@@ -1,5 +1,5 @@
-//! What the server speaks to: one [`Session`] for each connection, with its transaction,
-//! variables, prepared statements and portals. The vocabulary between the two is [`api`].
+//! The server's interface to the SQL layer: one [`Session`] per connection, with its transaction, variables,
+//! prepared statements and portals. [`api`] defines the types they exchange.
 
 mod activity;
 pub(crate) mod advisory;

@@ -1,5 +1,5 @@
-//! What operators ask of the SQL layer over the address of nodes: how keys read, and where ranges shall
-//! begin.
+//! Operator requests that reach the SQL layer through the inter-node address: formatting keys and setting
+//! split points.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,14 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::pg_catalog::{NamedSpan, name_spans};
 
-/// The catalog is waited for so long; what is asked of a cluster that is not well is answered with
-/// the names that are known.
+/// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Engine {
-    /// Spans of keys as people read them, by the newest catalog that can be read soon.
+    /// Formats key spans for display, using the latest catalog available within a short timeout.
     ///
     /// # Errors
-    /// In plain words.
+    /// A message for the operator.
     pub async fn name_spans(self: &Arc<Self>, spans: &[Span]) -> Result<Vec<NamedSpan>, String> {
         let session = self.operator().map_err(|e| told(&e))?;
         let cache = Arc::clone(&session.shared.catalog);
@@ -40,7 +39,7 @@ impl Engine {
     /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT; returns its notices.
     ///
     /// # Errors
-    /// Those of the statement, in plain words; any other statement is one.
+    /// The statement's error as text. Any other kind of statement is rejected.
     pub async fn reshape(self: &Arc<Self>, statement: &str) -> Result<Vec<String>, String> {
         let notices = self.run_reshape(statement).await;
         let notices = notices.map_err(|e| told(&e))?;
@@ -66,7 +65,7 @@ impl Engine {
         Ok(notices.collect())
     }
 
-    /// A session of the superuser in the database `postgres`. It needs no answer of the cluster.
+    /// Opens a superuser session in the database `postgres` without contacting the cluster.
     fn operator(self: &Arc<Self>) -> Result<Session, SqlError> {
         let database = self.catalogs.latest_databases().named("postgres");
         let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);

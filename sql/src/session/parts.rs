@@ -1,4 +1,4 @@
-//! Parts of queries of other nodes: what they are run with.
+//! Serves plan fragments for other nodes and builds their execution context.
 
 use std::sync::{Arc, Weak};
 
@@ -19,7 +19,7 @@ use crate::exec::ExecContext;
 use crate::exec::remote::{Colleagues, Fellows, Part};
 
 impl Engine {
-    /// Makes the SQL layers of other nodes known.
+    /// Registers the transport to the SQL layers of peer nodes.
     pub fn meet(self: &Arc<Self>, others: Arc<dyn Colleagues>) {
         let me = self.db.node().id();
         let engine = Arc::downgrade(self);
@@ -30,17 +30,17 @@ impl Engine {
         });
     }
 
-    /// Answers the SQL layer of another node, which trusts this one to know its own.
+    /// Handles a request from a peer's SQL layer. The request is trusted.
     ///
     /// # Errors
-    /// Only for what cannot be read, or has no encoding.
+    /// Only if the request cannot be decoded or the response cannot be encoded.
     pub async fn answer(self: &Arc<Self>, question: Bytes) -> Result<Bytes, SqlError> {
         let context = |part: &Part| self.context_of(part);
         self.cursors.answer(&question, context, &**self).await
     }
 
-    /// What a part of a query is run with: the settings of nobody in particular, and a catalog that
-    /// is empty, as all that depends on either has stayed where the query came from.
+    /// The execution context of a plan fragment: default settings and an empty catalog. Anything that depends
+    /// on either runs on the gateway.
     fn context_of(self: &Arc<Self>, part: &Part) -> Result<(ExecContext, Bounds), SqlError> {
         let settings = Settings::new(&[])?;
         let shared = Shared::new(
@@ -71,7 +71,7 @@ impl Engine {
     }
 }
 
-/// The other nodes and this one.
+/// Routes requests to a peer or to this node.
 struct Everybody {
     me: NodeId,
     engine: Weak<Engine>,

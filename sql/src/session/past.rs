@@ -1,4 +1,4 @@
-//! `AS OF SYSTEM TIME`: which moment is meant, and transactions that read as of it.
+//! `AS OF SYSTEM TIME`: resolves the timestamp and sets up historical reads.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
 pub(super) const CLAUSE: &str = "AS OF SYSTEM TIME";
-/// What is so little ahead of the cluster's time means now: clocks of nodes differ.
+/// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
 const AHEAD_MAX_MS: u64 = 1_000;
 
 fn invalid(message: String) -> SqlError {
@@ -28,7 +28,7 @@ fn invalid(message: String) -> SqlError {
     )
 }
 
-/// The moment that a value means; `now` is the cluster's time.
+/// Converts a value to a timestamp; `now` is the cluster time.
 fn moment(value: &Datum, now: Timestamp, cx: &dyn EvalContext) -> Result<Timestamp, SqlError> {
     let ago = |span| {
         let now = i64::try_from(now.millis()).unwrap_or(i64::MAX);
@@ -73,7 +73,7 @@ fn snapshot_named(name: &str) -> Option<Timestamp> {
 }
 
 impl Runner {
-    /// What reads as of the moment that a statement names for its query, with the catalog of then.
+    /// A runner and catalog at the AS OF timestamp of the statement's source query, if it has one.
     pub(crate) async fn in_the_past(
         &self,
     ) -> Result<Option<(Self, Arc<CatalogSnapshot>)>, SqlError> {
@@ -83,7 +83,7 @@ impl Runner {
         }
     }
 
-    /// What reads as of a moment, with the catalog of then.
+    /// A read-only runner and catalog as of `at`.
     pub(crate) async fn as_of(
         &self,
         at: Timestamp,
@@ -135,8 +135,8 @@ impl Session {
         Ok(())
     }
 
-    /// Has the transaction that the statement begins, or is, read as of the moment that it names.
-    /// `types` are those of `params`.
+    /// Applies a statement's AS OF clause to the block it begins or to its implicit transaction. `types` are
+    /// the types of `params`.
     pub(super) async fn heed_past(
         &mut self,
         parsed: &Parsed,
@@ -151,7 +151,7 @@ impl Session {
             parsed.statement,
             Statement::CreateTableAs(_) | Statement::Undrop(_)
         ) {
-            // The table is made now, of what was there then.
+            // The table is created at the current time, from historical data.
             let at = self.moment_of(when, params, types).await?;
             self.source_at = Some(at);
             return Ok(());
@@ -178,7 +178,7 @@ impl Session {
         Ok(())
     }
 
-    /// The moment that an expression names.
+    /// Evaluates an AS OF expression to a timestamp.
     async fn moment_of(
         &mut self,
         when: &Expr,

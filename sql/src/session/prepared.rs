@@ -30,7 +30,7 @@ pub(crate) struct Prepared {
     cache: Mutex<Option<Cached>>,
 }
 
-/// Whether a statement is the binder's.
+/// Whether the binder handles this statement: a query or DML.
 pub(crate) fn is_bindable(statement: &Statement) -> bool {
     matches!(
         statement,
@@ -59,7 +59,7 @@ pub(crate) fn inner_with_parameters(parsed: &Parsed) -> Option<Parsed> {
 }
 
 impl Prepared {
-    /// A statement that is not the binder's; `output` is what it shows.
+    /// Prepares a utility statement; `output` describes its result columns.
     pub(crate) fn utility(
         parsed: Arc<Parsed>,
         output: Option<Arc<[OutputColumn]>>,
@@ -101,7 +101,7 @@ impl Prepared {
         })
     }
 
-    /// Whether a single call in it may take long.
+    /// Whether it contains a potentially slow function call.
     pub(crate) fn is_long(&self) -> bool {
         let cache = self.cache.lock();
         cache.as_ref().is_some_and(|cached| cached.bound.is_long)

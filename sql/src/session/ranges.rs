@@ -1,4 +1,4 @@
-//! Statements about the ranges that tables lie in.
+//! Statements that split and merge the ranges of tables and indexes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use crate::parse::statement::{ObjectKind, SplitAt, SplitPoints};
 use crate::table::key;
 use crate::types::Datum;
 
-/// Ranges that one statement may begin.
+/// Maximum split points per statement.
 const POINTS_MAX: usize = 10_000;
 
 impl Session {
-    /// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT. Not a part of any transaction: what has been
-    /// split stays so when the statement fails half-way.
+    /// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT. Not transactional: completed splits persist if the
+    /// statement fails midway.
     pub(super) async fn split_at(&mut self, split: &SplitAt) -> Result<Outcome, SqlError> {
         let tag = match split.kind {
             ObjectKind::Index => "ALTER INDEX",
@@ -70,8 +70,8 @@ impl Session {
     }
 }
 
-/// Has ranges begin where they shall, or be parts of their neighbors where they need not begin any
-/// more. Returns why some of the latter stay for now.
+/// Splits ranges at the requested points, or merges them at removed ones. Returns the reason for each merge
+/// that cannot happen yet.
 async fn reshape(
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,
@@ -123,10 +123,10 @@ fn not_ordered_by_a_key(table: &TableDesc) -> SqlError {
     ))
 }
 
-/// The keys that are split.
+/// The table or index to split.
 struct Target {
     table: Arc<TableDesc>,
-    /// The secondary index; `None`: the rows.
+    /// The secondary index; `None` for the primary storage.
     index: Option<Arc<IndexDesc>>,
 }
 
@@ -176,7 +176,7 @@ impl Target {
         key::index_span(self.table.storage, index)
     }
 
-    /// Where entries begin whose leading columns have these values.
+    /// The start key of the entries whose leading columns equal `values`.
     fn key(&self, values: &[Datum]) -> Result<Key, SqlError> {
         match &self.index {
             Some(index) => key::index_start(&self.table, index, values).map(Key::from),
@@ -185,7 +185,7 @@ impl Target {
     }
 }
 
-/// The keys at which ranges shall begin.
+/// Evaluates `query` to the split keys.
 async fn points(
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,

@@ -1,7 +1,7 @@
-//! The sessions of a node, and questions to those of the whole cluster.
+//! A node's session registry, and cluster-wide session lookups.
 //!
-//! Every node is asked directly, at the same time. A node that does not answer is named in a warning, and
-//! its sessions are left out.
+//! Requests go directly to all nodes, in parallel. A node that does not respond is named in a warning, and
+//! its sessions are omitted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,19 +24,19 @@ use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::StatementStatistics;
 
-/// How long another node gets to answer.
+/// Timeout for a peer's response.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// How often a session that was terminated is looked for.
+/// Polling interval while waiting for a terminated session to exit.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The sessions of a node, by database and a number of their own.
+/// The sessions of a node, by database and serial number.
 #[derive(Default)]
 pub(super) struct OpenSessions {
     next: AtomicU64,
     by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
 }
 
-/// Lists a session as long as it lives.
+/// Keeps a session registered until dropped.
 pub(super) struct Listing {
     engine: Arc<Engine>,
     key: (Oid, u64),
@@ -102,7 +102,7 @@ impl LocalSessions for Engine {
 }
 
 impl Engine {
-    /// The other nodes that have clients, each with whether it counts as alive.
+    /// The other nodes with the query role, and their liveness.
     fn other_nodes(&self) -> Vec<(NodeId, bool)> {
         let (me, nodes) = (self.db.node().id(), self.db.node().view().nodes);
         let nodes = nodes
@@ -143,7 +143,7 @@ impl Shared {
         ));
     }
 
-    /// The answers of the other nodes together. A warning names each that gives none, and what that means.
+    /// Collects the responses of all peers. Warns about each unresponsive one, with `meaning` as the effect.
     async fn ask_others<T, F>(&self, meaning: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
     where
         F: Future<Output = Option<Vec<T>>>,
@@ -164,7 +164,7 @@ impl Shared {
         found
     }
 
-    /// [`LocalSessions::backends`] of all nodes that answer, in the order of their numbers.
+    /// [`LocalSessions::backends`] of all nodes that respond, sorted by pid.
     pub(super) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
         let mut found = self.engine.backends(asked);
         let is_found = asked.pid.is_some() && !found.is_empty();
@@ -186,8 +186,8 @@ impl Shared {
         summed(found.into_iter())
     }
 
-    /// Signals a session on any node, and waits up to `patience` for its end. False, with PostgreSQL's
-    /// warning, if there is none or it outlasts that time.
+    /// Signals a session on any node and waits up to `patience` for it to exit. Returns false, with
+    /// PostgreSQL's warning, if the session does not exist or the wait times out.
     pub(super) async fn signal(&self, pid: i32, signal: Signal, patience: Duration) -> bool {
         let asked = |signal| BackendsOf {
             pid: Some(pid),

@@ -1,7 +1,7 @@
-//! The background job that removes what dropped tables, indexes and sequences leave behind.
+//! The background job that removes the data of dropped tables, indexes and sequences.
 //!
-//! Their rows are deleted, and so stay as history, for UNDROP and reads of the past. A node that is short of
-//! disk has them discarded instead, with their history ([`pontoon_kv::Db::discard`]).
+//! Rows are deleted through MVCC, so old versions remain for UNDROP and historical reads. A node that is low
+//! on disk space discards them instead, with all versions ([`pontoon_kv::Db::discard`]).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -15,18 +15,19 @@ use super::engine::Engine;
 use crate::catalog::rows;
 use crate::error::{SqlError, SqlState};
 
-/// For so long it is remembered which tables were dropped.
+/// How long the record of a dropped table is kept.
 const REMEMBERED_MS: u64 = 90 * 86_400_000;
-/// Rows that one transaction of the removal deletes.
+/// Maximum rows deleted per transaction.
 const REMOVAL_ROWS: u64 = 2_000;
-/// Or so many bytes of rows. Their history takes new room, and a disk that fills up must be noticed in time.
+/// Maximum row bytes deleted per transaction. History takes extra space; a filling disk must be noticed
+/// early.
 const REMOVAL_BYTES: usize = 4 << 20;
-/// The shortest interval between two searches for tables to forget. A search reads a row for each table
-/// that is remembered, and a test suite drops thousands.
+/// Minimum interval between scans for expired records of dropped tables. A scan reads one row per record, and
+/// a test suite drops thousands of tables.
 const FORGET_EVERY: Duration = Duration::from_secs(3_600);
-/// The interval at which the job looks whether room is short, and repeats what has failed.
+/// Interval at which the job checks free disk space and retries failed work.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Less is not worth the two ranges that discarding it takes.
+/// Smaller storage does not justify the two extra ranges that discarding needs.
 const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
 /// Runs after each `wake`. Ends with the engine: it holds no strong reference while it waits.
@@ -51,9 +52,9 @@ pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
                 .and(engine.forget_history().await);
         }
         match done {
-            // The job of another node has done the same.
+            // Another node's job did the same work.
             Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {}
-            // The health of the cluster is logged with its cause.
+            // Cluster unavailability is logged elsewhere, with its cause.
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {}
             Err(error) => tracing::warn!("the removal of dropped tables has to wait: {error}"),
             Ok(()) => {}
@@ -63,7 +64,7 @@ pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     }
 }
 
-/// A mark of removal or of history.
+/// A catalog row that marks dropped storage as awaiting removal, or records the state of its history.
 struct Mark {
     key: Key,
     value: Value,
@@ -99,8 +100,8 @@ impl Mark {
 }
 
 impl Engine {
-    /// Deletes the keys of all storages marked as dropped, in bounded transactions. Returns whether it is
-    /// through: it stops at a storage that is to be discarded, here or by another node.
+    /// Deletes the keys of all storage marked as dropped, in bounded transactions. Returns whether it
+    /// finished: it stops at storage that this or another node should discard instead.
     async fn remove_dropped(&self) -> Result<bool, SqlError> {
         let marks = Mark::all(&self.begin_reading().await?, rows::dropped_span()).await?;
         for mark in marks {
@@ -125,10 +126,10 @@ impl Engine {
         Ok(true)
     }
 
-    /// Deletes some rows of a dropped storage; whether there may be more.
+    /// Deletes one batch of rows from dropped storage; returns whether more may remain.
     async fn remove_some(&self, mark: &Mark) -> Result<bool, SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
-        // Invariant: no transaction uses the keys that begins after they were discarded.
+        // Invariant: a transaction that begins after the keys were discarded never accesses them.
         if txn.get(&mark.key).await?.is_none() {
             return Ok(false);
         }
@@ -155,9 +156,9 @@ impl Engine {
         Ok(true)
     }
 
-    /// Replaces a mark by one of history, unless another node has changed it.
+    /// Replaces `mark` with a history mark, unless another node has changed it.
     async fn replace_mark(&self, mark: &Mark, by: &'static [u8]) -> Result<(), SqlError> {
-        // What SPLIT AT has asked for ends; the bounds of a discarded index are shorter, and stay.
+        // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
         self.db.unwant_splits_if(&mark.span(), is_at_a_row).await?;
         let txn = self.db.begin(TxnOptions::default()).await?;
@@ -172,7 +173,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Deletes would take the reserve of that node.
+    /// Whether a peer's disk is full, so that deletes would consume its reserved space.
     fn is_another_disk_full(&self) -> bool {
         let full = self.db.node().full_nodes();
         full.iter().any(|node| *node != self.node())
@@ -198,7 +199,7 @@ impl Engine {
                 .await?)
     }
 
-    /// Goes a step towards discarding the dropped storages of which this node holds much.
+    /// Takes the next step in discarding dropped storage that occupies much space on this node.
     async fn discard_dropped(&self) -> Result<(), SqlError> {
         let txn = self.begin_reading().await?;
         let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
@@ -228,7 +229,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The marks of history, each with the time of its commit.
+    /// The history marks with their commit timestamps.
     async fn histories(&self) -> Result<Vec<(Mark, Timestamp)>, SqlError> {
         let txn = self.begin_reading().await?;
         let mut histories = Vec::new();
@@ -239,7 +240,7 @@ impl Engine {
         Ok(histories)
     }
 
-    /// Completes what is half discarded, and removes the marks of history that has expired.
+    /// Finishes incomplete discards and removes expired history marks.
     async fn forget_history(&self) -> Result<(), SqlError> {
         let now = self.db.now().await?.millis();
         let is_expired = |at: Timestamp| {
@@ -274,7 +275,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Forgets tables that were dropped so long ago that their rows are gone for certain.
+    /// Deletes the records of tables dropped so long ago that their rows are certainly gone.
     async fn forget_gone(&self) -> Result<(), SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
         let now = self.db.now().await?.millis();

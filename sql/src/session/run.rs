@@ -1,5 +1,5 @@
-//! One statement on its way to the executor: what it runs with, and internal statements that
-//! schema changes, COPY and EXECUTE run in the same transaction.
+//! Binds a statement and builds its execution context. Also runs the internal statements that schema changes,
+//! COPY and EXECUTE issue in the same transaction.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::parse::{self, Statement};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, arrow};
 
-/// What one statement runs with. Cheap to clone.
+/// The session and transaction state of one statement. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Runner {
     pub(crate) shared: Arc<Shared>,
@@ -32,12 +32,12 @@ pub(crate) struct Runner {
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
-    /// As of when the query of a schema change reads, if not with it.
+    /// The AS OF timestamp of a schema change's source query, if any.
     pub(crate) source_at: Option<Timestamp>,
 }
 
 impl Runner {
-    /// What functions may know, over this catalog.
+    /// The evaluation context for SQL functions over `catalog`.
     pub(crate) fn eval(&self, catalog: &Arc<CatalogSnapshot>) -> Arc<dyn EvalContext> {
         Arc::new(StatementContext {
             shared: Arc::clone(&self.shared),
@@ -52,7 +52,7 @@ impl Runner {
         })
     }
 
-    /// What the executor wants.
+    /// The execution context.
     pub(crate) fn context(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -73,7 +73,7 @@ impl Runner {
         }
     }
 
-    /// How long locks are waited for.
+    /// The lock wait policy, from `lock_timeout`.
     pub(crate) fn lock_wait(&self) -> LockWait {
         let ms = self.values.lock_timeout_ms;
         LockWait::Wait((ms > 0).then_some(ms))
@@ -89,7 +89,7 @@ impl Runner {
         self.bind_as_of(catalog, statement, None, params)
     }
 
-    /// The same, with what stands behind AS OF SYSTEM TIME.
+    /// Binds a query or a write together with its AS OF SYSTEM TIME expression.
     pub(crate) fn bind_as_of(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -108,7 +108,7 @@ impl Runner {
         let mut binder = Binder::new(&cx);
         let bound = binder.statement(statement)?;
         if let Some(when) = as_of {
-            // For its parameters.
+            // Bound only to infer its parameter types.
             binder.standalone(when, None, super::past::CLAUSE)?;
         }
         let row = |oid: Oid| RowKind::Table.key(catalog.database, oid);
@@ -121,7 +121,7 @@ impl Runner {
         })
     }
 
-    /// The query of a view as it is to be stored. What else it needs is added to `depends`.
+    /// The stored form of a view's query. Adds further dependencies to `depends`.
     pub(crate) fn view_text(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -142,7 +142,7 @@ impl Runner {
         Ok(text)
     }
 
-    /// Runs an internal statement and gives all of its rows.
+    /// Runs an internal statement and collects its rows.
     pub(crate) async fn query(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -156,7 +156,7 @@ impl Runner {
         Ok(rows)
     }
 
-    /// Runs an internal query and gives its rows as they come.
+    /// Runs an internal query and streams its rows.
     pub(crate) async fn stream(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -169,7 +169,7 @@ impl Runner {
         self.stream_statement(catalog, &first.statement).await
     }
 
-    /// The same with a statement.
+    /// Runs a parsed internal statement and streams its rows.
     pub(crate) async fn stream_statement(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -192,13 +192,13 @@ pub(crate) struct Bound {
     pub(crate) statement: Arc<Executable>,
     /// Types of its parameters.
     pub(crate) params: Vec<Oid>,
-    /// The rows of the catalog that it rests on; `None`: on all of it.
+    /// The catalog keys it depends on; `None` for the whole catalog.
     pub(crate) rests_on: Option<Arc<[Key]>>,
-    /// A single call in it may take long.
+    /// It contains a potentially slow function call.
     pub(crate) is_long: bool,
 }
 
-/// The columns that a bound statement shows, `None` for a write without RETURNING.
+/// The result columns of a bound statement; `None` for a write without RETURNING.
 pub(crate) fn output_of(bound: &Executable) -> Option<Arc<[OutputColumn]>> {
     match &bound.statement {
         BoundStatement::Query(q) => Some(Arc::clone(&q.output)),
@@ -236,7 +236,7 @@ impl RowSource for NoRows {
     }
 }
 
-/// Rows that are there already.
+/// A source of materialized rows.
 pub(crate) struct ReadyRows(pub(crate) Option<Vec<Vec<Datum>>>);
 
 impl RowSource for ReadyRows {

@@ -1,8 +1,8 @@
-//! Sequences: a node takes blocks of values in small transactions of its own, so `nextval` is not
-//! undone by a rollback, does not wait for other transactions, and costs no commit each time.
+//! Sequences. A node allocates blocks of values in separate short transactions, so `nextval` is not undone by
+//! a rollback, does not wait for other transactions, and needs no commit per call.
 //!
-//! A block begins at PostgreSQL's 32 values and grows while the demand is high; what is left of a
-//! block when a node stops is lost, as in PostgreSQL after a crash.
+//! A block starts at PostgreSQL's 32 values and grows under high demand. Unused values are lost when the node
+//! stops, as in PostgreSQL after a crash.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::catalog::rows;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 
-/// Values in a block at rest.
+/// Block size under low demand.
 const BLOCK_MIN: i64 = 32;
-/// Values in a block when they are used up within [`BUSY`].
+/// Maximum block size, reached while blocks are used up within [`BUSY`].
 const BLOCK_MAX: i64 = 8192;
 /// A block used up faster than this is followed by a larger one.
 const BUSY: Duration = Duration::from_millis(500);
-/// How often a block is tried for when other nodes take theirs at the same time.
+/// Maximum retries when block allocation conflicts with other nodes.
 const ATTEMPTS_MAX: u32 = 50;
 
-/// Where a sequence stands: the last value and whether it was given out.
+/// The state of a sequence: PostgreSQL's `last_value` and `is_called`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) last: i64,
@@ -52,7 +52,7 @@ impl Position {
         }
     }
 
-    /// The first value to give, and the position after a block of at most `wanted` values.
+    /// Allocates at most `wanted` values. Returns the first value, the count and the new position.
     fn take(
         this: Option<Self>,
         sequence: &SequenceDesc,
@@ -114,7 +114,7 @@ struct Ready {
 #[derive(Default)]
 struct Block {
     ready: Mutex<Ready>,
-    /// Held while the store is asked.
+    /// Serializes access to the stored position.
     refill: tokio::sync::Mutex<()>,
     /// The position of a temporary sequence, which the store does not have.
     temporary: Mutex<Option<Position>>,
@@ -170,8 +170,8 @@ impl Sequences {
         })
     }
 
-    /// Where the sequence stands: no node has given out a later value. Exact where this node has the
-    /// newest block, else the end of that block.
+    /// An upper bound on the position: no node has issued a later value. Exact if this node holds the newest
+    /// block, otherwise the end of that block.
     pub(crate) async fn position(
         &self,
         db: &Db,
@@ -209,12 +209,12 @@ impl Sequences {
         alter(db, &block, sequence, |_| Ok((position, ()))).await
     }
 
-    /// Forgets the sequences whose storage is not in use.
+    /// Evicts the sequences whose storage is not in use.
     pub(crate) fn retain(&self, is_used: impl Fn(u32) -> bool) {
         self.blocks.lock().retain(|storage, _| is_used(*storage));
     }
 
-    /// Forgets what is known of a sequence whose descriptor changed.
+    /// Evicts the cached block of a sequence whose descriptor changed.
     pub(crate) fn forget(&self, storage: u32) {
         self.blocks.lock().remove(&storage);
     }
@@ -287,7 +287,7 @@ async fn alter<T>(
         txn.put(key.clone(), after.encode())?;
         match txn.commit().await {
             Ok(_) => return Ok(result),
-            // Values that were perhaps taken are simply not given.
+            // After an ambiguous commit, any values it allocated are skipped.
             Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < ATTEMPTS_MAX => {
                 attempt += 1;
                 tokio::task::yield_now().await;

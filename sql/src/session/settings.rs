@@ -1,6 +1,5 @@
-//! The variables of one session: three layers (start of the session, session, transaction) of
-//! copy-on-write values, so that a transaction or savepoint takes its changes back by restoring
-//! two pointers.
+//! A session's variables, as three copy-on-write layers: startup, session and transaction. Rolling back a
+//! transaction or savepoint restores two pointers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use super::zone;
 use crate::error::{SqlError, SqlState};
 use crate::types::datetime::Zone;
 
-/// Values of all variables, with those that statements need at hand already read.
+/// The values of all variables, with parsed copies of those on the statement path.
 #[derive(Clone, Debug)]
 pub(crate) struct Values {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
@@ -35,7 +34,7 @@ pub(crate) struct Values {
     pub(crate) logged_from: Option<Duration>,
     /// `log_lock_waits`.
     pub(crate) logs_lock_waits: bool,
-    /// `deadlock_timeout`; deadlocks themselves are looked for sooner.
+    /// `deadlock_timeout`; deadlock detection itself runs sooner.
     pub(crate) deadlock_timeout_ms: u64,
     /// `default_transaction_isolation`.
     pub(crate) isolation: IsolationLevel,
@@ -51,9 +50,9 @@ pub(crate) struct Values {
     pub(crate) distribute: bool,
     /// `pontoon.fast_path`.
     pub(crate) fast_path: bool,
-    /// Lowest severity that `client_min_messages` lets pass: notices, warnings.
+    /// Whether `client_min_messages` admits notices.
     pub(crate) notices: bool,
-    /// See `notices`.
+    /// Whether `client_min_messages` admits warnings.
     pub(crate) warnings: bool,
 }
 
@@ -131,7 +130,7 @@ impl Values {
         }
     }
 
-    /// Keeps the values that statements need at hand.
+    /// Updates the parsed copy of `variable`.
     fn derive(&mut self, variable: &Variable, canonical: &str) {
         let number = || canonical.parse().unwrap_or(0);
         match variable.name {
@@ -194,7 +193,7 @@ pub(crate) fn isolation_name(level: IsolationLevel) -> &'static str {
     }
 }
 
-/// The layers, as a savepoint remembers them.
+/// The layers as saved by a savepoint.
 #[derive(Clone, Debug)]
 pub(crate) struct SavedSettings {
     session: Arc<Values>,
@@ -204,11 +203,11 @@ pub(crate) struct SavedSettings {
 /// The variables of a session.
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// What RESET returns to.
+    /// The values that RESET restores.
     start: Arc<Values>,
-    /// What holds after the transaction.
+    /// The values in effect after the transaction commits.
     session: Arc<Values>,
-    /// What holds now: SET LOCAL changes only this.
+    /// The values in effect now. SET LOCAL changes only this layer.
     current: Arc<Values>,
     /// Reported variables that changed since they were last taken.
     reports: Vec<&'static str>,
@@ -232,7 +231,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// What holds now.
+    /// The values in effect now.
     pub(crate) fn current(&self) -> &Arc<Values> {
         &self.current
     }
@@ -289,7 +288,7 @@ impl Settings {
         Ok(())
     }
 
-    /// A variable with a dot in its name that nobody defined: any text.
+    /// Sets a custom variable: an undefined name that contains a dot. Accepts any text.
     fn assign_custom(
         &mut self,
         name: &str,
@@ -340,13 +339,13 @@ impl Settings {
         }
     }
 
-    /// Back to what was saved (a transaction or savepoint was rolled back).
+    /// Restores the saved layers on rollback of a transaction or savepoint.
     pub(crate) fn restore(&mut self, saved: &SavedSettings) {
         self.session = Arc::clone(&saved.session);
         self.replace_current(Arc::clone(&saved.current));
     }
 
-    /// The transaction has committed: local values end.
+    /// Discards SET LOCAL values after a commit.
     pub(crate) fn end_transaction(&mut self) {
         if !Arc::ptr_eq(&self.session, &self.current) {
             self.replace_current(Arc::clone(&self.session));

@@ -9,7 +9,7 @@ use crate::table::key::PRIMARY;
 use crate::types::stored::Stored;
 
 impl Engine {
-    /// The room that something takes now, whatever the transaction that asks may see of it.
+    /// The current storage size of an object, regardless of the caller's snapshot.
     pub(super) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
         for span in self.spans_of(of).await? {

@@ -1,5 +1,5 @@
-//! One connection's session: what the server calls, and the running of queries and writes with
-//! everything that is tried again for the client.
+//! One connection's session: the server's entry points, and execution of queries and writes with transparent
+//! retries.
 //!
 //! The server runs the statements of a query string one after another ([`Session::run`]) or steps
 //! through the extended protocol ([`super::extended`]), and calls [`Session::finish`] at the end of
@@ -40,22 +40,22 @@ use crate::place;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
-/// How often a statement is run again of which the client has seen nothing.
+/// Maximum retries of a statement that has sent no results yet.
 const RERUNS_MAX: u32 = 64;
-/// Longest pause before it is run again.
+/// Maximum backoff before a retry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// What is to be run.
+/// The statement to run.
 #[derive(Clone)]
 pub(crate) enum Work<'a> {
-    /// A statement that is bound now.
+    /// An unprepared statement, bound at execution.
     Fresh(&'a Statement),
     /// A prepared one.
     Prepared(Arc<Prepared>),
 }
 
 impl Work<'_> {
-    /// The work for `statement`, which stands inside this DECLARE or EXPLAIN.
+    /// The work for `statement`, nested in this DECLARE or EXPLAIN.
     pub(super) fn inner<'s>(&self, statement: &'s Statement) -> Work<'s> {
         let prepared = match self {
             Self::Fresh(_) => None,
@@ -85,19 +85,19 @@ pub struct Session {
     pub(crate) cursors: HashMap<String, Cursor>,
     /// The text of the statement that runs, if it came as text.
     pub(super) text: Arc<str>,
-    /// The variables with which a statement is done again.
+    /// The variables of the statement being replayed.
     pub(super) values_again: Option<Arc<Values>>,
-    /// An earlier statement of the transaction may still read for its client.
+    /// An earlier statement of the transaction may still stream rows to the client.
     pub(super) beside_others: bool,
     pub(super) statement_time: i64,
-    /// As of when the query of a schema change reads, if not with it.
+    /// The AS OF timestamp of a schema change's source query, if any.
     pub(super) source_at: Option<Timestamp>,
     deadline: Option<Instant>,
-    /// The statement that runs, and the duration from which it is logged, if there is one.
+    /// The running statement and its `log_min_duration_statement`, if enabled.
     pub(super) timed: Option<(Arc<str>, Duration)>,
     /// The fingerprint and the text under which it counts in `pg_stat_statements`.
     pub(super) counted: Option<(i64, Arc<str>)>,
-    /// What the client has sent already: the statement that is run next, if there are more, and those.
+    /// Pipelined statements, starting with the next to run; empty if no others follow that one.
     pub(super) ahead: VecDeque<Next>,
     _listing: Listing,
 }
@@ -170,16 +170,15 @@ impl Session {
         if self.in_block() {
             return Ok(());
         }
-        // The time of the last statement may be long over when Sync comes.
+        // The last statement's deadline may have passed long before Sync arrives.
         self.begin_bounds();
         let done = self.commit_work().await;
         self.drop_portals();
         done
     }
 
-    /// An error was sent to the client. The session has already ended its implicit transaction,
-    /// or marked its block as failed, when the error came from itself; this does the same for
-    /// errors that the server met.
+    /// Called after an error is sent to the client. Rolls back an implicit transaction or marks a block as
+    /// failed. The session does this itself for its own errors; this call covers errors raised by the server.
     pub fn fail(&mut self) {
         self.abort();
         if !self.in_block() {
@@ -187,7 +186,7 @@ impl Session {
         }
     }
 
-    /// What ReadyForQuery shows.
+    /// The transaction status for ReadyForQuery.
     pub fn status(&self) -> TransactionStatus {
         match &self.transaction {
             Some(t) if t.block && t.failed => TransactionStatus::Failed,
@@ -206,7 +205,7 @@ impl Session {
         self.shared.cancel.clone()
     }
 
-    /// A handle that says when another session has terminated this one.
+    /// A handle that signals termination by another session.
     pub fn termination(&self) -> Termination {
         self.shared.termination.clone()
     }
@@ -221,7 +220,7 @@ impl Session {
             .collect()
     }
 
-    /// What the text form of results depends on.
+    /// The context for formatting results as text.
     pub fn output_context(&self) -> Arc<dyn EvalContext> {
         let catalog = match &self.transaction {
             Some(Transaction {
@@ -243,8 +242,8 @@ impl Session {
         })
     }
 
-    /// How long the client may be silent: `idle_in_transaction_session_timeout` while a block is open,
-    /// otherwise `idle_session_timeout`.
+    /// The idle timeout: `idle_in_transaction_session_timeout` while a block is open, otherwise
+    /// `idle_session_timeout`.
     pub fn idle_timeout(&self) -> Option<Duration> {
         let values = self.shared.values();
         let ms = match self.in_block() {
@@ -254,7 +253,7 @@ impl Session {
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
-    /// Why a session ends whose [`Self::idle_timeout`] has passed.
+    /// The error that ends a session after [`Self::idle_timeout`].
     pub fn idle_error(&self) -> SqlError {
         let (state, kind) = match self.in_block() {
             true => (
@@ -269,14 +268,14 @@ impl Session {
         )
     }
 
-    /// A statement begins: its time, and what bounds it.
+    /// Sets the start time and deadline of a new statement.
     pub(crate) fn begin_command(&mut self) {
         self.statement_time = now_micros();
         self.source_at = None;
         self.begin_bounds();
     }
 
-    /// Cancels that came before are void, and `statement_timeout` runs from now on.
+    /// Discards earlier cancel requests and starts `statement_timeout`.
     pub(crate) fn begin_bounds(&mut self) {
         self.shared.cancel.clear();
         if self.shared.termination.is_requested() {
@@ -286,7 +285,7 @@ impl Session {
         self.deadline = (ms > 0).then(|| Instant::now() + Duration::from_millis(ms));
     }
 
-    /// What runs now is bounded by later statements' time (a cursor's rows).
+    /// Clears the deadline: a cursor's rows are subject to the timeouts of the statements that fetch them.
     pub(crate) fn without_deadline(&mut self) {
         self.deadline = None;
     }
@@ -298,7 +297,7 @@ impl Session {
         }
     }
 
-    /// What a statement of this transaction runs with.
+    /// Builds the runner for a statement of this transaction.
     pub(crate) fn runner(&mut self, txn: pontoon_kv::Txn) -> Runner {
         let bounds = self.bounds();
         let statement_time = self.statement_time;
@@ -341,7 +340,7 @@ impl Session {
         Ok(())
     }
 
-    /// Whether a statement that failed so may be run again in a new transaction.
+    /// Whether a statement that failed with `error` may be retried in a new transaction.
     fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
         self.may_settle(error)
             && attempt < RERUNS_MAX
@@ -349,15 +348,15 @@ impl Session {
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
     }
 
-    /// Whether another attempt may end otherwise. The session keeps its advisory locks meanwhile, so it
-    /// would meet the same deadlock.
+    /// Whether a retry could succeed. Advisory locks are held across retries, so a session that holds any
+    /// would hit the same deadlock.
     pub(super) fn may_settle(&self, error: &SqlError) -> bool {
         let is_deadlock = error.state == SqlState::DEADLOCK_DETECTED;
         is_conflict(error) && !(is_deadlock && self.shared.advisory.is_any())
     }
 
-    /// Why the session must end: it is terminated, or its node was cut off from the cluster and
-    /// other sessions may have its advisory locks.
+    /// The error that must end the session, if any: it was terminated, or its node was partitioned from the
+    /// cluster and other sessions may hold its advisory locks.
     pub fn reason_to_end(&self) -> Option<SqlError> {
         if let Some(error) = self.shared.termination.error() {
             return Some(error);
@@ -370,12 +369,12 @@ impl Session {
         })
     }
 
-    /// Whether it holds advisory locks or the catalog's. Then [`Self::reason_to_end`] matters while it is idle.
+    /// Whether it holds advisory or catalog locks. If so, [`Self::reason_to_end`] also applies while idle.
     pub fn has_locks(&self) -> bool {
         self.shared.advisory.is_any() || self.transaction.as_ref().is_some_and(|tx| tx.own_catalog)
     }
 
-    /// Waits a little before the next attempt.
+    /// Backs off exponentially, with jitter, before the next attempt.
     pub(super) async fn pause(&mut self, attempt: u32) -> Result<(), SqlError> {
         if attempt < 2 {
             tokio::task::yield_now().await;
@@ -394,8 +393,8 @@ impl Session {
             .await
     }
 
-    /// Runs a query or a write. `alone`: the client has seen nothing of the transaction and this
-    /// statement is all of it, so a write is committed at once.
+    /// Runs a query or a write. `alone` means that the statement is the whole transaction and the client has
+    /// seen no results, so a write commits at once.
     pub(crate) async fn run_bound(
         &mut self,
         work: &Work<'_>,
@@ -416,7 +415,7 @@ impl Session {
         }
     }
 
-    /// Runs a query or a write, again and again while its transaction moves to a new snapshot.
+    /// Runs a query or a write, retrying each time its transaction moves to a new snapshot.
     pub(super) async fn settled(
         &mut self,
         work: &Work<'_>,
@@ -449,7 +448,7 @@ impl Session {
         let mut bound = work.bound(&runner, &catalog)?;
         if bound.is_long && place::is_home() {
             place::leave().await;
-            // Its constants are computed there.
+            // Rebind on the long-statement pool, where its constants are folded.
             bound = work.bound(&runner, &catalog)?;
         }
         let Bound {
@@ -557,11 +556,11 @@ impl Session {
         Ok(done.tag)
     }
 
-    /// The catalog for what happens before a statement runs (Parse, Describe).
+    /// The catalog for the steps before execution (Parse, Describe).
     pub(crate) async fn catalog_now(&mut self) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_work().await?;
-            // Nothing that is done here comes of it.
+            // This lookup adds no catalog dependencies to the transaction.
             txn.rest_on(&[]);
             return Ok((self.runner(txn), catalog));
         }
@@ -582,7 +581,7 @@ impl Session {
         Ok((runner, catalog))
     }
 
-    /// Types that a caller declared by number, unknown ones left open.
+    /// The declared parameter types, with `unknown` left to be inferred.
     pub(crate) fn declared(types: &[Oid]) -> Vec<Oid> {
         types
             .iter()
@@ -590,14 +589,14 @@ impl Session {
             .collect()
     }
 
-    /// Whether rows of an earlier statement may be read yet, by a cursor or a portal other than this.
+    /// Whether a cursor, or a portal other than `portal`, may still read rows of an earlier statement.
     pub(super) fn reads_yet(&self, portal: Option<&str>) -> bool {
         let mut portals = self.portals.iter();
         !self.cursors.is_empty()
             || portals.any(|(name, other)| other.is_started() && Some(name.as_str()) != portal)
     }
 
-    /// Forgets portals, and cursors that do not outlive the transaction.
+    /// Closes all portals, and the cursors that do not outlive the transaction.
     pub(crate) fn drop_portals(&mut self) {
         self.portals.clear();
         self.cursors.retain(|_, cursor| !cursor.follows(0));

@@ -1,4 +1,4 @@
-//! Which statement does what.
+//! Dispatches statements by kind and implements the simple utility statements.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::parse::{Parsed, Statement, normal};
 use crate::types::{Datum, Oid, PgType};
 use crate::{exec, place};
 
-/// A column of a result that is not a table's.
+/// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
     OutputColumn {
         name: Arc::from(name),
@@ -33,7 +33,7 @@ pub(crate) fn done(tag: impl Into<String>) -> Result<Outcome, SqlError> {
     Ok(Outcome::Done(tag.into()))
 }
 
-/// What a schema change is called in messages; `None` for other statements.
+/// The command name of a schema change, for messages; `None` for other statements.
 pub(super) fn ddl_name(statement: &Statement) -> Option<&'static str> {
     use crate::parse::statement::ObjectKind as K;
     Some(match statement {
@@ -67,8 +67,8 @@ pub(super) fn ddl_name(statement: &Statement) -> Option<&'static str> {
     })
 }
 
-/// Whether a statement that is not bound takes no time worth speaking of, or says itself when its
-/// work is long.
+/// Whether a utility statement can start on the session thread: it is fast, or moves to the long-statement
+/// pool by itself.
 fn is_short(statement: &Statement) -> bool {
     matches!(
         statement,
@@ -187,7 +187,7 @@ impl Session {
         }
     }
 
-    /// The columns that a statement which is not the binder's will show.
+    /// The result columns of a utility statement.
     pub(crate) fn utility_columns(&self, statement: &Statement) -> Option<Arc<[OutputColumn]>> {
         match statement {
             Statement::Show(name) => Some(show_columns(name)),
@@ -218,7 +218,7 @@ impl Session {
                 self.set_transaction(false, &transaction_mode(name, value)?)?;
             }
             (_, value) => {
-                // A transaction that is opened here takes the change back if it fails.
+                // Opens a transaction so that a failure rolls the change back.
                 self.transaction();
                 self.shared.assign(name, value, set.local)?;
             }
@@ -326,7 +326,7 @@ impl Session {
         Box::pin(self.dispatch(&parsed.statement, Work::Prepared(prepared), params, alone)).await
     }
 
-    /// Computes the arguments of EXECUTE.
+    /// Evaluates the arguments of EXECUTE.
     pub(super) async fn arguments(
         &mut self,
         prepared: &Prepared,
@@ -389,7 +389,7 @@ impl Session {
             self.table_named(name).await?;
         }
         match lock.mode.to_ascii_lowercase().as_str() {
-            // These exclude nothing but schema changes, which the commit finds by itself.
+            // These modes conflict only with schema changes, which commit validation detects.
             "access share" | "row share" | "row exclusive" => done("LOCK TABLE"),
             mode => Err(SqlError::unsupported(format!(
                 "LOCK TABLE in {} MODE",
@@ -486,7 +486,7 @@ pub(crate) fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>
     }
 }
 
-/// `INTERVAL '-08:00' HOUR TO MINUTE` as a zone: counted east.
+/// Converts `INTERVAL '-08:00' HOUR TO MINUTE` to a time zone; positive is east of UTC.
 fn interval_zone(text: &str) -> Result<String, SqlError> {
     let text = text.trim();
     let (sign, digits) = match text.strip_prefix('-') {

@@ -15,16 +15,16 @@ use crate::parse::{Parsed, Statement, normal};
 use crate::types::Oid;
 use crate::types::statistics::{Durations, StatementFilter, StatementStatistics};
 
-/// Parts of the table, each with a lock of its own.
+/// Number of independently locked shards.
 const SHARDS: usize = 16;
 /// Statements in a shard: about 5,000 on a node, as in PostgreSQL.
 const SHARD_ENTRIES_MAX: usize = 320;
-/// A full shard gives up so many of its least used statements.
+/// Number of least-used entries that a full shard evicts.
 const EVICTED: usize = 32;
 
 struct Entry {
     statistics: StatementStatistics,
-    /// Its calls, which count for less with each eviction.
+    /// Call count, decayed at each eviction.
     usage: f64,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Statistics {
 
 impl Statistics {
     fn shard(&self, (_, id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
-        // The low bits of an FNV hash are its worst.
+        // The low bits of an FNV hash are the most poorly distributed.
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
     }
 
@@ -54,7 +54,7 @@ impl Statistics {
         if shard.lock().get_mut(&key).map(add_to).is_some() {
             return;
         }
-        // Not under the lock: a long text takes a while.
+        // Outside the lock: normalizing a long statement is slow.
         let statistics = StatementStatistics {
             database: key.0,
             id: key.1,
@@ -161,7 +161,7 @@ impl Session {
             .count_more(key, duration, rows);
     }
 
-    /// Answers as PostgreSQL does where the extension is installed.
+    /// Responds as PostgreSQL does when the extension is already installed.
     pub(super) fn create_statements_extension(
         &self,
         if_not_exists: bool,

@@ -1,5 +1,4 @@
-//! [`TemporaryObjects`]: what a session keeps of its temporary tables, views and sequences between
-//! transactions.
+//! [`TemporaryObjects`]: holds a session's temporary tables, views and sequences between transactions.
 
 use std::sync::Arc;
 
@@ -21,12 +20,12 @@ pub(super) struct TemporaryObjects {
     committed: Mutex<PrivateRows>,
     /// The snapshot into which they were merged last.
     merged: Mutex<Option<Arc<CatalogSnapshot>>>,
-    /// Positions, which no rollback takes back.
+    /// Sequence positions, unaffected by rollback.
     pub(super) sequences: Sequences,
 }
 
 impl TemporaryObjects {
-    /// Gives them to a transaction that begins.
+    /// Attaches the committed state to a new transaction.
     pub(super) fn lend(&self, txn: &Txn) {
         let committed = self.committed.lock();
         if !committed.is_empty() {
@@ -34,7 +33,7 @@ impl TemporaryObjects {
         }
     }
 
-    /// Takes them from a transaction that has committed with this catalog.
+    /// Saves the state of a transaction that committed with `catalog`.
     pub(super) fn keep(&self, txn: &Txn, catalog: Option<&CatalogSnapshot>) {
         *self.committed.lock() = txn.private_rows();
         if let Some(catalog) = catalog.filter(|catalog| catalog.temporary_version != 0) {
@@ -70,13 +69,13 @@ impl TemporaryObjects {
 }
 
 impl Session {
-    /// Does what ON COMMIT says of each temporary table.
+    /// Applies each temporary table's ON COMMIT action.
     pub(super) async fn apply_on_commit(&mut self) -> Result<(), SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
         apply_on_commit(runner, &catalog)
     }
 
-    /// DISCARD TEMP, which a rollback takes back.
+    /// DISCARD TEMP; a rollback undoes it.
     pub(super) async fn discard_temporary(&mut self) -> Result<(), SqlError> {
         let (txn, _) = self.begin_work().await?;
         txn.rest_on(&[]);

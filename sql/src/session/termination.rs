@@ -1,4 +1,4 @@
-//! [`Termination`]: the end of a session that another one has asked for.
+//! [`Termination`]: a request from another session to terminate this one.
 
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
@@ -17,7 +17,7 @@ pub(super) enum Cause {
     DatabaseDropped,
 }
 
-/// Says whether a session must end, and wakes its connection then. Clones are the same.
+/// A termination flag that wakes the session's connection task when set. Clones share state.
 #[derive(Clone, Default)]
 pub struct Termination(Arc<State>);
 
@@ -28,7 +28,7 @@ struct State {
 }
 
 impl Termination {
-    /// The first cause counts.
+    /// Requests termination. The first cause wins.
     pub(super) fn request(&self, cause: Cause) {
         self.0.cause.get_or_init(|| cause);
         self.0.connection.wake();

@@ -32,7 +32,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
     Client(super::cancel::wait(engine.session(start)).unwrap())
 }
 
-/// What a client would see, as lines.
+/// A test client that renders responses as lines.
 struct Client(Session);
 
 fn shown(error: &SqlError) -> String {
@@ -366,7 +366,7 @@ async fn no_savepoint_leads_back_into_a_transaction_that_is_over() {
     one.check("ROLLBACK TO s", conflict).await;
     one.check("ROLLBACK", "ROLLBACK").await;
     one.check("SELECT * FROM t", "1|7\nSELECT 1").await;
-    // Nothing was done before this one: its transaction goes on.
+    // No statement precedes this savepoint, and its transaction continues.
     one.sql("BEGIN; SAVEPOINT s; SET TRANSACTION READ WRITE")
         .await;
     one.sql("INSERT INTO t VALUES (3, 3)").await;
@@ -566,7 +566,7 @@ async fn writers_at_every_level_notice_a_new_index() {
         b.check("CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE")
             .await;
 
-        // A writer from before the index commits after it: its row is written again, with an entry.
+        // A writer that began before CREATE INDEX commits after it: the replay adds the index entry.
         a.check(&begin, "BEGIN").await;
         a.check("INSERT INTO t VALUES (1, 7)", "INSERT 0 1").await;
         b.check("CREATE INDEX i ON t (v)", "CREATE INDEX").await;
@@ -584,7 +584,7 @@ async fn writers_at_every_level_notice_a_new_index() {
         let found = a.sql("COMMIT").await;
         assert!(found.starts_with("40001"), "{level}: {found}");
 
-        // A row that appears while the index is filled.
+        // A row inserted during the index backfill.
         a.check(
             &format!("{begin}; CREATE INDEX k ON t (v)"),
             "BEGIN\nCREATE INDEX",
@@ -594,7 +594,7 @@ async fn writers_at_every_level_notice_a_new_index() {
         let found = a.sql("COMMIT").await;
         assert!(found.starts_with("40001"), "{level}: {found}");
 
-        // The same for a constraint that is checked.
+        // The same during constraint validation.
         a.check(
             &format!("{begin}; ALTER TABLE t ADD CHECK (v < 8)"),
             "BEGIN\nALTER TABLE",

@@ -1,5 +1,5 @@
-//! The transaction of a session: implicit or a block, when the store's transaction begins, its
-//! savepoints and its end.
+//! A session's transaction, implicit or a block: lazy start of the KV transaction, savepoints, commit and
+//! rollback.
 
 use std::sync::Arc;
 
@@ -17,46 +17,46 @@ use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::DeferredMark;
 use crate::parse::statement::{Isolation, TransactionModes};
 
-/// A named point to which a block can return.
+/// A named savepoint.
 pub(crate) struct SavepointEntry {
     name: String,
     /// Its number in the transaction.
     number: u64,
-    /// `None` when the store's transaction has ended after a conflict, and was not done again up to here.
+    /// `None` if a conflict ended the KV transaction and replay has not reached this savepoint.
     point: Option<pontoon_kv::Savepoint>,
     catalog: Option<Arc<CatalogSnapshot>>,
     own_catalog: bool,
     settings: SavedSettings,
-    /// Advisory locks that were taken for the transaction before.
+    /// Number of transaction-level advisory locks acquired before the savepoint.
     advisory: usize,
     deferred: DeferredMark,
 }
 
 /// The transaction that is open.
 pub(crate) struct Transaction {
-    /// The store's, once a statement needed it.
+    /// The KV transaction, begun by the first statement that needs it.
     pub(crate) txn: Option<Txn>,
-    /// One in whose place the next begins, with its locks.
+    /// The previous attempt, whose locks the next attempt inherits.
     before: Option<Txn>,
     /// Opened by BEGIN.
     pub(crate) block: bool,
     /// A statement of the block has failed.
     pub(crate) failed: bool,
-    /// What it sees of the catalog.
+    /// Its catalog snapshot.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     /// It has changed the catalog.
     pub(crate) own_catalog: bool,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
-    /// It reads as of then, not as of its beginning.
+    /// The timestamp of a historical read, used instead of the start timestamp.
     as_of: Option<Timestamp>,
-    /// It reads what another transaction does, and may write.
+    /// A snapshot imported from another transaction; writes are allowed.
     snapshot: Option<Timestamp>,
     /// Microseconds since 1970 at its start.
     pub(crate) time: i64,
     /// Statements that have run in it.
     pub(crate) statements: u32,
-    /// What it has done, as long as that can be done again.
+    /// The replay log; `None` once replay is impossible.
     pub(super) log: Option<Log>,
     /// Savepoints that were set in it.
     pub(super) savepoints_set: u64,
@@ -72,7 +72,7 @@ fn level(isolation: Isolation) -> IsolationLevel {
     }
 }
 
-/// How the transaction of AND CHAIN begins: its modes, and as of when it reads.
+/// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
 type Next = (TransactionModes, Option<Timestamp>);
 
 fn not_in_block(what: &str) -> SqlError {
@@ -91,7 +91,7 @@ pub(super) fn warning(state: SqlState, message: &'static str) -> SqlError {
 }
 
 impl Transaction {
-    /// Whether something was done in it.
+    /// Whether it has run a statement or holds a savepoint.
     pub(super) fn has_begun(&self) -> bool {
         self.statements > 0 || !self.savepoints.is_empty()
     }
@@ -103,17 +103,17 @@ impl Transaction {
         }
     }
 
-    /// Has it read at the snapshot of another. Nothing was done in it yet.
+    /// Imports another transaction's snapshot. Must precede the first statement.
     pub(super) fn share(&mut self, at: Timestamp) {
         if self.read_only {
             return self.read_at(at);
         }
-        // At another moment it would see something else.
+        // No replay: a new timestamp would not be the imported snapshot.
         (self.snapshot, self.log) = (Some(at), None);
         (self.txn, self.catalog) = (None, None);
     }
 
-    /// Has it read as of then. Nothing was done in it yet.
+    /// Makes the transaction read-only as of `at`. Must precede the first statement.
     pub(super) fn read_at(&mut self, at: Timestamp) {
         (self.as_of, self.read_only, self.log) = (Some(at), true, None);
         (self.txn, self.catalog) = (None, None);
@@ -153,7 +153,7 @@ impl Session {
         self.transaction.as_ref().is_some_and(|t| t.block)
     }
 
-    /// The store's transaction with the catalog that it sees; begins it, or a new statement of it.
+    /// Begins the KV transaction, or a new statement in it. Returns it with its catalog snapshot.
     pub(crate) async fn begin_work(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
         let bounds = self.bounds();
         bounds.run(self.begin_unbounded()).await
@@ -188,12 +188,12 @@ impl Session {
         };
         if !fresh {
             txn.begin_statement(beside_others).await?;
-            // What others did under a lock is what it is waited for.
+            // After acquiring an advisory lock, the transaction must see the previous holder's writes.
             if tx.isolation == IsolationLevel::Serializable && advisory.is_behind() {
                 txn.catch_up().boxed().await?;
             }
         }
-        // Its snapshot may have moved, and tables have changed that it has not used before.
+        // The snapshot may have advanced past changes to tables that the transaction has not used yet.
         let moves = tx.isolation != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
             Some(catalog) if !fresh && (tx.own_catalog || !moves) => Arc::clone(catalog),
@@ -204,9 +204,9 @@ impl Session {
         Ok((txn, catalog))
     }
 
-    /// Ends the store's transaction so that what was done in it can be done again in a new one after a
-    /// conflict. That one has its locks, so that it need not wait again where many want the same; but
-    /// not after a deadlock, where others wait for them.
+    /// Ends the KV transaction after a conflict, in preparation for a retry. The new transaction inherits its
+    /// locks, to avoid queueing again on contended rows. After a deadlock they are released instead, because
+    /// other transactions wait for them.
     pub(crate) fn restart_work(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         self.shared.advisory.begin_again(0);
@@ -224,8 +224,7 @@ impl Session {
         }
     }
 
-    /// Commits and closes the open transaction. After a conflict it is done again, if the client need
-    /// not notice.
+    /// Commits and closes the open transaction. On a conflict, replays it if the results stay the same.
     pub(crate) async fn commit_work(&mut self) -> Result<(), SqlError> {
         let mut attempt = 0;
         loop {
@@ -274,7 +273,7 @@ impl Session {
         self.release_advisory().await;
     }
 
-    /// Gives back the advisory locks that were taken for the transaction.
+    /// Releases transaction-level advisory locks.
     async fn release_advisory(&mut self) {
         let locks = self.shared.advisory.end_transaction();
         if !locks.is_empty() {
@@ -282,7 +281,7 @@ impl Session {
         }
     }
 
-    /// An error was met: an implicit transaction ends, a block is marked as failed.
+    /// Handles an error: rolls back an implicit transaction, or marks a block as failed.
     pub(crate) fn abort(&mut self) {
         self.ahead.clear();
         let Some(tx) = &mut self.transaction else {
@@ -297,7 +296,7 @@ impl Session {
         } else {
             self.shared.take_back(&tx.settings);
         }
-        // Locks are given back now, not when the client says ROLLBACK.
+        // Locks are released now, not when the client sends ROLLBACK.
         tx.roll_back();
         let locks = self.shared.advisory.end_transaction();
         if !locks.is_empty() {
@@ -366,7 +365,7 @@ impl Session {
         Ok(())
     }
 
-    /// COMMIT; gives the tag.
+    /// COMMIT; returns the command tag.
     pub(crate) async fn commit_block(&mut self, chain: bool) -> Result<String, SqlError> {
         let (next, failed) = self.end_of_block("COMMIT", chain)?;
         if failed {
@@ -382,7 +381,7 @@ impl Session {
         Ok(if failed { "ROLLBACK" } else { "COMMIT" }.to_owned())
     }
 
-    /// ROLLBACK; gives the tag.
+    /// ROLLBACK; returns the command tag.
     pub(crate) async fn rollback_block(&mut self, chain: bool) -> Result<String, SqlError> {
         let (next, _) = self.end_of_block("ROLLBACK", chain)?;
         self.rollback_work().await;
@@ -480,8 +479,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sets a savepoint again in a transaction of the store that does everything again, unless it was
-    /// released since.
+    /// Recreates a savepoint during replay, unless it has been released.
     pub(super) async fn save_again(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_work().await?;
         let deferred = self.shared.deferred.mark();
@@ -548,7 +546,7 @@ impl Session {
             shared.deferred.return_to(&entry.deferred);
         }
         tx.savepoints.truncate(position + 1);
-        // What the client was told of the part that was taken back is not kept.
+        // The log does not track rolled-back statements, so replay is disabled.
         (tx.failed, tx.log) = (false, None);
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
             self.cursors.retain(|_, cursor| !cursor.follows(number));

@@ -1,9 +1,9 @@
-//! What a configuration variable is: how a value is checked, brought to its canonical form and
-//! shown. Pure; [`super::settings`] holds the values of a session.
+//! Configuration variables: validation, canonical form and display of values. Stateless; [`super::settings`]
+//! holds the values of a session.
 //!
-//! A value that PostgreSQL gives a meaning which Pontoon does not have is refused with `0A000`
-//! ([`unsupported_value`]); variables that only tune PostgreSQL's planner or memory are accepted,
-//! checked and shown, and tune nothing here.
+//! A value whose PostgreSQL behaviour Pontoon does not implement is rejected with `0A000`
+//! ([`unsupported_value`]). Variables that only tune PostgreSQL's planner or memory are accepted, validated
+//! and shown, but have no effect.
 
 use crate::error::{SqlError, SqlState};
 
@@ -35,12 +35,12 @@ pub enum Kind {
     Text,
 }
 
-/// Who may change a variable, and when.
+/// When a variable can be changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Changeable {
     /// Any session, at any time.
     User,
-    /// Nobody: it shows what is built in.
+    /// Never: it reports a built-in value.
     Internal,
     /// Only before the server starts.
     Restart,
@@ -61,7 +61,7 @@ pub struct Variable {
     pub unit: &'static str,
     /// Its value when nothing sets it, in its unit.
     pub default: &'static str,
-    /// Who may change it.
+    /// When it can be changed.
     pub changeable: Changeable,
     /// Whether clients are told of changes (ParameterStatus).
     pub reported: bool,
@@ -71,7 +71,7 @@ pub struct Variable {
     pub description: &'static str,
 }
 
-/// The variable of that name, in any case.
+/// Looks up a variable by name, case-insensitively.
 pub fn find(name: &str) -> Option<&'static Variable> {
     VARIABLES
         .binary_search_by(|v| {
@@ -106,7 +106,7 @@ fn invalid(variable: &Variable, value: &str) -> SqlError {
     )
 }
 
-/// `0A000`: a value that PostgreSQL knows and Pontoon has not.
+/// `0A000`: a value that is valid in PostgreSQL but unsupported in Pontoon.
 fn unsupported_value(variable: &Variable, value: &str) -> SqlError {
     SqlError::unsupported(format!(
         "value \"{value}\" of parameter \"{}\"",
@@ -114,7 +114,7 @@ fn unsupported_value(variable: &Variable, value: &str) -> SqlError {
     ))
 }
 
-/// Reads a boolean as PostgreSQL does: any unique prefix of the words.
+/// Parses a boolean as PostgreSQL does, accepting any unique prefix.
 pub(crate) fn parse_bool(value: &str) -> Option<bool> {
     let value = value.trim().to_ascii_lowercase();
     let is = |word: &str, least: usize| value.len() >= least && word.starts_with(&value);
@@ -135,7 +135,7 @@ pub(crate) fn option_flag(name: &str, value: Option<&str>) -> Result<bool, SqlEr
     })
 }
 
-/// How many of the smallest unit of its family a unit is.
+/// A unit's family (time or bytes) and its size in milliseconds or bytes.
 fn unit_size(unit: &str) -> Option<(char, f64)> {
     Some(match unit {
         "us" => ('t', 0.001),
@@ -260,7 +260,7 @@ pub(crate) fn check(variable: &Variable, value: &str) -> Result<String, SqlError
     check_meaning(variable, canonical)
 }
 
-/// Refuses values whose meaning Pontoon does not have; spells the others canonically.
+/// Rejects unsupported values and canonicalizes the others.
 fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError> {
     let only = |accepted: &[&str]| {
         if accepted.contains(&value.as_str()) {

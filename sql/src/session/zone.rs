@@ -2,7 +2,7 @@
 
 use crate::types::datetime::Zone;
 
-/// Reads a zone: a number of hours east, or a name as [`Zone::full_name`] takes it.
+/// Parses a time zone: hours east of UTC, or a name that [`Zone::full_name`] accepts.
 pub(crate) fn parse(text: &str) -> Option<Zone> {
     let text = text.trim();
     if let Ok(hours) = text.parse::<f64>() {
@@ -17,7 +17,7 @@ pub(crate) fn parse(text: &str) -> Option<Zone> {
 /// The zone as SHOW prints it.
 pub(crate) fn spell(zone: &Zone) -> String {
     match zone {
-        // A number of hours stays one.
+        // A numeric offset is shown as an offset, even when zero.
         Zone::Fixed(0) => "<+00>-00".to_owned(),
         zone => zone.name(),
     }

@@ -157,8 +157,8 @@ async fn names_that_are_too_long_are_cut_off_with_a_notice() {
     c.check(&string, "10000\nSELECT 1").await;
 }
 
-/// Two engines on one store number rows by one clock, as nodes 1 and 1,025 did, and as one does that was
-/// started again while its clock went back.
+/// Two engines on one store generate row ids from the same clock. This models nodes 1 and 1,025, or a node
+/// restarted after its clock went back.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_without_a_key_never_replace_each_other() {
     let db = Db::in_memory();

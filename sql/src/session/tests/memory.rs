@@ -1,4 +1,4 @@
-//! Queries that need more memory than there is, and their neighbours.
+//! Queries that exceed the memory limit, and their effect on concurrent queries.
 
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use pontoon_kv::Db;
@@ -8,7 +8,7 @@ use crate::session::{Engine, EngineConfig};
 
 const MIB: usize = 1 << 20;
 
-/// An engine whose queries have so much memory. It knows of no table how large it is.
+/// An engine with `memory_bytes` of query memory and no table size estimates.
 async fn with_memory(db: &Db, memory_bytes: usize) -> std::sync::Arc<Engine> {
     let config = EngineConfig {
         memory_bytes,
@@ -29,14 +29,14 @@ async fn three_tables(db: &Db) {
     }
 }
 
-/// Joins without an equality, and the number of their rows. Of `l` and `r` 44,850 pairs match, 301
-/// rows of `l` have no partner and 9,701 of `r`.
+/// Non-equi joins and their row counts. Between `l` and `r`, 44,850 pairs match; 301 rows of `l` and 9,701 of
+/// `r` are unmatched.
 const LOOPS: &[(&str, u32)] = &[
     ("l JOIN r ON l.v > r.w", 44_850),
     ("l LEFT JOIN r ON l.v > r.w", 45_151),
     ("l RIGHT JOIN r ON l.v > r.w", 54_551),
     ("l FULL JOIN r ON l.v > r.w", 54_852),
-    // What is below gives rows at its end that it would not give a second time.
+    // The input join emits final rows that a second execution would not emit again.
     ("l LEFT JOIN (r FULL JOIN s ON w = k) ON l.v > r.w", 45_151),
     ("l RIGHT JOIN (r FULL JOIN s ON w = k) ON l.v > r.w", 55_151),
     ("l FULL JOIN (r LEFT JOIN s ON w = k) ON l.v > r.w", 54_852),
@@ -88,7 +88,7 @@ async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
     }
 }
 
-/// Takes what a sort without end would hold.
+/// Reserves all the memory that an unbounded sort could.
 fn hog(engine: &Engine) -> MemoryReservation {
     let pool = std::sync::Arc::clone(engine.runtime.task_context().memory_pool());
     let sort = MemoryConsumer::new("sort").with_can_spill(true);

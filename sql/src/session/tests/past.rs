@@ -1,10 +1,10 @@
-//! Reads as of the past.
+//! Historical reads.
 
 use std::time::Duration;
 
 use super::{connect, engine};
 
-/// A moment after which and before which nothing happens for a while.
+/// A timestamp with a short idle period on either side.
 async fn a_quiet_moment(client: &mut super::Client) -> String {
     let quiet = || tokio::time::sleep(Duration::from_millis(60));
     quiet().await;
@@ -45,7 +45,7 @@ async fn rows_and_tables_as_of_the_past() {
     let found = client.prepared(sql, &[&then, "1"]).await.unwrap();
     assert_eq!(found, ["10", "SELECT 1"]);
 
-    // What was there is kept in a new table; also when the old one is gone.
+    // Historical rows can be copied to a new table, even after the old one is dropped.
     let keep = format!("CREATE TABLE kept AS SELECT id, n FROM stock {as_of} WHERE n < 10");
     client.check(&keep, "SELECT 1").await;
     client.check("SELECT * FROM kept", "2|5\nSELECT 1").await;
@@ -126,7 +126,7 @@ async fn nothing_is_written_as_of_the_past() {
             .await;
         assert!(found.starts_with(why), "{found}");
     }
-    // An alias is one yet.
+    // `of` still works as an alias.
     client.check("SELECT * FROM t AS of", "SELECT 0").await;
 }
 
@@ -150,7 +150,7 @@ async fn a_snapshot_is_handed_on() {
     other.check(&set, late).await;
     other.sql("ROLLBACK").await;
     other.check("SELECT count(*) FROM t", "2\nSELECT 1").await;
-    // One that writes sees the same, and is in conflict with what was written since.
+    // A read-write transaction sees the same snapshot, and conflicts with later writes.
     for (write, outcome) in [
         ("INSERT INTO t SELECT count(*) + 2 FROM t", "INSERT 0 1"),
         ("INSERT INTO t VALUES (2)", "40001"),
