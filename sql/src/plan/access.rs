@@ -1,5 +1,5 @@
-//! Which keys a scan reads: conditions of the form `column op value` become terms on the leading
-//! columns of the primary storage or of an index, and, when the values are known, key spans.
+//! Access path selection. Conditions of the form `column op value` become terms on the leading columns of the
+//! primary storage or of an index and, once the values are known, key spans.
 //!
 //! Invariant: the spans cover exactly the rows for which the consumed conditions are true, so a
 //! consumed condition is not evaluated again.
@@ -21,12 +21,12 @@ use crate::types::{Datum, Oid};
 use super::free;
 use super::node::{Access, KeyAccess, KeyRange, KeyTerm};
 
-/// Rows guessed for a table of which nothing is known.
+/// Row estimate for a table of unknown size.
 pub const UNKNOWN_ROWS: f64 = 1_000.0;
 /// Combinations of IN lists beyond this are not turned into keys.
 const COMBINATIONS_MAX: usize = 4_096;
 
-/// What a condition says of one column.
+/// The constraint that a condition puts on one column.
 enum Bound {
     Term(KeyTerm),
     Low(Expr, bool),
@@ -46,7 +46,7 @@ pub fn comparable(a: Oid, b: Oid) -> bool {
     a == b || (is_int(a) && is_int(b)) || (is_text(a) && is_text(b))
 }
 
-/// Takes away casts that do not change the sort key.
+/// Strips casts that do not change the sort key.
 pub fn strip(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast {
@@ -140,9 +140,8 @@ fn recognise(condition: &Expr, local: &BTreeMap<ColId, usize>) -> Option<(usize,
     }
 }
 
-/// Chooses the access of a scan and takes the conditions that it stands for out of `conditions`.
-/// `total` is the number of rows of the table as far as known. Also gives a guess of the number
-/// of rows before the remaining conditions.
+/// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `total` is the
+/// table's estimated row count. Also returns the estimated rows before the remaining conditions apply.
 pub fn choose(
     table: &Arc<TableDesc>,
     local: &BTreeMap<ColId, usize>,
@@ -441,8 +440,8 @@ impl KeyColumn {
         }
     }
 
-    /// Start and end of the range behind the prefix (`None`: that of the prefix), or `None` when
-    /// no value satisfies it.
+    /// The start and end key suffixes after the prefix (`None`: unbounded within the prefix), or `None` if no
+    /// value satisfies `range`.
     #[expect(clippy::type_complexity, reason = "named by the doc comment")]
     fn bounds(
         &self,
@@ -473,7 +472,7 @@ impl KeyColumn {
             let after = inclusive != at_start;
             let bytes = if after {
                 let next = Span::prefix(&bytes).end;
-                // The largest value of a type has nothing but the end of the prefix behind it.
+                // The maximum value of a type has no successor within the prefix.
                 match (next.is_empty(), at_start) {
                     (true, true) => return Ok(None),
                     (true, false) => continue,

@@ -1,9 +1,9 @@
-//! Makes a plan of a bound relation.
+//! Builds a plan from a bound relation.
 //!
-//! Conditions travel downwards as conjuncts. A group of inner joins is flattened into leaves and
-//! conditions and joined again greedily: the next leaf is the cheapest one that an equality
-//! connects, by hash, or by look-up where the left side is small and the right side has a key.
-//! The result is right for any order; guesses of rows only decide what is fast.
+//! Conditions are pushed down as conjuncts. A group of inner joins is flattened into leaves and conditions
+//! and reordered greedily: the next leaf is the cheapest one connected by an equality. It uses a hash join,
+//! or a lookup join if the left side is small and the right side has a key. Every order is correct; row
+//! estimates affect only speed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use super::join::{equality, group, join};
 use super::node::{JoinKey, JoinType, Op, Plan, TableScan};
 use super::{empty, prune, semi};
 
-/// Subqueries of one condition that become joins; each makes the plan a level deeper.
+/// Maximum subqueries per filter that become semi joins; each deepens the plan by one level.
 const SEMI_JOINS_MAX: usize = 100;
 
-/// Number of rows of a table by its storage, if something is known of it.
+/// Row count estimate for a table by storage id, if available.
 pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 
-/// Makes a plan that produces at least `wanted`.
+/// Builds a plan that produces at least `wanted`.
 ///
 /// # Errors
-/// Those of [`interrupt::check`]: to order hundreds of joins takes seconds.
+/// Those of [`interrupt::check`]: ordering hundreds of joins takes seconds.
 pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, SqlError> {
     let mut plan = interrupt::caught(|| build(rel, Vec::new(), sizes))?;
     empty::remove_empty_joins(&mut plan);
@@ -144,7 +144,7 @@ pub(super) fn ids(columns: &[Column]) -> BTreeSet<ColId> {
     columns.iter().map(|c| c.id).collect()
 }
 
-/// Takes out the elements for which `f` is true.
+/// Removes and returns the elements for which `f` is true.
 pub(super) fn extract(from: &mut Vec<Expr>, mut f: impl FnMut(&Expr) -> bool) -> Vec<Expr> {
     let (out, kept) = std::mem::take(from).into_iter().partition(|e| f(e));
     *from = kept;
@@ -162,8 +162,8 @@ pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan
     with_stack(|| built(rel, conditions, sizes))
 }
 
-/// A plan for what has no rows, if a condition is true for none: nothing below it is computed, so nothing
-/// fails there.
+/// An empty plan if a condition is constant false or NULL. The input is then never evaluated, so it cannot
+/// fail.
 pub(super) fn nothing(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
     let is_never = |condition: &Expr| {
         let constant = matches!(condition, Expr::Const(..));
@@ -289,7 +289,8 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     }
 }
 
-/// A scan with the keys that the conditions give it; what it cannot test stays above.
+/// Builds a scan with key access derived from the conditions. Volatile conditions and subqueries stay above
+/// it.
 fn table_scan(
     table: &Arc<TableDesc>,
     columns: &[(usize, Column)],
@@ -314,7 +315,7 @@ fn table_scan(
     over(Op::Scan(Box::new(scan)), columns, rows, above, sizes)
 }
 
-/// Set-returning functions; conditions that do not name their columns go below.
+/// Plans set-returning functions, pushing down conditions that do not reference their columns.
 fn project_set(
     input: &Rel,
     sets: &[(&'static Function, Vec<Expr>, Column)],
@@ -336,7 +337,7 @@ fn project_set(
     over(op, columns, rows, conditions, sizes)
 }
 
-/// Groups; conditions that name only keys go below.
+/// Plans an aggregate, pushing down conditions that reference only grouping keys.
 fn aggregate(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     let Rel::Aggregate {
         input,

@@ -1,8 +1,7 @@
-//! What follows from an OR: conditions that all its branches share, and conditions on the columns of
-//! one relation.
+//! Derives conditions from an OR: those common to all branches, and those implied for a single relation.
 //!
-//! An OR over several relations can be tested only on their joined rows. What is taken out of it can
-//! be the key of the join or go below it, as in PostgreSQL.
+//! An OR over several relations can be evaluated only after the join. A derived condition can serve as a join
+//! key or be pushed below the join, as in PostgreSQL.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +10,7 @@ use crate::bind::tree::{ColId, Expr};
 
 use super::free;
 
-/// Adds the conjuncts of an OR: what all branches have, and the OR of the rest.
+/// Factors an OR into the conjuncts common to all branches and the OR of the rest.
 pub(super) fn factor(branches: &[Expr], out: &mut Vec<Expr>) {
     let mut branches: Vec<Vec<Expr>> = branches.iter().map(conjuncts_of).collect();
     let Some((first, others)) = branches.split_first() else {
@@ -33,8 +32,7 @@ pub(super) fn factor(branches: &[Expr], out: &mut Vec<Expr>) {
     }
 }
 
-/// A condition on the columns `of` one relation that is true wherever an OR is, if each branch has
-/// something to say about them.
+/// The condition that an OR implies for the columns `of` one relation, if every branch constrains them.
 pub(super) fn implied(condition: &Expr, of: &BTreeSet<ColId>) -> Option<Expr> {
     let Expr::Or(branches) = condition else {
         return None;

@@ -1,4 +1,4 @@
-//! Removes joins that cannot have rows, so that their other side is not computed.
+//! Removes provably empty joins, so that their other input is not evaluated.
 
 use crate::bind::tree::SetOp;
 use crate::parse::depth::with_stack;

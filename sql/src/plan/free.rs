@@ -1,5 +1,5 @@
-//! Which columns an expression or a relation takes from outside, and whether an expression may be
-//! moved.
+//! Free-variable analysis: the outer columns that an expression or relation references, and whether an
+//! expression may be moved.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::disjunction;
 /// Columns that are used and columns that are produced below some point.
 #[derive(Default)]
 pub struct Usage {
-    /// Named by expressions.
+    /// Referenced by expressions.
     pub used: BTreeSet<ColId>,
     /// Produced by operators.
     pub produced: BTreeSet<ColId>,
@@ -45,21 +45,21 @@ impl Usage {
     }
 }
 
-/// The columns that an expression takes from its row or from further outside.
+/// The free columns of an expression: those of its input row or of enclosing rows.
 pub fn of_expr(expr: &Expr) -> BTreeSet<ColId> {
     let mut usage = Usage::default();
     usage.expr(expr);
     &usage.used - &usage.produced
 }
 
-/// The columns that a subquery takes from outside (not those of its left operands).
+/// The outer references of a subquery, excluding its left operands.
 pub fn of_subquery(query: &Subquery) -> BTreeSet<ColId> {
     let mut usage = Usage::default();
     usage.rel(&query.rel);
     &usage.used - &usage.produced
 }
 
-/// The columns that a relation takes from outside.
+/// The outer references of a relation.
 pub fn of_rel(rel: &Rel) -> BTreeSet<ColId> {
     let mut usage = Usage::default();
     usage.rel(rel);

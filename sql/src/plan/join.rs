@@ -1,5 +1,5 @@
-//! Joins: a group of inner joins flattened into leaves and conditions and joined again greedily,
-//! and one join of two plans by hash, look-up or nested loops.
+//! Join planning: flattens a group of inner joins into leaves and conditions, orders them greedily, and
+//! chooses a hash, lookup or nested-loop join for each pair.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
     }
     let outputs: Vec<BTreeSet<ColId>> = leaves.iter().map(|l| ids(&l.output())).collect();
     let all: BTreeSet<ColId> = outputs.iter().flatten().copied().collect();
-    // Columns that a condition takes from the group, once.
+    // Precompute the group's columns that each condition references.
     let mut pending: Vec<(Expr, BTreeSet<ColId>)> = conditions
         .into_iter()
         .map(|c| {
@@ -129,7 +129,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
     )
 }
 
-/// What an OR over several leaves says of each of them.
+/// Adds the per-leaf conditions implied by an OR over several leaves.
 fn add_implied(pending: &mut Vec<(Expr, BTreeSet<ColId>)>, outputs: &[BTreeSet<ColId>]) {
     let over_several = |used: &BTreeSet<ColId>| !outputs.iter().any(|o| used.is_subset(o));
     let mut added = Vec::new();
@@ -144,7 +144,7 @@ fn add_implied(pending: &mut Vec<(Expr, BTreeSet<ColId>)>, outputs: &[BTreeSet<C
     pending.extend(added);
 }
 
-/// From `a = b` and `a = constant` follows `b = constant`.
+/// Derives `b = constant` from `a = b` and `a = constant`.
 fn add_transitive(pending: &mut Vec<(Expr, BTreeSet<ColId>)>) {
     let columns = |e: &Expr| match e {
         Expr::Call {
@@ -325,7 +325,7 @@ pub(super) fn join(
         let used = free::of_expr(c);
         !used.is_disjoint(side) && used.is_disjoint(other)
     };
-    // WHERE conditions on the preserved side go below; ON conditions on the other one do.
+    // Push down WHERE conditions on the preserved side and ON conditions on the other side.
     let (mut left_own, mut right_own) = (Vec::new(), Vec::new());
     if matches!(kind, JoinKind::Inner | JoinKind::Left) {
         left_own = extract(&mut conditions, |c| {

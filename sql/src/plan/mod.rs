@@ -1,11 +1,10 @@
-//! From the bound tree to a plan: predicates go down to the scans and become key spans, inner
-//! joins are ordered and get hash keys or look-ups, columns that nobody reads are dropped.
+//! Turns the bound tree into a plan: pushes predicates down to scans as key spans, orders inner joins and
+//! chooses hash or lookup joins, and prunes unused columns.
 //!
-//! [`node`] is the vocabulary, [`build`] makes plans, [`access`] chooses keys of a scan,
-//! `disjunction` takes an OR apart, [`prune`] drops columns, [`order`] needless sorts, `empty` joins
-//! without rows. A plan keeps parameters and columns of enclosing queries as expressions:
-//! it can be cached and run many times.
-//! Two engines run it: `exec::rows` row by row, and [`crate::exec::vector`] through DataFusion.
+//! [`node`] defines the operators, [`build`] builds plans, [`access`] selects access paths, `disjunction`
+//! factors ORs, [`prune`] removes unused columns, [`order`] redundant sorts, and `empty` empty joins. A plan
+//! keeps parameters and outer references as expressions, so it can be cached and run many times. Two engines
+//! run it: `exec::rows` row by row, and [`crate::exec::vector`] through DataFusion.
 
 pub mod access;
 pub mod build;

@@ -14,11 +14,11 @@ use crate::types::registry::Function;
 /// An operator with its inputs.
 #[derive(Debug)]
 pub struct Plan {
-    /// What it does.
+    /// The operator.
     pub op: Op,
     /// The columns that it produces, in order.
     pub columns: Vec<Column>,
-    /// A guess of the number of rows.
+    /// Estimated row count.
     pub rows: f64,
 }
 
@@ -33,20 +33,20 @@ impl Clone for Plan {
     }
 }
 
-/// How a join keeps rows without a partner.
+/// The join type, which determines how unmatched rows are treated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum JoinType {
-    /// Neither side's.
+    /// Drops unmatched rows.
     Inner,
-    /// The left side's.
+    /// Keeps unmatched left rows.
     Left,
-    /// The right side's.
+    /// Keeps unmatched right rows.
     Right,
-    /// Both sides'.
+    /// Keeps unmatched rows of both sides.
     Full,
-    /// Left rows with a partner, once, without its columns.
+    /// Each matched left row once, without right columns.
     Semi,
-    /// Left rows without a partner.
+    /// Unmatched left rows only.
     Anti,
 }
 
@@ -59,7 +59,7 @@ pub struct JoinKey {
     pub right: Expr,
 }
 
-/// What an operator does.
+/// A plan operator.
 #[derive(Clone, Debug)]
 pub enum Op {
     /// One row without columns.
@@ -68,9 +68,9 @@ pub enum Op {
     Empty,
     /// Rows of a stored table.
     Scan(Box<TableScan>),
-    /// A computed catalog table.
+    /// A virtual catalog table.
     Virtual {
-        /// Which.
+        /// The table.
         table: &'static VirtualTable,
         /// Positions of the columns.
         positions: Vec<usize>,
@@ -79,11 +79,11 @@ pub enum Op {
     Values(Vec<Vec<Expr>>),
     /// A set-returning function.
     Function {
-        /// Which.
+        /// The function.
         function: &'static Function,
         /// Arguments.
         args: Vec<Expr>,
-        /// Whether a last column counts the rows.
+        /// WITH ORDINALITY: appends a row number column.
         ordinality: bool,
     },
     /// Computes columns.
@@ -100,7 +100,7 @@ pub enum Op {
         /// Function and arguments.
         sets: Vec<(&'static Function, Vec<Expr>)>,
     },
-    /// Rows for which all are true.
+    /// Keeps the rows that satisfy all conditions.
     Filter {
         /// Input.
         input: Box<Plan>,
@@ -122,7 +122,7 @@ pub enum Op {
         /// The right side names columns of the left and is run for each left row.
         lateral: bool,
     },
-    /// Groups.
+    /// Grouping and aggregation.
     Aggregate {
         /// Input.
         input: Box<Plan>,
@@ -135,7 +135,7 @@ pub enum Op {
         /// Aggregates; the last columns.
         calls: Vec<AggCall>,
     },
-    /// Window functions behind the input's columns.
+    /// Appends window function results to the input's columns.
     Window {
         /// Input.
         input: Box<Plan>,
@@ -156,7 +156,7 @@ pub enum Op {
         /// Keys.
         keys: Vec<SortKey>,
     },
-    /// Cuts.
+    /// LIMIT and OFFSET.
     Limit {
         /// Input.
         input: Box<Plan>,
@@ -174,9 +174,9 @@ pub enum Op {
         /// One for each table.
         locks: Vec<RowLock>,
     },
-    /// UNION and family, by position.
+    /// UNION, INTERSECT or EXCEPT; columns match by position.
     SetOp {
-        /// Which.
+        /// The operation.
         op: SetOp,
         /// ALL.
         all: bool,
@@ -185,7 +185,7 @@ pub enum Op {
         /// Right input.
         right: Box<Plan>,
     },
-    /// Computes a CTE, then its use.
+    /// Materializes a CTE, then runs the body.
     With {
         /// Its number.
         cte: u32,
@@ -193,9 +193,9 @@ pub enum Op {
         query: Box<Plan>,
         /// Recursive part, and whether UNION ALL.
         recursive: Option<(Box<Plan>, bool)>,
-        /// Columns in the order in which uses see them.
+        /// Columns in the order in which references see them.
         order: Vec<ColId>,
-        /// Where it is used.
+        /// The plan that references the CTE.
         body: Box<Plan>,
     },
     /// Rows of a CTE.
@@ -205,7 +205,7 @@ pub enum Op {
         /// Which of its columns.
         positions: Vec<usize>,
     },
-    /// Rows that a part of a query is given, by their number among those of the part.
+    /// An exchange input of a plan fragment, by index.
     Inlet(usize),
 }
 
@@ -218,9 +218,9 @@ pub struct TableScan {
     pub positions: Vec<usize>,
     /// Which keys are read.
     pub access: Access,
-    /// What the keys do not say.
+    /// Residual conditions not enforced by the key access.
     pub filter: Vec<Expr>,
-    /// From the end.
+    /// Scan in descending key order.
     pub reverse: bool,
 }
 
@@ -231,12 +231,12 @@ pub enum Access {
     Full,
     /// Some keys of the primary storage or of a secondary index.
     Key(KeyAccess),
-    /// A part of what one of the others reads.
+    /// One plan fragment's share of a full or key scan.
     Part(SpanPart),
 }
 
 impl TableScan {
-    /// Whether the keys that it reads are entries of an index, which name rows.
+    /// Whether it reads secondary index entries and looks up their rows.
     pub fn through_index(&self) -> bool {
         match &self.access {
             Access::Full => false,
@@ -246,16 +246,16 @@ impl TableScan {
     }
 }
 
-/// A part of a scan: others do the rest.
+/// One plan fragment's share of a distributed scan.
 #[derive(Clone, Debug)]
 pub struct SpanPart {
     /// Spans of keys, in order.
     pub spans: Arc<[Span]>,
-    /// They are keys of an index.
+    /// The spans belong to a secondary index.
     pub through_index: bool,
     /// The whole scan reads all rows of the table.
     pub of_all: bool,
-    /// Counts the rows that the parts have read so far.
+    /// Rows read so far by all fragments.
     pub read: Arc<AtomicUsize>,
 }
 
@@ -264,17 +264,17 @@ pub struct SpanPart {
 pub struct KeyAccess {
     /// The secondary index; `None` is the primary storage.
     pub index: Option<Arc<IndexDesc>>,
-    /// What its leading columns equal.
+    /// Equality terms on the leading columns.
     pub equal: Vec<KeyTerm>,
     /// Bounds of the column after those.
     pub range: Option<KeyRange>,
-    /// Each combination of terms names at most one row.
+    /// Each combination of terms matches at most one row.
     pub unique: bool,
-    /// The conditions that the access stands for, for EXPLAIN.
+    /// The conditions that the access consumes, for EXPLAIN.
     pub conditions: Vec<Expr>,
 }
 
-/// What a key column equals. Expressions do not name columns of the scan.
+/// An equality term on a key column. Its expressions do not reference columns of the scan.
 #[derive(Clone, Debug)]
 pub enum KeyTerm {
     /// One value.
@@ -287,7 +287,7 @@ pub enum KeyTerm {
     IsNull,
 }
 
-/// Bounds of a key column, with whether they belong to it.
+/// Bounds of a key column, each with an inclusive flag.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRange {
     /// Lower bounds.

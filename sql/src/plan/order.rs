@@ -1,8 +1,7 @@
-//! Takes out sorts whose order the scan below has already.
+//! Removes sorts whose order the underlying scan already provides.
 //!
-//! Rows of the primary storage come in the order of the key; those of an index in the order of
-//! its columns. Columns that the access fixes to one value do not count. A sort that wants exactly
-//! the opposite order reverses the scan.
+//! The primary storage returns rows in key order, an index in the order of its columns. Columns that the
+//! access fixes to one value are ignored. A sort in exactly the opposite order reverses the scan.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use crate::parse::depth::with_stack;
 use super::node::{Access, KeyTerm, Op, Plan, TableScan};
 use super::prune;
 
-/// One column of the order in which a scan gives rows.
+/// One column of a scan's output order.
 struct Ordered {
     column: ColId,
     descending: bool,
@@ -60,7 +59,7 @@ fn given(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     match &plan.op {
         Op::Filter { input, .. } => given(input, keys),
         Op::Project { input, exprs } => {
-            // The same keys over the columns below.
+            // Rewrite the keys over the input's columns.
             let moved: Option<Vec<SortKey>> = keys
                 .iter()
                 .map(|key| {

@@ -1,4 +1,4 @@
-//! Drops columns that nobody reads, from the top down, so that scans decode only what is used.
+//! Prunes unused columns top-down, so that scans decode only the needed ones.
 
 use std::collections::BTreeSet;
 
@@ -39,8 +39,7 @@ pub fn access_exprs(access: &Access) -> Vec<&Expr> {
     out
 }
 
-/// The columns that a plan takes from rows outside of it: everything it names and does not
-/// produce.
+/// Collects the columns that a plan references and produces. The difference is its outer references.
 fn outer_of(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
     produced.extend(plan.columns.iter().map(|c| c.id));
     for_each_expr(plan, &mut |e| used.append(&mut free::of_expr(e)));
@@ -49,7 +48,7 @@ fn outer_of(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
     }
 }
 
-/// The inputs of an operator, once to be read and once to be changed.
+/// Defines the shared and the mutable accessor for an operator's inputs.
 macro_rules! inputs {
     ($children:ident, $iter:ident, $as:ident, $($mutable:tt)?) => {
         /// The inputs of an operator.
@@ -168,7 +167,7 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
         Op::Scan(scan) => keep(columns, &mut scan.positions, &below),
         Op::Project { input, exprs } => {
             let mut kept: Vec<bool> = columns.iter().map(|c| needed.contains(&c.id)).collect();
-            // A volatile expression is evaluated although nobody looks.
+            // A volatile expression is evaluated even if its result is unused.
             for (keep, expr) in kept.iter_mut().zip(exprs.iter()) {
                 *keep |= free::is_volatile(expr);
             }

@@ -1,8 +1,8 @@
-//! EXISTS and IN with correlated subqueries as semi and anti joins.
+//! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
 //!
-//! Only where the correlation is in conditions directly under the subquery and at least one of
-//! them can be hashed; anything else stays a subquery and is run for each row. NOT IN is never
-//! turned: NULLs make it something else than an anti join.
+//! The rewrite applies only if the correlation is in conditions directly under the subquery and at least one
+//! of them is hashable. Any other subquery runs once per row. NOT IN is never rewritten: its NULL semantics
+//! differ from an anti join's.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub struct SemiJoin {
     pub conditions: Vec<Expr>,
 }
 
-/// Takes a condition of WHERE apart; `None` if it must stay a subquery.
+/// Converts a WHERE condition to a join; `None` if it must stay a subquery.
 pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
     let (query, negated) = match condition {
         Expr::Subquery(query) => (query, false),
@@ -81,7 +81,7 @@ fn without(query: &Subquery, outer: &BTreeSet<ColId>, conditions: &mut Vec<Expr>
     loop {
         match rel {
             Rel::Project { input, exprs } => {
-                // What is named of the projection becomes what it is.
+                // Inline the projection's expressions into the conditions.
                 for condition in conditions.iter_mut().chain(&mut kept) {
                     let by = |id| {
                         exprs
@@ -111,7 +111,7 @@ fn without(query: &Subquery, outer: &BTreeSet<ColId>, conditions: &mut Vec<Expr>
                 && conditions.is_empty()
                 && kept.is_empty() =>
             {
-                // Only the topmost one: conditions above it are met by its rows and by no others.
+                // Only a LIMIT with no conditions above it can be dropped: they must see only its rows.
                 rel = input;
             }
             Rel::Filter { input, predicate } => {
