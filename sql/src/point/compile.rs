@@ -1,4 +1,4 @@
-//! Recognises statements that are key access.
+//! Recognises point statements and compiles them to key access.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::plan::node::{Access, KeyTerm};
 
 use super::{PointPlan, PointRead};
 
-/// Elements of an IN list that are still read by key here.
+/// Maximum IN list length on the point path.
 const TERMS_MAX: usize = 256;
 
 /// Compiles a statement; `None` if it is none of the known shapes.
@@ -31,7 +31,7 @@ struct Shape<'a> {
     table: &'a Arc<crate::catalog::desc::TableDesc>,
     columns: &'a [(usize, Column)],
     conditions: Vec<Expr>,
-    /// What each projected column is, over the scan.
+    /// The definition of each projected column over the scan's columns.
     defined: BTreeMap<ColId, Expr>,
 }
 
@@ -203,7 +203,7 @@ fn rows_of(rel: &Rel, insert: &BoundInsert) -> Option<Vec<Vec<Expr>>> {
                 below
                     .into_iter()
                     .map(|known| {
-                        // A volatile value (nextval, random) must stay one evaluation.
+                        // A volatile expression (nextval, random) must be evaluated only once.
                         let mut uses: BTreeMap<ColId, usize> = BTreeMap::new();
                         for (e, _) in exprs {
                             count(e, &mut uses);

@@ -25,9 +25,9 @@ pub struct PointRead {
     access: KeyAccess,
     /// Positions of the columns that are decoded.
     positions: Vec<usize>,
-    /// The same columns' places in the decoded row.
+    /// Maps those columns to slots in the decoded row.
     slots: Slots,
-    /// What the key does not say.
+    /// Residual conditions not enforced by the key access.
     filter: Vec<Expr>,
 }
 
@@ -37,13 +37,13 @@ pub enum PointPlan {
     Select {
         /// The rows.
         read: PointRead,
-        /// What is shown.
+        /// The select list.
         exprs: Vec<Expr>,
-        /// For plain columns their place in the decoded row.
+        /// Slots in the decoded row, if the select list has only plain columns.
         plain: Option<Vec<usize>>,
-        /// How the client sees it.
+        /// The result columns.
         output: Arc<[OutputColumn]>,
-        /// LIMIT without columns.
+        /// LIMIT, which references no columns.
         limit: Option<Expr>,
     },
     /// INSERT of rows of expressions.
@@ -74,7 +74,7 @@ pub enum PointPlan {
 }
 
 impl PointPlan {
-    /// What a plan that reads by key reads.
+    /// The plan's key read; `None` for INSERT.
     pub fn read(&self) -> Option<&PointRead> {
         match self {
             Self::Select { read, .. } | Self::Update { read, .. } | Self::Delete { read, .. } => {

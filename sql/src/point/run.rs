@@ -171,7 +171,7 @@ fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datu
 }
 
 impl PointPlan {
-    /// The rows that it reads and perhaps locks; `None` when it may lock others, or not all of them.
+    /// The rows to prefetch and possibly lock; `None` if the exact set of locked rows is unknown.
     pub fn rows_ahead(&self, cx: &ExecContext) -> Option<Vec<RowWanted>> {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, AheadLock::None),
@@ -206,7 +206,7 @@ impl PointRead {
         }
     }
 
-    /// A full row by position out of a decoded one.
+    /// Expands a decoded row to all descriptor positions.
     fn full(&self, row: &[Datum]) -> Vec<Datum> {
         let mut out = vec![Datum::Null; self.table.columns.len()];
         for (position, value) in self.positions.iter().zip(row) {
