@@ -1,5 +1,4 @@
-//! Many rows into Arrow, column by column: only the columns asked for, no value of single rows in
-//! between.
+//! Decodes batches of rows into Arrow arrays: only the requested columns, with no intermediate datums.
 
 use std::sync::Arc;
 

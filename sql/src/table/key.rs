@@ -1,10 +1,9 @@
-//! Keys of rows and index entries.
+//! Key encoding for rows and index entries.
 //!
-//! A row: prefix of index 1, then the sort keys of the storage key's columns, which are never
-//! NULL. An index entry: prefix of the index, then for each column a marker that places NULLs and
-//! the sort key (inverted for DESC). An entry of a unique index without a NULL ends there; any
-//! other one is made distinct by the row's key behind it. The value of an entry is the row's key
-//! without its prefix.
+//! A row key is the prefix of index 1 followed by the sort keys of the storage key's columns, which are never
+//! NULL. An index key is the index prefix followed, per column, by a NULL-ordering marker and the sort key
+//! (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there; any other key
+//! has the row key appended. The value of an entry is the row key without its prefix.
 
 use std::sync::Arc;
 
@@ -18,9 +17,9 @@ use crate::types::{Datum, Oid, sort_key};
 
 /// Index id of the primary storage.
 pub const PRIMARY: u32 = 1;
-/// Index id of the markers that foreign keys leave ([`pontoon_kv::Relationship`]). It holds no values.
+/// Index id of the conflict markers of foreign keys ([`pontoon_kv::Relationship`]). It holds no values.
 pub const MARKERS: u32 = 0;
-/// Length of what [`prefix`] gives.
+/// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;
 const TABLE: u8 = 0x20;
 
@@ -28,7 +27,7 @@ const NULL_FIRST: u8 = 0x00;
 const NOT_NULL: u8 = 0x01;
 const NULL_LAST: u8 = 0x02;
 
-/// What every key of an index begins with.
+/// The common prefix of all keys of an index.
 pub fn prefix(storage: u32, index: u32) -> Vec<u8> {
     let mut key = Vec::with_capacity(48);
     key.push(TABLE);
@@ -74,7 +73,7 @@ pub fn append_secondary(
     }
 }
 
-/// The part of a secondary index's column span that holds no NULL begins and ends with these.
+/// The byte that precedes every non-NULL column value in a secondary index key.
 pub(crate) const NOT_NULL_MARKER: u8 = NOT_NULL;
 
 /// The key of a row given by position in the descriptor.
@@ -89,10 +88,10 @@ pub fn row_key(table: &TableDesc, row: &[Datum]) -> Result<Key, SqlError> {
     Ok(Bytes::from(key))
 }
 
-/// Where the rows of a table begin whose leading key columns have these values.
+/// The start key of the rows whose leading key columns equal `values`.
 ///
 /// # Errors
-/// `22004` when one is NULL, which no row has there.
+/// `22004` if a value is NULL, because key columns never are.
 pub fn row_start(table: &TableDesc, values: &[Datum]) -> Result<Key, SqlError> {
     let mut key = prefix(table.storage, PRIMARY);
     for (value, position) in values.iter().zip(&table.storage_key) {
@@ -111,7 +110,7 @@ pub fn row_start(table: &TableDesc, values: &[Datum]) -> Result<Key, SqlError> {
     Ok(Bytes::from(key))
 }
 
-/// Where the entries of a secondary index begin whose leading columns have these values.
+/// The start key of the secondary index entries whose leading columns equal `values`.
 pub fn index_start<'a>(
     table: &TableDesc,
     index: &IndexDesc,
@@ -127,10 +126,10 @@ pub fn index_start<'a>(
     Ok(key)
 }
 
-/// Refuses a key that the store does not take: of a new row, or of its entry in `index`.
+/// Rejects a row key, or a key of `index`, that is too long for the store.
 ///
 /// # Errors
-/// `54000`, as PostgreSQL has it, whose limit is lower.
+/// `54000`, as in PostgreSQL, whose limit is lower.
 pub fn check_length(
     table: &TableDesc,
     index: Option<&IndexDesc>,
@@ -158,8 +157,8 @@ pub fn is_primary(index: &IndexDesc) -> bool {
     index.id == PRIMARY
 }
 
-/// Whether an entry of this row stands alone under its key columns, so that another one with the
-/// same columns violates the index.
+/// Whether this row's index key omits the row key, so that a duplicate collides with it and violates the
+/// index.
 pub fn is_exclusive(index: &IndexDesc, row: &[Datum]) -> bool {
     !index.deferral.is_deferrable() && must_be_unique(index, row)
 }

@@ -5,10 +5,9 @@
 //!         | end offset of each variable column, 2 or 4 bytes (flag) | their bytes
 //! ```
 //!
-//! A row has a slot for each attnum from 1 to `n`, dropped columns included (they hold NULL), so a
-//! row of an older table is a row with fewer slots: what it lacks is filled from
-//! [`ColumnDesc::missing`]. A column's type never changes in place. Key columns are stored in the
-//! value too, so that decoding never inverts keys.
+//! A row has a slot for each attnum from 1 to `n`, dropped columns included (they hold NULL). A row written
+//! under an older schema has fewer slots, and the rest are filled from [`ColumnDesc::missing`]. A column's
+//! type never changes in place. Key columns are also stored in the value, so keys never need decoding.
 //!
 //! [`ColumnDesc::missing`]: crate::catalog::desc::ColumnDesc::missing
 
@@ -38,7 +37,7 @@ pub struct Slot {
     missing: Datum,
 }
 
-/// Where the values of a table's rows lie. Made once for each statement or compiled plan.
+/// The physical layout of a table's rows. Cached per table version.
 #[derive(Clone, Debug)]
 pub struct Layout {
     /// By attnum - 1.
@@ -195,8 +194,8 @@ impl Layout {
             return Err(damaged());
         }
         let slots = usize::from(u16::from_le_bytes([low, high]));
-        // Rows written by a transaction that added columns may meet an older descriptor only
-        // after that was rolled back; they are not visible then.
+        // A row has more slots than the descriptor only if the transaction that added the columns rolled
+        // back, and such rows are not visible.
         let &(fixed_bytes, variable) = self.sections.get(slots).ok_or_else(damaged)?;
         let bitmap = 3 + if flags & ROW_ID != 0 { 8 } else { 0 };
         let fixed = bitmap + slots.div_ceil(8);
@@ -281,7 +280,7 @@ impl Layout {
     }
 }
 
-/// What a row holds in a slot.
+/// The content of a slot.
 pub(super) enum Field<'a> {
     /// A value.
     Bytes(Stored, &'a [u8]),
@@ -291,7 +290,7 @@ pub(super) enum Field<'a> {
     Missing(&'a Datum),
 }
 
-/// A row's value with its sections found.
+/// An encoded row with its section offsets parsed.
 #[derive(Clone, Copy, Debug)]
 pub struct RowView<'a> {
     bytes: &'a [u8],

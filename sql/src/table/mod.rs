@@ -1,9 +1,8 @@
 //! Rows and index entries as keys and values of the store.
 //!
-//! The rows of a table lie in its primary storage, `table/<storage>/1/<key columns>`; an index
-//! entry lies under `table/<storage>/<index id>/`. [`layout`] is the form of a row's value,
-//! [`columns`] decodes many of them into Arrow, [`key`] makes keys. Nothing here reads or writes
-//! the store.
+//! A table's rows are in its primary storage, `table/<storage>/1/<key columns>`; index entries are under
+//! `table/<storage>/<index id>/`. [`layout`] defines the row format, [`columns`] decodes rows into Arrow, and
+//! [`key`] encodes keys. Nothing here reads or writes the store.
 
 pub mod columns;
 pub mod key;

@@ -1,7 +1,7 @@
-//! How a value of each type lies within a row: bytes of fixed width, or a string of bytes.
+//! The encoding of each type within a row: fixed-width or variable-length bytes.
 //!
-//! Little endian, because rows are decoded far more often than they are compared; keys have an
-//! encoding of their own.
+//! Little endian, because rows are decoded far more often than they are compared; keys use a separate
+//! encoding.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub enum Stored {
     Array,
 }
 
-/// A row whose bytes cannot be what was written.
+/// The error for a corrupt row.
 pub(crate) fn damaged() -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, "a stored row is damaged")
 }

@@ -1,4 +1,4 @@
-//! Rows and keys against themselves: what is written is read, bytes sort as values do.
+//! Row and key encodings round-trip, and keys sort in value order.
 
 use proptest::prelude::*;
 
