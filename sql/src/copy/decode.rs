@@ -1,5 +1,5 @@
-//! Bytes of COPY FROM into records and fields. Pure: a decoder takes pieces cut anywhere and gives
-//! complete records.
+//! Parses COPY FROM input into records and fields. A decoder does no IO: it accepts chunks split at any byte
+//! and returns complete records.
 
 use super::options::{CopyFormat, CopyOptions};
 use crate::error::{SqlError, SqlState};
@@ -24,7 +24,7 @@ fn bad(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
-/// Cuts records out of a stream of text or CSV.
+/// Incremental parser for the text and CSV formats.
 pub(crate) struct Decoder {
     csv: bool,
     delimiter: u8,
@@ -32,13 +32,13 @@ pub(crate) struct Decoder {
     quote: u8,
     escape: u8,
     buffer: Vec<u8>,
-    /// Where the search for the end of the record goes on.
+    /// Offset at which the search for the end of the record resumes.
     searched: usize,
     in_quote: bool,
     /// The byte before was an escape within quotes (CSV) or a backslash (text).
     escaped: bool,
     line: u64,
-    /// Lines that the record under search has begun.
+    /// Additional lines spanned by the current record.
     more_lines: u64,
     ended: bool,
 }
@@ -66,7 +66,7 @@ impl Decoder {
         self.line
     }
 
-    /// Takes a piece; gives the records that are complete.
+    /// Consumes a chunk and appends the completed records to `out`.
     pub(crate) fn push(&mut self, piece: &[u8], out: &mut Vec<Record>) -> Result<(), SqlError> {
         if self.ended {
             return Ok(());
@@ -90,7 +90,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// The data has ended; a last record may have no end of line.
+    /// Ends the input; the last record may lack a newline.
     pub(crate) fn finish(&mut self, out: &mut Vec<Record>) -> Result<(), SqlError> {
         if self.in_quote {
             return Err(bad("unterminated CSV quoted field"));
@@ -277,7 +277,7 @@ fn utf8(bytes: Vec<u8>) -> Result<String, SqlError> {
     Ok(text)
 }
 
-/// What follows a backslash; gives the number of bytes consumed.
+/// Decodes the escape sequence after a backslash; returns the number of bytes consumed.
 fn unescape(rest: &[u8], field: &mut Vec<u8>) -> usize {
     let Some(&first) = rest.first() else {
         field.push(b'\\');
@@ -321,7 +321,7 @@ fn unescape(rest: &[u8], field: &mut Vec<u8>) -> usize {
     1
 }
 
-/// Cuts tuples out of a stream of PostgreSQL's binary form.
+/// Incremental parser for PostgreSQL's binary format.
 #[derive(Default)]
 pub(crate) struct BinaryDecoder {
     buffer: Vec<u8>,
@@ -355,7 +355,7 @@ impl<'a> Cursor<'a> {
 }
 
 impl BinaryDecoder {
-    /// Takes a piece; gives the tuples that are complete.
+    /// Consumes a chunk and appends the completed tuples to `out`.
     pub(crate) fn push(&mut self, piece: &[u8], out: &mut Vec<Tuple>) -> Result<(), SqlError> {
         self.buffer.extend_from_slice(piece);
         let mut done = 0;
@@ -382,7 +382,7 @@ impl BinaryDecoder {
         Ok(())
     }
 
-    /// The data has ended.
+    /// Ends the input.
     pub(crate) fn finish(&self) -> Result<(), SqlError> {
         if !self.started {
             return Err(bad("COPY file signature not recognized"));

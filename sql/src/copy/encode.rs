@@ -1,4 +1,4 @@
-//! Rows into the bytes of COPY TO.
+//! Encodes rows for COPY TO.
 
 use super::options::CopyOptions;
 

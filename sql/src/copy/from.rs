@@ -28,7 +28,7 @@ use crate::types::{Datum, io, typmod};
 
 /// Rows inserted at once.
 const BATCH_ROWS: usize = 4_096;
-/// Rows between two looks whether the statement must end: the client may send a large piece.
+/// Rows between two interrupt checks; the client may send large chunks.
 const LOOK_ROWS: u64 = 64;
 /// Longest text of a line in a message.
 const SHOWN_BYTES_MAX: usize = 100;
@@ -49,7 +49,7 @@ struct CopyIn {
     decoder: Decoder,
     binary: BinaryDecoder,
     header_seen: bool,
-    /// Lines (number and text) and rows that wait for their insertion.
+    /// Buffered lines (number and text) and their rows, awaiting insertion.
     lines: Vec<(u64, String)>,
     rows: Vec<Vec<Datum>>,
     /// Bytes of `rows`.
@@ -206,7 +206,7 @@ impl CopyIn {
         self.complete(row, line, String::new())
     }
 
-    /// Adds defaults and generated values and puts the row among those that wait.
+    /// Fills in defaults and generated values, and buffers the row.
     fn complete(&mut self, mut row: Vec<Datum>, line: u64, raw: String) -> Result<(), SqlError> {
         let eval = self.context.eval.as_ref();
         if line.is_multiple_of(LOOK_ROWS) {
@@ -244,7 +244,7 @@ impl CopyIn {
         loop {
             let attempt = exec::insert_rows(&self.table, rows.clone(), &self.context);
             match self.bounds.run(Box::pin(attempt)).await {
-                // Nothing was written: the transaction moved on, the rows are the same.
+                // The read timestamp advanced and nothing was written: retry with the same rows.
                 Err(error) if exec::is_rerun(&error) => {}
                 other => return other,
             }
@@ -269,7 +269,7 @@ impl CopyIn {
             }
             Err(error) if error.context.is_some() => Err(error),
             Err(error) if !is_of_a_row(&error) => {
-                // Some of the rows may be written by now, so looking for one would find others.
+                // Some rows may already be written, so a row-by-row retry would report the wrong one.
                 let last = lines.last().map_or(0, |(line, _)| *line);
                 Err(error.with_context(format!("COPY {}, line {last}", self.table.name)))
             }
@@ -327,7 +327,7 @@ impl CopyIn {
     }
 }
 
-/// Whether an error lies with the values of a row: those of classes 22 and 23.
+/// Whether a row's values caused the error (classes 22 and 23).
 fn is_of_a_row(error: &SqlError) -> bool {
     error.state.0.starts_with(b"22") || error.state.0.starts_with(b"23")
 }

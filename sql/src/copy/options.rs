@@ -4,7 +4,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CopyOption;
 use crate::session::variables::option_flag;
 
-/// How rows are written.
+/// The FORMAT option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyFormat {
     Text,
@@ -12,7 +12,7 @@ pub(crate) enum CopyFormat {
     Binary,
 }
 
-/// What the first line is.
+/// The HEADER option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Header {
     No,
@@ -101,7 +101,7 @@ fn one_byte(what: &str, text: &str) -> Result<u8, SqlError> {
 }
 
 impl CopyOptions {
-    /// Reads the options of a statement.
+    /// Parses the options of a statement.
     pub(crate) fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
         let mut format = None;
         let mut seen: Vec<&str> = Vec::new();

@@ -16,7 +16,7 @@ use crate::session::run::rows_of;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
-/// Gives the rows of a query as COPY data.
+/// Streams the rows of a query as COPY data.
 pub(crate) struct CopyOut {
     pub(crate) source: Box<dyn RowSource>,
     pub(crate) columns: Arc<[OutputColumn]>,
