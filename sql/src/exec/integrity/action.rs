@@ -1,4 +1,4 @@
-//! [`ChildChange`]: what CASCADE, SET NULL and SET DEFAULT make of one child.
+//! [`ChildChange`]: applies CASCADE, SET NULL or SET DEFAULT to one child row.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::types::Datum;
 
 /// A referential action, bound.
 pub(super) struct ChildChange {
-    /// Positions and new values, generated columns last; empty when the child is deleted. The parameter
-    /// of the n-th is the n-th value of the parent's new key.
+    /// Positions and new values, generated columns last; empty if the child is deleted. The n-th expression
+    /// takes the n-th value of the parent's new key as its parameter.
     set: Vec<(usize, Expr)>,
     checks: Arc<[BoundCheck]>,
-    /// It changes unique columns. Then all children are written together: one may take the place that
-    /// another leaves.
+    /// The action changes unique columns. All children are then written in one batch, because one may take a
+    /// key that another frees.
     pub(super) moves_keys: bool,
 }
 

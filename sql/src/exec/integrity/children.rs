@@ -1,5 +1,5 @@
-//! The parent's side of a foreign key: the children of keys that are gone are found, and are an error or
-//! get the action.
+//! The parent side of a foreign key: finds the children of removed keys, and reports a violation or applies
+//! the referential action.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::room;
 use crate::table::key;
 use crate::types::Datum;
 
-/// Children that are changed together, unless they are long.
+/// Children changed per batch; fewer if the rows are wide.
 const PIECE_ROWS: usize = 16_384;
 
 /// The events of removed parents, by their keys.
@@ -82,8 +82,8 @@ impl<'a> ChildSearch<'a> {
     }
 }
 
-/// Deals with the children of parents that were deleted or have another key. Returns the events of what
-/// the action has written.
+/// Handles the children of parents that were deleted or whose key changed. Returns the events from the
+/// action's writes.
 pub(super) async fn handle(
     link: &Link<'_>,
     cause: Cause,
@@ -101,7 +101,7 @@ pub(super) async fn handle(
     match action {
         ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(events),
         ReferentialAction::Restrict => {}
-        // Another row may have the key by now. A default may be the key that is gone.
+        // Another row may hold the key by now. A default may equal the removed key.
         ReferentialAction::NoAction | ReferentialAction::SetDefault => {
             let keys: Vec<Key> = removed.keys().cloned().collect();
             let mut stored = link.cx.txn.multi_get(&keys).await?.into_iter();
@@ -118,7 +118,7 @@ async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), S
     let mut search = ChildSearch::start(link, removed).await?;
     while let Some(children) = search.next().await? {
         if let Some((row, parent)) = children.first() {
-            // The client learns of the child, and may go on from a savepoint: that is a read.
+            // Record a read: the error reveals the child, and the client may resume from a savepoint.
             link.cx.txn.get(&key::row_key(link.child, row)?).await?;
             return Err(link.still_referenced(&parent.values));
         }
@@ -127,7 +127,7 @@ async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), S
     Ok(())
 }
 
-/// Changes all children, anew when another transaction has changed one. The locks stay meanwhile.
+/// Applies the action to all children. Retries, keeping its locks, if another transaction changed one.
 async fn act(
     link: &Link<'_>,
     removed: &Removed<'_>,

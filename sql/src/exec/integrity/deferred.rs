@@ -1,4 +1,4 @@
-//! [`Deferred`]: the checks that wait for the end of a transaction, and what SET CONSTRAINTS has said.
+//! [`Deferred`]: the checks deferred to the end of a transaction, and the SET CONSTRAINTS modes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::events::{Event, Subject};
 use crate::catalog::foreign_key::Deferral;
 use crate::types::Oid;
 
-/// What SET CONSTRAINTS has said: true for DEFERRED.
+/// The SET CONSTRAINTS modes: true for DEFERRED.
 #[derive(Clone, Default)]
 struct Modes {
     all: Option<bool>,
@@ -26,7 +26,7 @@ struct Postponed {
     subject: Subject,
     deferral: Deferral,
     events: Vec<Event>,
-    /// The round that has checked it. It stays, since a rollback to a savepoint takes checks back.
+    /// The round that checked this list. The list is kept, because a savepoint rollback undoes checks.
     checked_in: Option<u64>,
 }
 
@@ -41,7 +41,7 @@ struct Backlog {
 #[derive(Default)]
 pub struct Deferred(Mutex<Backlog>);
 
-/// What a savepoint remembers of [`Deferred`].
+/// The state of [`Deferred`] at a savepoint.
 pub(crate) struct DeferredMark {
     lists: usize,
     rounds: u64,
@@ -63,8 +63,8 @@ impl Deferred {
         });
     }
 
-    /// The events that are no longer deferred, all of them at the commit; they count as checked. Subjects
-    /// come in the order of their first event.
+    /// Returns the events that are no longer deferred (all of them at commit) and marks them as checked.
+    /// Subjects are ordered by their first event.
     pub(super) fn due(&self, commits: bool) -> Vec<(Subject, Vec<Event>)> {
         let backlog = &mut *self.0.lock();
         backlog.rounds += 1;
@@ -84,7 +84,7 @@ impl Deferred {
         due
     }
 
-    /// Whether checks wait: for writes of this table, or of any.
+    /// Whether checks are pending for writes to `table`, or to any table if `None`.
     pub(crate) fn is_pending(&self, table: Option<Oid>) -> bool {
         let backlog = self.0.lock();
         let mut pending = backlog
@@ -117,7 +117,7 @@ impl Deferred {
         }
     }
 
-    /// Returns to a savepoint.
+    /// Rolls back to a savepoint.
     pub(crate) fn return_to(&self, mark: &DeferredMark) {
         let backlog = &mut *self.0.lock();
         backlog.lists.truncate(mark.lists);
@@ -129,12 +129,12 @@ impl Deferred {
         }
     }
 
-    /// The transaction's statements are about to run again.
+    /// Discards the events before a transaction replay.
     pub(crate) fn forget_events(&self) {
         self.0.lock().lists.clear();
     }
 
-    /// The transaction has ended.
+    /// Resets the state at the end of a transaction.
     pub(crate) fn clear(&self) {
         *self.0.lock() = Backlog::default();
     }

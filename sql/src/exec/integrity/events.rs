@@ -15,11 +15,11 @@ use crate::room;
 use crate::table::key;
 use crate::types::{Datum, Oid, are_identical};
 
-/// After so many new children their parents are looked up, and only those without one are kept. A load
-/// of any size then needs no memory for its events.
+/// Number of new child rows that triggers an early parent lookup. Only orphans are kept, so a bulk load does
+/// not accumulate events.
 const UNCHECKED_MAX: usize = 16_384;
 
-/// What has happened, in the order in which PostgreSQL's triggers fire.
+/// The kind of an event, in the firing order of PostgreSQL's triggers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Cause {
     PrimaryKeyWritten,
@@ -29,7 +29,7 @@ pub(super) enum Cause {
     UniqueKeyWritten,
 }
 
-/// What the events of a list have in common.
+/// The key shared by all events of a list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Subject {
     pub(super) cause: Cause,
@@ -43,7 +43,7 @@ pub(super) struct Subject {
 /// The change of one row.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
-    /// The constraint's columns: as they were in a parent, as they are in other rows.
+    /// The constraint's columns: old values for a parent, new values otherwise.
     pub(super) values: Vec<Datum>,
     /// The new key of an updated parent; the storage key of a child.
     pub(super) other: Vec<Datum>,
@@ -52,7 +52,7 @@ pub(super) struct Event {
 #[derive(Default)]
 struct EventList {
     events: Vec<Event>,
-    /// So many of the first are children whose parents were looked up in vain.
+    /// Number of leading events that an early parent lookup left unresolved.
     looked_up: usize,
 }
 
@@ -60,7 +60,7 @@ struct EventList {
 #[derive(Default)]
 pub struct Events(Mutex<BTreeMap<Subject, EventList>>);
 
-/// Bytes that are equal where the values of these columns are; NULL equals NULL.
+/// Encodes the values of these columns as an equality key; NULL equals NULL.
 pub(super) fn identity(table: &TableDesc, positions: &[usize], values: &[Datum]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (column, value) in table.columns_at(positions).zip(values) {
@@ -94,7 +94,7 @@ fn keeps_key(old: &[Datum], new: &[Datum], positions: &[usize]) -> bool {
 }
 
 impl Events {
-    /// Notes changes that were written.
+    /// Records events for written changes.
     pub(crate) async fn note(
         &self,
         table: &TableDesc,
@@ -199,7 +199,7 @@ impl Events {
         room::push(events, Event { values, other }, bytes)
     }
 
-    /// Takes out the children whose parents were not looked up yet, if they are many.
+    /// Drains the children whose parents are not looked up yet, once there are enough of them.
     fn take_many(&self, subject: Subject) -> Option<Vec<Event>> {
         let mut lists = self.0.lock();
         let list = lists.get_mut(&subject)?;
@@ -207,7 +207,7 @@ impl Events {
         are_many.then(|| list.events.split_off(list.looked_up))
     }
 
-    /// Takes out everything, in the order in which it is handled.
+    /// Drains all events in processing order.
     pub(super) fn take(&self) -> impl Iterator<Item = (Subject, Vec<Event>)> + use<> {
         let lists = std::mem::take(&mut *self.0.lock());
         lists

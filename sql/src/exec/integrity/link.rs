@@ -27,7 +27,7 @@ const FAMILIES: [&[Oid]; 4] = [
     &[Oid::TEXT, Oid::NAME],
 ];
 
-/// The type by whose operators an index on this one compares.
+/// The type whose operators an index on `ty` uses.
 fn indexed_as(ty: Oid) -> Oid {
     if ty == Oid::VARCHAR { Oid::TEXT } else { ty }
 }
@@ -101,7 +101,7 @@ impl Casts {
     }
 }
 
-/// `None` where the target type lacks the value.
+/// `None` if the target type cannot represent the value.
 fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, SqlError> {
     match eval(cast, &NoRow, cx.eval.as_ref(), std::slice::from_ref(value)) {
         Ok(value) => Ok(Some(value)),
@@ -116,7 +116,7 @@ fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, S
 /// The leading columns of an index that belong to a foreign key.
 struct IndexPath<'a> {
     index: &'a IndexDesc,
-    /// The place of each in the foreign key.
+    /// The position of each in the foreign key.
     places: Vec<usize>,
 }
 
@@ -131,7 +131,7 @@ impl<'a> IndexPath<'a> {
         Self { index, places }
     }
 
-    /// Where the keys with these values begin; `None` if `value` has none for a place.
+    /// The key prefix for these values; `None` if `value` returns none for a position.
     fn start(
         &self,
         table: &TableDesc,

@@ -9,8 +9,8 @@
 //!       +---------------------- CASCADE, SET NULL, SET DEFAULT ----+
 //! ```
 //!
-//! Events are handled breadth first, as PostgreSQL's triggers are, and all events of one constraint
-//! together. What concurrent transactions do is the store's part ([`pontoon_kv::Relationship`]).
+//! Events are handled breadth first, like PostgreSQL's triggers, and batched per constraint. The KV layer
+//! handles conflicts with concurrent transactions ([`pontoon_kv::Relationship`]).
 
 mod action;
 mod children;

@@ -26,8 +26,8 @@ pub(super) fn is_needed(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bool 
     }
 }
 
-/// The children without a parent; the parents of the others are held. `None` when a parent was removed
-/// after the read timestamp.
+/// Returns the orphans, and protects the other children's parents from removal. `None` if a parent was
+/// removed after the read timestamp.
 async fn look_up<'e>(
     link: &Link<'_>,
     children: &'e [Event],
@@ -83,15 +83,16 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     let Some(values) = surviving(link, &suspects).boxed().await? else {
         return Ok(());
     };
-    // The client learns that the parent is missing, and may go on from a savepoint: that is a read.
+    // Record a read: the error reveals that the parent is missing, and the client may resume from a
+    // savepoint.
     if let Some(parent) = link.key_of_child(&values)? {
         txn.get(&parent).await?;
     }
     Err(link.orphan(&values))
 }
 
-/// The values of a suspect that some row still has. The transaction may have deleted, changed or moved
-/// the row since the event.
+/// The values of a suspected orphan that still exists. The transaction may have deleted, changed or moved the
+/// row since the event.
 async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Datum>>, SqlError> {
     let (table, columns) = (link.child, &link.desc.columns);
     let lists: Vec<&[Datum]> = suspects.iter().map(|child| &*child.values).collect();
@@ -108,7 +109,7 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
                 .then_some(values),
         )
     };
-    // Mostly the first one is where it was written, which spares a scan.
+    // The first row usually still has its original key, which avoids a scan.
     if let Some(first) = suspects.first()
         && let Some(stored) = link
             .cx

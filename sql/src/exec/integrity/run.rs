@@ -14,17 +14,17 @@ use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::place;
 
-/// How often a check begins anew because other transactions have changed its rows.
+/// Maximum attempts of a check whose rows other transactions change.
 pub(super) const ATTEMPTS_MAX: usize = 64;
 
-/// Other transactions are in the way.
+/// The serialization failure for a concurrent update.
 pub(super) fn conflict() -> SqlError {
     let reason = ConflictReason::ConcurrentUpdate;
     pontoon_kv::Error::Conflict { reason }.into()
 }
 
-/// Ends a statement: runs the actions of its events, and checks or defers the rest. Never asks for the
-/// statement to run again.
+/// Ends a statement: runs the actions of its events, and checks or defers the rest. Never requests a
+/// statement retry.
 pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
     let queue: VecDeque<_> = cx.events.iter().flat_map(|events| events.take()).collect();
     match queue.is_empty() {
@@ -33,7 +33,7 @@ pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
     }
 }
 
-/// Checks what is no longer deferred; everything, if the transaction `commits`.
+/// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
 pub(crate) async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
     handle(cx.deferred.due(commits).into(), false, cx)
         .boxed()
