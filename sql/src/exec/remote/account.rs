@@ -1,4 +1,4 @@
-//! [`Account`]: what became of the parts of a statement, kept when EXPLAIN (DIST) asks for it.
+//! [`Account`]: placement and execution statistics of a statement's plan fragments, for EXPLAIN (DIST).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use pontoon_kv::NodeId;
 
-/// What became of the parts of a statement.
+/// Statistics of a statement's plan fragments.
 #[derive(Debug, Default)]
 pub struct Account {
-    /// Parts are only placed, not run.
+    /// Fragments are only assigned to nodes, not run.
     pub planned: bool,
     spreads: Mutex<Vec<Arc<SpreadAccount>>>,
 }
 
-/// What became of one scan or aggregate of which other nodes do parts.
+/// Statistics of one distributed scan or aggregate.
 #[derive(Debug)]
 pub struct SpreadAccount {
     /// "Scan of t", "Aggregate over t".
@@ -24,45 +24,45 @@ pub struct SpreadAccount {
     pub me: NodeId,
     /// The ranges that this node reads itself.
     pub here: Vec<u64>,
-    /// Rows that all parts have read.
+    /// Rows read by all fragments.
     read: Arc<AtomicUsize>,
     away: Mutex<Vec<Arc<PartAccount>>>,
 }
 
-/// What became of a part for another node.
+/// Statistics of one remote fragment.
 #[derive(Debug)]
 pub struct PartAccount {
-    /// That node.
+    /// The node it is assigned to.
     pub node: NodeId,
-    /// The ranges that it lies in.
+    /// The ranges it reads.
     pub ranges: Vec<u64>,
     begun: Mutex<Option<Instant>>,
     measured: Mutex<Measured>,
 }
 
-/// What was measured of a part.
+/// Measurements of a fragment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Measured {
-    /// Pages that came.
+    /// Pages received.
     pub pages: u64,
-    /// Rows in them.
+    /// Rows received.
     pub rows: u64,
-    /// Bytes of them.
+    /// Bytes received.
     pub bytes: u64,
-    /// How long it took until the first one came.
+    /// Time to the first page.
     pub first: Option<Duration>,
-    /// How long it took until the last one came; `None` when it was not asked for.
+    /// Time to the last page; `None` if it was never requested.
     pub last: Option<Duration>,
-    /// Rows of the table that the other node has read; it says so at the end.
+    /// Table rows read by the remote node, reported at the end.
     pub read: Option<u64>,
-    /// Rows and bytes that it has given to the parts of a shuffle, if it does that.
+    /// Rows and bytes that it sent to a shuffle, if any.
     pub shuffled: Option<(u64, u64)>,
-    /// Why this node has done it instead.
+    /// Why it fell back to local execution.
     pub instead: Option<String>,
 }
 
 impl Account {
-    /// An account of parts that are run, or only placed.
+    /// Creates empty statistics. With `planned`, fragments are only assigned, not run.
     pub fn new(planned: bool) -> Arc<Self> {
         Arc::new(Self {
             planned,
@@ -70,7 +70,7 @@ impl Account {
         })
     }
 
-    /// A scan or an aggregate begins whose parts add to `read` what they have read.
+    /// Registers a distributed scan or aggregate whose fragments count their rows in `read`.
     pub fn open(
         &self,
         what: String,
@@ -89,14 +89,14 @@ impl Account {
         spread
     }
 
-    /// All that was opened, in that order.
+    /// All registered operations, in registration order.
     pub fn spreads(&self) -> Vec<Arc<SpreadAccount>> {
         self.spreads.lock().clone()
     }
 }
 
 impl SpreadAccount {
-    /// A part for another node.
+    /// Registers a remote fragment.
     pub fn part(&self, node: NodeId, ranges: Vec<u64>) -> Arc<PartAccount> {
         let part = Arc::new(PartAccount {
             node,
@@ -108,12 +108,12 @@ impl SpreadAccount {
         part
     }
 
-    /// The parts for other nodes.
+    /// The remote fragments.
     pub fn parts(&self) -> Vec<Arc<PartAccount>> {
         self.away.lock().clone()
     }
 
-    /// Rows that this node has read itself, those of parts that it did instead among them.
+    /// Rows read on this node, including by fragments that fell back to it.
     pub fn read_here(&self) -> u64 {
         let away = self.away.lock();
         let away: u64 = away.iter().filter_map(|part| part.measured().read).sum();
@@ -123,12 +123,12 @@ impl SpreadAccount {
 }
 
 impl PartAccount {
-    /// The other node is asked.
+    /// Records the time of the first request.
     pub fn begin(&self) {
         *self.begun.lock() = Some(Instant::now());
     }
 
-    /// A page has come; at the end it says how many rows were read.
+    /// Records a received page. The last one carries `read`, the number of table rows read.
     pub fn page(&self, rows: u64, bytes: u64, read: Option<u64>) {
         let took = self.begun.lock().map(|begun| begun.elapsed());
         let mut measured = self.measured.lock();
@@ -142,7 +142,7 @@ impl PartAccount {
         }
     }
 
-    /// At the end it says how many rows and bytes it has shuffled, and how many rows were read.
+    /// Records a shuffle producer's totals: rows and bytes sent, and table rows read.
     pub fn shuffled(&self, rows: u64, bytes: u64, read: u64) {
         let took = self.begun.lock().map(|begun| begun.elapsed());
         let mut measured = self.measured.lock();
@@ -151,12 +151,12 @@ impl PartAccount {
         measured.last = took;
     }
 
-    /// This node does it instead.
+    /// Records a fallback to local execution.
     pub fn instead(&self, reason: &str) {
         self.measured.lock().instead = Some(reason.to_owned());
     }
 
-    /// What was measured.
+    /// The measurements so far.
     pub fn measured(&self) -> Measured {
         self.measured.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! [`Distribution`]: a draft with what it needs, ready to be run.
+//! [`Distribution`]: a distributed plan with its nodes assigned and broadcast inputs computed, ready to run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,38 +22,38 @@ use super::spread::{Led, Spread};
 use super::wire::encode_batches;
 use super::work::Work;
 
-/// How nodes do a plan side by side.
+/// How a plan runs in parallel across nodes.
 pub enum Distribution {
-    /// Each with the rows that it leads.
+    /// Each node processes the ranges it leads.
     Spread(Spread),
-    /// Each with rows that all have shuffled.
+    /// Each node processes a partition of a shuffle.
     Shuffled(Shuffled),
 }
 
-/// Rows of tables, or groups of one, that are shuffled, and what is done with each partition.
+/// A shuffle of table rows or partial aggregates, and the operators that consume each partition.
 pub struct Shuffled {
-    /// What is done with a partition.
+    /// The operators run on each partition.
     pub work: Arc<Work>,
-    /// The tables.
+    /// The scans that feed the shuffle.
     pub sides: Vec<Spread>,
-    /// Where the partitions are.
+    /// The node of each partition.
     pub partitions: Vec<NodeId>,
     /// The other nodes.
     pub fellows: Fellows,
     pub(super) read_at: Timestamp,
-    /// What every part is given besides its partition.
+    /// The broadcast inputs of every consumer.
     pub(super) inlets: Vec<Inlet>,
     pub(super) account: Option<Arc<SpreadAccount>>,
 }
 
-/// What the scans of a draft read.
+/// The spans that a draft's scans read, grouped by leader.
 enum Ground {
     Scan(Led),
     Shuffled(Vec<Led>),
 }
 
 impl Ground {
-    /// Of a draft, if other nodes lead something of it.
+    /// Resolves a draft's spans; `None` unless another node leads some of them.
     fn of(executor: &Executor, draft: &Draft<'_>, me: NodeId) -> Result<Option<Self>, SqlError> {
         let led = |draft: &Draft<'_>| match draft.base {
             Base::Scan(scan) => Led::by(executor, scan, me),
@@ -78,8 +78,8 @@ impl Ground {
     }
 }
 
-/// How nodes do a plan side by side, if other nodes lead something of what it reads and can do it.
-/// What every part is given is run now.
+/// Distributes a plan, if it is distributable and reads ranges led by other nodes. Executes the broadcast
+/// inputs now.
 pub async fn distribution(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -101,8 +101,8 @@ fn nothing_known(executor: &Executor) -> Known {
     Known::new(cx.txn.notes_reads(), cx.broadcast_max)
 }
 
-/// The same without running anything, for EXPLAIN: enters the parts in the account, and gives the
-/// plans that would be run before. `None` if nodes do not do it side by side.
+/// A dry run of distribution, for EXPLAIN: records the fragments in the statistics and returns the plans of
+/// the broadcast inputs. `None` if the plan is not distributed.
 pub fn placed<'p>(
     executor: &Executor,
     plan: &'p Plan,
@@ -114,7 +114,7 @@ pub fn placed<'p>(
     };
     let needs = draft.all_needs().into_iter().map(|need| need.plan);
     let needs = needs.collect();
-    // Each part that is placed is entered.
+    // Assigning a fragment records it in the statistics.
     match distributed(executor, fellows, draft, ground, &known)? {
         Distribution::Spread(spread) if matches!(wanted, Wanted::Scan) => drop(spread.in_order()),
         Distribution::Spread(spread) => drop(spread.away()),
@@ -132,7 +132,7 @@ pub fn placed<'p>(
     Ok(Some(needs))
 }
 
-/// The draft of a plan, and what its scans read.
+/// The draft of a plan and the spans it reads.
 fn drafted<'p>(
     executor: &Executor,
     plan: &'p Plan,
@@ -140,8 +140,8 @@ fn drafted<'p>(
     known: &Known,
 ) -> Result<Option<(Fellows, Draft<'p>, Ground)>, SqlError> {
     let cx = &executor.cx;
-    // What the transaction has written, its changes to the schema among that, is known here only.
-    // And a part is not done in parts again.
+    // Only the gateway sees the transaction's writes, including schema changes. A fragment is never
+    // distributed again.
     let may = cx.distribute && !cx.txn.has_writes() && executor.inlets.is_empty();
     let Some(fellows) = cx.runtime.fellows().filter(|_| may) else {
         return Ok(None);
@@ -153,7 +153,7 @@ fn drafted<'p>(
     Ok(ground.map(|ground| (fellows, draft, ground)))
 }
 
-/// Runs what every part is given. False when some of it is too large, which is known then.
+/// Executes the broadcast inputs. Returns false if one is too large, and records that in `known`.
 async fn run_needs(
     executor: &Arc<Executor>,
     draft: &Draft<'_>,
@@ -174,7 +174,7 @@ async fn run_needs(
     Ok(true)
 }
 
-/// The rows of a plan as a stream of Arrow, unless they are too many to be sent to every node.
+/// Executes a plan into an Arrow IPC stream; `None` if the result is too large to broadcast.
 async fn small(executor: &Arc<Executor>, plan: &Plan) -> Result<Option<Bytes>, SqlError> {
     let lowered = lower(executor, plan).await?;
     let exec = with_columns(lowered, &plan.columns)?;
@@ -200,7 +200,7 @@ fn distributed(
     ground: Ground,
     known: &Known,
 ) -> Result<Distribution, SqlError> {
-    // Only where nothing is run some of them are not known.
+    // Inputs are missing only in a dry run.
     let given = |needs: &[Branch<'_>]| -> Vec<Inlet> {
         let rows = needs.iter().map(|need| known.rows(need).cloned());
         rows.map(|rows| Inlet::Rows(rows.unwrap_or_default()))

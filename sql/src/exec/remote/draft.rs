@@ -1,25 +1,24 @@
-//! [`Draft`]: how much of a plan nodes can do side by side, each with its own rows.
+//! [`Draft`]: the portion of a plan that can run in parallel as plan fragments, before nodes are assigned.
 //!
 //! ```text
-//! Aggregate                      each part:  first half of
-//!   Join                                       join of own rows of big
-//!     Scan of big                              and all rows of small (an inlet)
+//! Aggregate                  each fragment:  partial aggregate of
+//!   Join                                       join of the local rows of big
+//!     Scan of big                              and all rows of small (an exchange input)
 //!     Scan of small
 //!
-//! Join                           each part:  join of
-//!   Scan of big                                rows of big that were shuffled to it
-//!   Scan of large                              and rows of large that were (both inlets)
+//! Join                       each fragment:  join of
+//!   Scan of big                                its partition of big
+//!   Scan of large                              and its partition of large (both exchange inputs)
 //! ```
 //!
-//! A draft follows a plan down to one scan. Of a join on the way every part needs the other side as
-//! a whole: that is run first, and sent along, if it is small. If it is not, the rows of both sides
-//! are shuffled by the keys of the join, so that rows with equal keys meet; each side is then a
-//! draft of its own. They are shuffled once in a draft.
+//! A draft follows a plan down to one scan. At each join on that path, every fragment needs the entire other
+//! side. A small side is executed first and broadcast. Otherwise both sides become separate drafts and are
+//! shuffled by the join keys. A draft contains at most one shuffle.
 //!
-//! The first halves of an aggregate are shuffled by their groups, if there are many: each node does
-//! the second half of some. Whether there are is seen when the first halves are done.
+//! Partial aggregates with many groups are shuffled by grouping key, and each node finalizes a share. That
+//! choice is made at run time, from the size of the partial results.
 //!
-//! Whether a side is small is guessed from the plan, and seen when it is run ([`Known`]).
+//! The size of a join side is estimated from the plan and verified when it runs ([`Known`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,26 +34,26 @@ use crate::types::Datum;
 use super::portable::make_portable;
 use super::work::{Groups, Half, Joined, Keys, Rows, Shuffle, Source, Step, Top, Work};
 
-/// Bytes that a value is guessed to have at least.
+/// Assumed minimum size of a value, in bytes.
 const VALUE_BYTES: f64 = 8.0;
 
-/// Operators above the scan of a draft. Of a deeper plan only lower parts are distributed.
+/// Maximum operators above a draft's scan. In a deeper plan only subtrees are distributed.
 const DEPTH_MAX: usize = 64;
 
-/// More first rows than this are not worth being found in parts.
+/// Largest top-N worth pushing down to fragments.
 const TOP_MAX: u64 = 100_000;
 
-/// How much of a plan nodes can do side by side.
+/// The distributable portion of a plan.
 pub(super) struct Draft<'p> {
-    /// What is done.
+    /// The operators of each fragment.
     pub(super) work: Work,
-    /// With which rows.
+    /// The source of their rows.
     pub(super) base: Base<'p>,
-    /// Plans whose rows every part is given, in the order of their inlets, which are the last.
+    /// Plans to broadcast. They are the last exchange inputs, in this order.
     pub(super) needs: Vec<Branch<'p>>,
 }
 
-/// A part of a plan and where it stands there: the number of the input at each operator from the top.
+/// A subplan and its path from the root: the input index at each operator.
 #[derive(Clone)]
 pub(super) struct Branch<'p> {
     place: Vec<u8>,
@@ -70,48 +69,48 @@ impl<'p> Branch<'p> {
     }
 }
 
-/// Which rows nodes have.
+/// The source of a fragment's rows.
 pub(super) enum Base<'p> {
-    /// Those of a scan that they lead.
+    /// A scan of the ranges that its node leads.
     Scan(&'p TableScan),
-    /// Those of other drafts, which are shuffled: the first inlets.
+    /// The shuffled output of other drafts, which are the first exchange inputs.
     Shuffled(Vec<Draft<'p>>),
 }
 
-/// What is wanted of a plan.
+/// The result requested from a distributed plan.
 #[derive(Clone)]
 pub enum Wanted {
-    /// Its rows, in the order of the keys of its table: it is a scan.
+    /// The rows of a scan, in key order.
     Scan,
-    /// Its rows: it has a join.
+    /// The rows of a join.
     Joined,
-    /// The first half of it: it is an aggregate.
+    /// A partial aggregate.
     Groups,
-    /// Its first rows.
+    /// The top N rows.
     First(Top),
 }
 
-/// What is known of the sides of joins that every part might be given.
+/// The broadcast limit and the results of broadcast candidates executed so far.
 pub(super) struct Known {
-    /// What the transaction reads is validated.
+    /// The transaction validates its reads.
     validates: bool,
-    /// Bytes that are given to every part at most.
+    /// Maximum size of a broadcast input, in bytes.
     max: usize,
-    /// Those that were run, by their place in the plan.
+    /// Executed join sides, by their path in the plan.
     sides: HashMap<Vec<u8>, Side>,
 }
 
 /// A side of a join.
 enum Side {
-    /// It was run: its rows as a stream of Arrow.
+    /// Its rows as an Arrow IPC stream.
     Small(Bytes),
-    /// It has more than are sent to every part.
+    /// Too large to broadcast.
     Large,
 }
 
 impl Known {
-    /// Nothing yet. Whether the transaction validates what it reads; of a side, so many bytes are given
-    /// to every part at most.
+    /// Starts with no executed sides. `validates` is whether the transaction validates its reads; `max` is
+    /// the broadcast limit in bytes.
     pub(super) fn new(validates: bool, max: usize) -> Self {
         Self {
             validates,
@@ -150,7 +149,7 @@ impl Known {
 }
 
 impl<'p> Draft<'p> {
-    /// The draft of a plan, if it can be done so.
+    /// The draft of a plan, if it is distributable.
     pub(super) fn of(
         plan: &'p Plan,
         wanted: Wanted,
@@ -220,7 +219,7 @@ impl<'p> Draft<'p> {
                 input, keys, calls, ..
             } => {
                 let (mut keys, mut calls) = (keys.clone(), calls.clone());
-                // What is distinct in each part may not be in all of them.
+                // Values that are distinct within each fragment may repeat across fragments.
                 let mut portable = !calls.iter().any(|call| call.distinct);
                 portable = portable && make_portable(&mut keys, params);
                 for call in &mut calls {
@@ -241,7 +240,7 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// All plans that are run before: what its parts are given, and those of its sides.
+    /// All plans to execute and broadcast first, including those of its shuffled sides.
     pub(super) fn all_needs(&self) -> Vec<Branch<'p>> {
         let mut needs = self.needs.clone();
         if let Base::Shuffled(sides) = &self.base {
@@ -259,8 +258,8 @@ impl<'p> Draft<'p> {
         self.work.half().is_none()
     }
 
-    /// The same for an aggregate that may have many groups: they are shuffled too, unless there are
-    /// only so few bytes of them.
+    /// Adds a distributed final stage to a grouped aggregate. Partial results are shuffled across nodes
+    /// unless they fit the broadcast limit.
     fn merged(mut self, known: &Known) -> Self {
         let keys = self
             .work
@@ -286,12 +285,12 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// The same, as far as it gives the first rows.
+    /// Pushes a top-N into the draft.
     fn first(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
         let can = make_portable(keys, params) && self.gives_rows() && top.most <= TOP_MAX;
         if let Source::Table(rows) = &mut self.work.source {
-            // A part ends when it has enough, if it need not see all rows for that.
+            // Without sort keys a fragment stops early, so the scan may not cover the table.
             rows.of_all &= !top.keys.is_empty();
         }
         self.work.top = Some(top);
@@ -363,7 +362,7 @@ impl<'p> Draft<'p> {
         draft.and_then(Step::Join(Box::new(joined(right, 1, false))))
     }
 
-    /// The number of the next inlet.
+    /// The index of the next exchange input.
     fn inlets(&self) -> usize {
         let shuffled = match &self.base {
             Base::Scan(_) => 0,
@@ -372,8 +371,8 @@ impl<'p> Draft<'p> {
         shuffled + self.needs.len()
     }
 
-    /// Whether its rows may be shuffled, which come from a scan. What parts have read through an index
-    /// comes here with their rows, to be validated; shuffled rows do not come here.
+    /// Whether its rows come from a scan and may be shuffled. Reads through an index return to the gateway
+    /// with the rows, for validation, but shuffled rows bypass the gateway.
     fn may_be_shuffled(&self, known: &Known) -> bool {
         match &self.base {
             Base::Scan(scan) => !(known.validates && scan.through_index()),
@@ -381,7 +380,7 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// The same with its rows shuffled by the keys of a join.
+    /// Shuffles the draft's output by the join keys.
     fn shuffled(
         mut self,
         known: &Known,
@@ -400,8 +399,8 @@ impl<'p> Draft<'p> {
     }
 }
 
-/// Which side of a join can be given to all nodes as a whole while the other one is spread over them:
-/// a side whose rows without a partner are not asked for. The smaller one first; true is the left one.
+/// The sides of a join that can be broadcast: those whose unmatched rows are not preserved. The smaller side
+/// comes first; true means left.
 fn ways(kind: JoinType, left: &Plan, right: &Plan) -> Vec<bool> {
     match kind {
         JoinType::Inner if right.rows > left.rows => vec![true, false],
@@ -412,7 +411,7 @@ fn ways(kind: JoinType, left: &Plan, right: &Plan) -> Vec<bool> {
     }
 }
 
-/// Whether a plan makes something of each row of tables.
+/// Whether a plan is a scan or a non-lateral join under only filters and projections.
 fn gives_rows(plan: &Plan) -> bool {
     match &plan.op {
         Op::Scan(_) | Op::Join { lateral: false, .. } => true,

@@ -1,4 +1,4 @@
-//! Reading what other nodes do for a query.
+//! Opens remote plan fragments and fetches their results.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,46 +28,46 @@ use super::serve::{Number, Question};
 use super::spread::Spread;
 use super::wire::{Page, Reply, decode, decode_batches, encode};
 
-/// Parts that are begun before their turn, so that nodes work side by side.
+/// Fragments opened ahead of the reader, so that nodes work in parallel.
 const AHEAD: usize = 4;
-/// How often a node is told that a part is given up, until it answers.
+/// Maximum attempts to close an abandoned fragment.
 const GIVEN_UP_MAX: usize = 3;
-/// How long after it did not.
+/// Delay between those attempts.
 const GIVEN_UP_AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) type Batches = BoxStream<'static, DfResult<RecordBatch>>;
 
-/// A part for another node.
+/// A remote fragment.
 #[derive(Clone)]
 pub struct Away {
-    /// That node.
+    /// The node it is assigned to.
     pub node: NodeId,
-    /// What it does.
+    /// The fragment.
     pub part: Part,
-    /// The same done here, should that node not do it; `None`: this node is asked for it then.
+    /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
     pub instead: Option<Arc<dyn ExecutionPlan>>,
-    /// Keeps account of it, where somebody wants to know.
+    /// Statistics for EXPLAIN (DIST).
     pub account: Option<Arc<PartAccount>>,
 }
 
-/// A part, wherever it is done.
+/// A local or remote fragment.
 pub enum Placed {
-    /// Here.
+    /// Local.
     Here(Arc<dyn ExecutionPlan>),
-    /// Elsewhere.
+    /// Remote.
     Away(Away),
 }
 
-/// What the streams of an operator need.
+/// State shared by an operator's streams.
 #[derive(Clone)]
 pub(super) struct Reading {
     pub(super) fellows: Fellows,
     pub(super) runtime: Arc<Runtime>,
-    /// The transaction for which parts note what they read; shuffled rows do not tell.
+    /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
     pub(super) txn: Option<Txn>,
     pub(super) read: Arc<AtomicUsize>,
     pub(super) schema: SchemaRef,
-    /// The storage of which all rows are read.
+    /// The table's storage id, if this is a full scan.
     pub(super) counts: Option<u32>,
 }
 
@@ -84,7 +84,7 @@ impl Reading {
         }
     }
 
-    /// Notes at the end of `batches` how many rows the table has.
+    /// Updates the table's row count estimate at the end of `batches`.
     fn counted(self, batches: Batches) -> SendableRecordBatchStream {
         let schema = Arc::clone(&self.schema);
         let end = stream::once(async move {
@@ -100,7 +100,7 @@ impl Reading {
     }
 }
 
-/// An operator that gives the rows of `here` and of all parts, in any order.
+/// An operator that gathers the rows of `here` and of all remote fragments, in any order.
 pub fn gather(
     executor: &Executor,
     spread: &Spread,
@@ -115,7 +115,7 @@ pub fn gather(
         for part in away.iter() {
             all.push(open_later(&reading, part));
         }
-        // Last, so that the others have their questions when this node begins to work.
+        // Last, so that the remote requests are sent before local work starts.
         all.extend(inputs.into_iter().map(StreamExt::boxed));
         let all = stream::select_all(all).boxed();
         Ok(reading.clone().counted(all))
@@ -123,7 +123,7 @@ pub fn gather(
     OwnExec::plan("gather", schema, vec![here], Arc::new(start))
 }
 
-/// An operator that gives the rows of parts one after the other.
+/// An operator that concatenates the rows of fragments in order.
 pub fn in_order(
     executor: &Executor,
     spread: &Spread,
@@ -159,7 +159,7 @@ fn execute(reading: &Reading, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, 
     Ok(stream.boxed())
 }
 
-/// The rows of a part; it is opened when they are first asked for.
+/// Streams a fragment's rows, opening it at the first poll.
 pub(super) fn open_later(reading: &Reading, away: &Away) -> Batches {
     let (reading, away) = (reading.clone(), away.clone());
     let opened = async move {
@@ -171,7 +171,7 @@ pub(super) fn open_later(reading: &Reading, away: &Away) -> Batches {
     stream::once(opened).flatten().boxed()
 }
 
-/// Has a part run elsewhere, or here when that node does not.
+/// Opens a fragment on its node, or locally if that node refuses or does not respond.
 async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
         node: away.node,
@@ -213,11 +213,11 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
     Ok(pages.batches())
 }
 
-/// A part that another node runs. Dropped before its end, it is given up there.
+/// A cursor over a remote fragment. Dropping it early closes the fragment.
 pub(super) struct Cursor {
     pub(super) node: NodeId,
     pub(super) number: Number,
-    /// Of which partition, if its rows are shuffled.
+    /// The partition to read, if the output is shuffled.
     pub(super) partition: Option<u32>,
     pub(super) fellows: Fellows,
     pub(super) open: bool,
@@ -225,8 +225,8 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Asks for a page, which comes with the bytes of the answer; the inner error says why there is
-    /// none.
+    /// Requests a page and returns it with the response size. The inner error is a refusal or a transport
+    /// failure.
     async fn page(&self, question: &Question) -> Result<Result<(Page, usize), String>, SqlError> {
         match ask(&self.fellows, self.node, question).await? {
             Ok((Reply::Page(page), bytes)) => Ok(Ok((page, bytes))),
@@ -237,22 +237,22 @@ impl Cursor {
     }
 }
 
-/// What is said of a part that was lost, behind the name of its node.
+/// The message for a lost fragment, after the node's name.
 const UNFINISHED: &str = "did not finish its part of the query";
 
-/// The error of a statement that has lost a part.
+/// The error for a lost fragment.
 pub(super) fn lost(node: NodeId, reason: String) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("{node} {UNFINISHED}"))
         .with_detail(reason)
         .with_hint("Run the statement again.")
 }
 
-/// Whether a statement has lost a part, here or at a node that needed it for its own.
+/// Whether an error reports a lost fragment, detected here or by a consumer on another node.
 pub fn is_lost(error: &SqlError) -> bool {
     error.state == SqlState::CANNOT_CONNECT_NOW && error.message.ends_with(UNFINISHED)
 }
 
-/// Asks a node; the reply comes with its bytes, the inner error says why there is none.
+/// Sends a request and returns the response with its size. The inner error is a transport failure.
 pub(super) async fn ask(
     fellows: &Fellows,
     node: NodeId,
@@ -276,7 +276,7 @@ impl Drop for Cursor {
         {
             let (fellows, node) = (self.fellows.clone(), self.node);
             runtime.spawn(async move {
-                // Should it not arrive, the other node gives the part up by itself after a while.
+                // If no request arrives, the fragment's lease expires.
                 for _ in 0..GIVEN_UP_MAX {
                     if fellows.others.ask(node, question.clone()).await.is_ok() {
                         return;
@@ -288,7 +288,7 @@ impl Drop for Cursor {
     }
 }
 
-/// The rows of a part, page by page.
+/// The paged rows of a fragment.
 pub(super) struct Pages {
     cursor: Cursor,
     ready: VecDeque<RecordBatch>,
@@ -306,7 +306,7 @@ impl Pages {
         }
     }
 
-    /// All of them.
+    /// Streams all batches.
     pub(super) fn batches(self) -> Batches {
         let batches = try_unfold(self, |mut pages| async move {
             let batch = pages.next().await.map_err(into_datafusion)?;

@@ -1,4 +1,4 @@
-//! The operator that gives a part what it is given.
+//! The operator that reads a plan fragment's exchange input: broadcast or shuffled rows.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::part::Inlet;
 use super::serve::Number;
 use super::wire::decode_batches;
 
-/// The rows of an inlet, which have this schema. What it has is looked for when it is run.
+/// An operator over exchange input `number`, with this schema. The input is resolved at execution.
 pub fn inlet(executor: &Arc<Executor>, number: usize, schema: SchemaRef) -> Arc<dyn ExecutionPlan> {
     let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |_: Vec<SendableRecordBatchStream>| -> DfResult<SendableRecordBatchStream> {
@@ -51,8 +51,8 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
                 schema: Arc::clone(schema),
                 counts: None,
             };
-            // All are asked at once: one of them may wait for another partition, and that one
-            // for what it gives here.
+            // Poll all producers concurrently to avoid deadlock: one may be blocked on another partition,
+            // whose consumer waits for a producer that is blocked on this one.
             let pages = partitions.clone().flat_map(|partition| {
                 let of = |from| shuffled(&reading, from, partition);
                 from.iter().copied().map(of).collect::<Vec<_>>()
@@ -62,7 +62,7 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
     }
 }
 
-/// What a part has for one of the partitions.
+/// Streams one partition of a producer's output.
 fn shuffled(reading: &Reading, (node, number): (NodeId, Number), partition: u32) -> Batches {
     let cursor = Cursor {
         node,

@@ -1,4 +1,4 @@
-//! Renewing the leases of the parts that other nodes run for a statement of this one.
+//! Renews the leases of a statement's remote plan fragments.
 
 use futures::future::join_all;
 use pontoon_kv::NodeId;
@@ -8,7 +8,7 @@ use super::Fellows;
 use super::serve::{KEPT_EVERY, Number, Question};
 use super::wire::encode;
 
-/// Renews leases until it is dropped: the readers of the parts may be slow, or busy with others.
+/// Renews leases until dropped, because a fragment's readers may be slow or busy with other fragments.
 pub(super) struct Renewal(JoinHandle<()>);
 
 impl Renewal {

@@ -1,24 +1,25 @@
-//! Parts of a query at the nodes that lead the ranges it reads.
+//! Distributed execution: runs plan fragments on the nodes that lead the ranges a query reads.
 //!
 //! ```text
-//! Scan        rows = rows of part 1, of part 2, ...     in the order of their keys
-//! Aggregate   final half  <-- gather <-- first half here
-//!                                    <-- first half at n2, at n3, ...
-//! Sort, Limit the first n <-- gather <-- the first n here
-//!                                    <-- the first n at n2, at n3, ...
-//! Aggregate   groups <-- gather <-- second half of some groups, of which all nodes shuffle first halves
-//! Join        rows <-- gather <-- own rows here and at n2, n3, ... with all rows of a small side
-//! Join        rows <-- gather <-- rows of both sides with the same keys, which all nodes shuffle
+//! Scan        rows = fragment 1, fragment 2, ...     in key order
+//! Aggregate   final <-- gather <-- partial aggregate on the gateway
+//!                              <-- partial aggregate on n2, n3, ...
+//! Sort, Limit top n <-- gather <-- top n on the gateway
+//!                              <-- top n on n2, n3, ...
+//! Aggregate   groups <-- gather <-- final aggregate per partition <-- shuffle <-- partial aggregates
+//! Join        rows <-- gather <-- each node's local rows joined with a small broadcast side
+//! Join        rows <-- gather <-- join per partition <-- shuffle of both sides by join key
 //! ```
 //!
-//! A [`Part`] names a table, spans of its keys, and what is done with the rows; it is read at the
-//! timestamp that the transaction reads at, by a transaction of the other node. That one finds the
-//! keys as any other does, so where a part is run is a matter of speed alone: ranges may move, and
-//! a part whose node does not answer is run here. What was read is noted here, for validation.
+//! A fragment ([`Part`]) consists of a table, key spans and operators. The remote node runs it in a separate
+//! transaction at the gateway transaction's read timestamp. Its reads use normal routing, so placement
+//! affects only speed: ranges may move, and the gateway runs a fragment whose node does not respond. The
+//! gateway records the reads for validation.
 //!
-//! Whoever wants to see what became of the parts keeps an [`Account`] (EXPLAIN, DIST).
+//! An [`Account`] collects fragment statistics for EXPLAIN (DIST).
 //!
-//! What depends on the session (its zone, its settings, its own writes, the time) stays here.
+//! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
+//! gateway.
 
 mod account;
 mod distribution;
@@ -54,18 +55,18 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use pontoon_kv::NodeId;
 
-/// How the SQL layers of nodes are asked.
+/// The transport between the SQL layers of nodes.
 pub trait Colleagues: Send + Sync + 'static {
-    /// Brings a question to a node's [`crate::session::Engine::answer`]. The error says in
-    /// plain words why there is no answer. Dropping the future gives up the answer.
+    /// Sends a request to a node's [`crate::session::Engine::answer`]. The error describes why there is no
+    /// response. Dropping the future abandons the request.
     fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
-/// The other nodes, as one of them sees them.
+/// This node's id and its transport to peers.
 #[derive(Clone)]
 pub struct Fellows {
     /// This node.
     pub me: NodeId,
-    /// All of them, this one among them.
+    /// The transport to all nodes, including this one.
     pub others: Arc<dyn Colleagues>,
 }

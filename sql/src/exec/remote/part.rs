@@ -1,4 +1,4 @@
-//! [`Part`]: what a node does for another one.
+//! [`Part`]: a plan fragment that one node runs for another.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,37 +19,37 @@ use crate::exec::vector::lower::{lower, with_columns};
 use super::serve::Number;
 use super::work::Work;
 
-/// A part of a query: some spans of a table, and what is done with their rows.
+/// A plan fragment: spans of a table and the operators to run on their rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// What is done.
+    /// The operators.
     pub work: Arc<Work>,
-    /// When.
+    /// The read timestamp.
     pub read_at: Timestamp,
-    /// Its pages tell what was read for them: the spans do not show it.
+    /// Its pages carry their read set, because the spans do not cover all reads.
     pub notes_reads: bool,
-    /// With which keys, in order.
+    /// The key spans, in order.
     pub spans: Vec<Span>,
-    /// What it is given besides, by the numbers that its work has for them.
+    /// The exchange inputs, which `work` references by index.
     pub inlets: Vec<Inlet>,
 }
 
-/// Rows that a part is given.
+/// An exchange input of a fragment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Inlet {
-    /// These, as a stream of Arrow.
+    /// Broadcast rows, as an Arrow IPC stream.
     Rows(Bytes),
-    /// Partitions of what other parts shuffle.
+    /// Partitions of other fragments' shuffled output.
     Shuffled {
-        /// The parts, and the nodes that run them.
+        /// The producing fragments and their nodes.
         from: Vec<(NodeId, Number)>,
-        /// Which.
+        /// The partitions to read.
         partitions: Range<u32>,
     },
 }
 
 impl Part {
-    /// Its operators. Rows of the table that they have read are added to `read`.
+    /// Lowers the fragment to physical operators, which count the table rows they read in `read`.
     pub async fn lowered(
         &self,
         cx: &ExecContext,
@@ -71,7 +71,7 @@ impl Part {
         self.work.plan(&[], &Arc::default()).columns
     }
 
-    /// What runs it.
+    /// Creates the fragment's executor.
     pub fn executor(&self, cx: &ExecContext) -> Arc<Executor> {
         Executor::for_part(cx.clone(), self.inlets.clone())
     }

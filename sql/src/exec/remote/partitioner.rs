@@ -1,8 +1,7 @@
-//! [`Partitioner`]: shuffles rows by their keys, so that rows with equal keys meet wherever they come
-//! from.
+//! [`Partitioner`]: hash-partitions rows for a shuffle, so that equal keys reach the same consumer.
 //!
-//! The partition of a row is the same on every node: the CRC-32C of the keys' bytes as rows of
-//! Arrow, modulo the number of partitions.
+//! Every node computes the same partition for a row: the CRC-32C of its keys in Arrow's row format, modulo
+//! the number of partitions.
 
 use std::sync::Arc;
 
@@ -32,15 +31,15 @@ pub(super) struct Partitioner<'a> {
     finished: &'a Mutex<Finished>,
 }
 
-/// By what rows are sent.
+/// The partitioning key.
 enum Sorting {
     By(Vec<Arc<dyn PhysicalExpr>>),
     First(usize),
 }
 
-/// Whoever has a partition, and what is not sent to it yet.
+/// A partition's output channel and buffered batches.
 struct Partition {
-    /// `None`: it needs no more.
+    /// `None` once the consumer needs no more rows.
     to: Option<mpsc::Sender<Piece>>,
     batches: Vec<RecordBatch>,
     bytes: usize,
@@ -61,7 +60,7 @@ impl<'a> Partitioner<'a> {
         }
     }
 
-    /// By what, of rows with these columns.
+    /// Sets the partitioning key for rows with these columns.
     pub(super) fn shuffle_by(&mut self, cx: &ExecContext, shuffle: &Shuffle, columns: &[Column]) {
         let keys = match &shuffle.keys {
             Keys::Exprs(keys) => keys,
@@ -77,14 +76,14 @@ impl<'a> Partitioner<'a> {
         self.keys = Sorting::By(keys.collect());
     }
 
-    /// Nobody needs any more.
+    /// Whether all consumers are closed.
     pub(super) fn is_alone(&self) -> bool {
         self.partitions
             .iter()
             .all(|partition| partition.to.is_none())
     }
 
-    /// Sends the rows of a batch, each where it belongs.
+    /// Routes the rows of a batch to their partitions.
     pub(super) async fn take(&mut self, batch: &RecordBatch) -> Result<(), SqlError> {
         for (number, rows) in self.sorted(batch)?.into_iter().enumerate() {
             let Some(partition) = self.partitions.get_mut(number).filter(|_| !rows.is_empty())
@@ -101,7 +100,7 @@ impl<'a> Partitioner<'a> {
         Ok(())
     }
 
-    /// Which rows go to whom.
+    /// The row indexes for each partition.
     fn sorted(&mut self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>, SqlError> {
         let evaluated = |key: &Arc<dyn PhysicalExpr>| {
             let value = key.evaluate(batch)?;
@@ -134,7 +133,7 @@ impl<'a> Partitioner<'a> {
         Ok(sorted)
     }
 
-    /// Sends what is left; there is no more.
+    /// Flushes and closes all partitions.
     pub(super) async fn end(&mut self) -> Result<(), SqlError> {
         for partition in &mut self.partitions {
             partition.send(Some(0), self.finished).await?;
@@ -143,12 +142,12 @@ impl<'a> Partitioner<'a> {
         Ok(())
     }
 
-    /// Tells everybody that it has failed.
+    /// Sends the error to all consumers.
     pub(super) async fn fail(&mut self, error: SqlError) {
         let failure = Failure::from(error);
         for partition in &mut self.partitions {
             if let Some(to) = partition.to.take() {
-                // It may be gone.
+                // The consumer may be gone.
                 let _ = to.send(Err(failure.clone())).await;
             }
         }

@@ -1,15 +1,15 @@
-//! Which expressions mean the same on every node.
+//! Decides which expressions evaluate identically on every node.
 
 use crate::bind::tree::{CastKind, Expr};
 use crate::bind::walk::children_mut;
 use crate::types::Datum;
 use crate::types::registry::{Function, FunctionBody, Volatility};
 
-/// Expressions nested deeper stay here: they are read by recursion elsewhere.
+/// Deeper expressions stay on the gateway, because the receiver decodes them recursively.
 const DEPTH_MAX: usize = 64;
 
-/// Puts the values of parameters into expressions. False when one of them must be evaluated here:
-/// it has a subquery, or depends on the session.
+/// Substitutes parameter values into expressions. Returns false if one must be evaluated on the gateway: it
+/// has a subquery or depends on the session.
 pub(super) fn make_portable<'a>(
     exprs: impl IntoIterator<Item = &'a mut Expr>,
     params: &[Datum],
@@ -56,7 +56,7 @@ fn is_fixed(function: &Function) -> bool {
         && matches!(function.body, FunctionBody::Scalar { .. })
 }
 
-/// Casts by text depend on settings of the session.
+/// I/O casts depend on session settings.
 fn is_fixed_cast(kind: &CastKind) -> bool {
     match kind {
         CastKind::Function(function) => is_fixed(function),

@@ -1,4 +1,4 @@
-//! Computing the pages of a part that this node runs for another.
+//! Produces the result pages of a plan fragment that this node runs for another.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,20 +21,20 @@ use super::work::Shuffle;
 /// Bytes of rows after which a page is sent.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 
-/// A page of a part, or how it has failed.
+/// A page of a fragment, or its error.
 pub(super) type Piece = Result<Page, Failure>;
 
-/// How far a part is whose rows are shuffled.
+/// The progress of a shuffle producer.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// It may begin.
+    /// Signals the producer to start.
     pub(super) begin: Notify,
     pub(super) finished: Mutex<Finished>,
-    /// Whether there are few groups, when that is known.
+    /// Whether the partial aggregate is small, once known.
     pub(super) few: watch::Sender<Option<bool>>,
 }
 
-/// Runs a part, one page ahead of its readers: `to` has one for each partition, or one.
+/// Runs a fragment one page ahead of its readers. `to` has a sender per partition, or one without a shuffle.
 pub(super) async fn produce(
     part: Part,
     cx: ExecContext,
@@ -49,7 +49,7 @@ pub(super) async fn produce(
     }
 }
 
-/// The batches of a part.
+/// Executes a fragment and streams its batches.
 async fn batches_of(
     part: &Part,
     cx: &ExecContext,
@@ -60,10 +60,10 @@ async fn batches_of(
     stream.map_err(from_datafusion)
 }
 
-/// Runs a part, and hands over its pages as they are asked for.
+/// Runs a fragment and sends its pages on demand.
 async fn to_one(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) {
     if let Err(error) = pages(part, cx, to).await {
-        // Nobody may be left to hear it.
+        // The receiver may be gone.
         let _ = to.send(Err(error.into())).await;
     }
 }
@@ -94,12 +94,12 @@ async fn pages(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) -> Result
         read: Some(read.load(Ordering::Relaxed) as u64),
         reads: cx.txn.take_reads(),
     };
-    // As above.
+    // The receiver may be gone.
     let _ = to.send(Ok(page)).await;
     Ok(())
 }
 
-/// Runs a part, and shuffles its rows.
+/// Runs a fragment and shuffles its rows.
 async fn to_partitions(
     part: &Part,
     shuffle: &Shuffle,
@@ -143,7 +143,7 @@ async fn to_partitions(
         partitioner.end().await
     };
     if let Err(error) = all.await {
-        // Whoever asks for pages hears of it.
+        // Unblock the size request; the error is reported to page requests.
         progress.few.send_replace(Some(true));
         partitioner.fail(error).await;
     }
@@ -155,7 +155,7 @@ pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
     bytes.sum()
 }
 
-/// A batch in pieces that fit into pages.
+/// Splits a batch into page-sized slices.
 fn pieces(batch: RecordBatch) -> Vec<RecordBatch> {
     let (rows, bytes) = (batch.num_rows(), bytes_of(&batch));
     if rows == 0 {

@@ -1,8 +1,8 @@
-//! The parts of queries that this node runs for others, and how long they live.
+//! Serves plan fragments for other nodes and manages their lifetime.
 //!
-//! Invariant: a part computes only while it is in the [`Registry`]. It is removed when its last page is
-//! fetched, when it is closed, when a request for its next page is dropped (the connection of the caller
-//! has ended), and when its lease expires.
+//! Invariant: a fragment runs only while it is in the [`Registry`]. It is removed when its last page is
+//! fetched, when it is closed, when a request for its next page is dropped (the caller disconnected), and
+//! when its lease expires.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -26,45 +26,44 @@ use super::produce::{Piece, Progress, produce};
 use super::sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 use super::wire::{Page, Reply, decode, encode};
 
-/// Parts that a node runs for others at one time; more are refused, and run where they came from.
+/// Maximum concurrent fragments per node. Further ones are refused and run on their gateway.
 const CURSORS_MAX: usize = 1_024;
-/// A part ends when no request has named it for so long.
+/// A fragment expires after this long without a request.
 const LEASE: Duration = Duration::from_secs(60);
-/// How often the node of the statement renews the lease.
+/// Interval at which the gateway renews the lease.
 pub(super) const KEPT_EVERY: Duration = Duration::from_secs(15);
 
-/// What another node asks.
+/// A request from a peer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Question {
-    /// To run a part under this number, and for its first page; if its rows are shuffled,
-    /// to be ready.
+    /// Starts a fragment under this id and returns its first page. A shuffle producer is only registered.
     Open(Number, Part),
-    /// For the next page.
+    /// Fetches the next page.
     Next(Number),
-    /// To give it up.
+    /// Closes the fragment.
     Close(Number),
-    /// For the next page of a partition.
+    /// Fetches the next page of a partition.
     Take(Number, u32),
-    /// Whoever has this partition needs no more of it.
+    /// Closes a partition whose consumer needs no more rows.
     Leave(Number, u32),
-    /// To renew its lease.
+    /// Renews the lease.
     Keep(Number),
-    /// What became of it, at the end; it is closed then.
+    /// Returns the final statistics and closes the fragment.
     Finish(Number),
-    /// Whether it has few groups; it begins now.
+    /// Starts the producer and returns whether its partial aggregate is small.
     Few(Number),
-    /// For the sessions of a database.
+    /// Counts or terminates the sessions of a database.
     Sessions(SessionsOf),
-    /// For what sessions do, or to signal one.
+    /// Lists session activity, or signals a session.
     Backends(BackendsOf),
-    /// For the statistics of statements, or to discard them.
+    /// Fetches or resets statement statistics.
     Statistics(StatisticsOf),
 }
 
-/// Names a part that is run, among all nodes.
+/// Cluster-wide id of a running fragment.
 pub type Number = (u64, u64);
 
-/// The parts that a node runs for others.
+/// The fragments that this node runs for peers.
 pub struct Cursors {
     registry: Arc<Mutex<Registry>>,
     threads: Arc<LongThreads>,
@@ -73,17 +72,17 @@ pub struct Cursors {
 #[derive(Default)]
 struct Registry {
     running: HashMap<Number, Running>,
-    /// The last parts that were closed and not running. Requests are handled concurrently, so a `Close`
+    /// Recent fragments that were closed while not running. Requests are handled concurrently, so a `Close`
     /// can overtake its `Open`.
     closed_early: VecDeque<Number>,
 }
 
-/// Ends a part when dropped, although requests may still hold its cursor.
+/// Stops a fragment when dropped, even if requests still hold its cursor.
 struct Running {
     cursor: Arc<Cursor>,
-    /// Ends the task that makes the pages where it waits.
+    /// Aborts the producer task at an await point.
     producer: AbortHandle,
-    /// A task of its own, since the producer may not yield.
+    /// A separate task, because the producer might not yield.
     expiry: JoinHandle<()>,
 }
 
@@ -95,19 +94,19 @@ impl Drop for Running {
     }
 }
 
-/// What requests for a part share.
+/// State shared by the requests for a fragment.
 struct Cursor {
-    /// One for each partition, or one.
+    /// One per partition, or a single one without a shuffle.
     outlets: Vec<tokio::sync::Mutex<mpsc::Receiver<Piece>>>,
-    /// Its rows are shuffled: it stays until it is closed.
+    /// A shuffle producer stays registered until it is closed.
     shuffles: bool,
     progress: Arc<Progress>,
     renewed: Mutex<Instant>,
-    /// Ends the producer where it computes, and the requests that wait for it.
+    /// Interrupts a CPU-bound producer and the requests that wait for it.
     cancel: CancelHandle,
 }
 
-/// Removes a part when dropped, unless it has more pages for a reader.
+/// Removes a fragment when dropped, unless it has more pages for a reader.
 struct Removal<'a> {
     registry: &'a Mutex<Registry>,
     number: Option<Number>,
@@ -122,7 +121,7 @@ impl Drop for Removal<'_> {
 }
 
 impl Cursors {
-    /// None yet; they will run on these threads.
+    /// Creates an empty registry whose fragments run on `threads`.
     pub fn new(threads: Arc<LongThreads>) -> Self {
         Self {
             registry: Arc::default(),
@@ -130,7 +129,7 @@ impl Cursors {
         }
     }
 
-    /// Answers a question; `context` makes what a part is run with, and what ends it.
+    /// Handles a request. `context` builds a fragment's execution context and cancel handle.
     pub(crate) async fn answer(
         &self,
         question: &[u8],
@@ -213,7 +212,7 @@ impl Cursors {
         });
         let (work, producer) = abortable(produce(part, cx, senders, Arc::clone(&cursor.progress)));
         self.threads.spawn(async move {
-            // An error says that the part was given up.
+            // An error means that the fragment was aborted.
             let _ = bounds.watched(work).await;
         });
         let (all, leased) = (Arc::clone(&self.registry), Arc::clone(&cursor));
@@ -277,13 +276,13 @@ impl Cursor {
         self.produced(outlet.recv()).await?
     }
 
-    /// Whether there are few groups.
+    /// Whether the partial aggregate is small.
     async fn few(&self) -> Option<bool> {
         let mut few = self.progress.few.subscribe();
         *self.produced(few.wait_for(Option::is_some)).await?.ok()?
     }
 
-    /// Has the part begin and waits for a result of it; `None` when the part ends first.
+    /// Starts the producer and awaits `result`; `None` if the fragment is stopped first.
     async fn produced<T>(&self, result: impl Future<Output = T>) -> Option<T> {
         self.renew();
         self.progress.begin.notify_one();
@@ -296,8 +295,8 @@ impl Cursor {
         result.filter(|_| !self.cancel.is_raised())
     }
 
-    /// Waits until the lease has expired. A waiting request renews it, if it comes from the node of the
-    /// statement: those for shuffled rows come from other parts, and can outlive that node.
+    /// Waits until the lease expires. A pending request renews it only if it comes from the gateway: requests
+    /// for shuffled rows come from other fragments, which can outlive the gateway.
     async fn expired(&self) {
         loop {
             if !self.shuffles && self.outlets.iter().any(|outlet| outlet.try_lock().is_err()) {

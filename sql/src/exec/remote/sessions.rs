@@ -1,4 +1,4 @@
-//! The questions between SQL layers that are about sessions, and not about parts of queries.
+//! Inter-node requests for sessions and statement statistics.
 
 use pontoon_kv::NodeId;
 use serde::{Deserialize, Serialize};
@@ -10,11 +10,11 @@ use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 
-/// The sessions of the node that is asked. The session layer above this one has them.
+/// The receiving node's sessions. Implemented by the session layer.
 pub(crate) trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
     fn count(&self, asked: SessionsOf) -> usize;
-    /// The sessions of clients that are asked for; signals them if asked.
+    /// Lists the matching client sessions, and signals them if requested.
     fn backends(&self, asked: BackendsOf) -> Vec<Backend>;
     /// The statistics of the node's statements; none after a reset.
     fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics>;
@@ -23,12 +23,12 @@ pub(crate) trait LocalSessions: Sync {
 /// Asks for the statistics of a node's statements.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StatisticsOf {
-    /// The node discards these instead.
+    /// Resets the matching statistics instead.
     pub(crate) reset: Option<StatementFilter>,
 }
 
 impl StatisticsOf {
-    /// The answer of a node, if it gives one.
+    /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(
         self,
         fellows: &Fellows,
@@ -45,13 +45,13 @@ impl StatisticsOf {
 /// Asks for the sessions of a node.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BackendsOf {
-    /// Only for the one of this number.
+    /// Restricts the request to this pid.
     pub(crate) pid: Option<i32>,
     pub(crate) signal: Option<Signal>,
 }
 
 impl BackendsOf {
-    /// The answer of a node, if it gives one.
+    /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, fellows: &Fellows, node: NodeId) -> Option<Vec<Backend>> {
         let question = encode(&Question::Backends(self)).ok()?;
         match decode(&fellows.others.ask(node, question).await.ok()?) {
@@ -65,12 +65,12 @@ impl BackendsOf {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct SessionsOf {
     pub(crate) database: Oid,
-    /// The node ends them.
+    /// Also terminates them.
     pub(crate) terminates: bool,
 }
 
 impl SessionsOf {
-    /// The answer of a node, if it gives one.
+    /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, fellows: &Fellows, node: NodeId) -> Option<usize> {
         let question = encode(&Question::Sessions(self)).ok()?;
         match decode(&fellows.others.ask(node, question).await.ok()?) {

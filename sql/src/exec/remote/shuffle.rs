@@ -1,8 +1,8 @@
-//! Running a [`Shuffled`]: parts that read tables and shuffle their rows, and parts that get them.
+//! Runs a [`Shuffled`] plan: producer fragments scan and partition rows, consumer fragments process them.
 //!
-//! First the parts that read are opened, then those that have a partition each, which ask for pages.
-//! Nothing passes through this node but what those make of it. The parts that read are kept while
-//! this node wants them, and closed by it.
+//! The gateway opens the producers, then one consumer per partition. Consumers pull pages directly from the
+//! producers, so only their output passes through the gateway. The gateway renews the producers' leases and
+//! closes them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use super::spread::{Placement, Spread};
 use super::wire::{Reply, encode};
 use super::work::Half;
 
-/// An operator that gives what the parts make of their partitions, in any order.
+/// An operator that gathers the output of all consumers, in any order.
 pub fn shuffle(
     executor: &Executor,
     shuffled: Shuffled,
@@ -56,7 +56,7 @@ pub fn shuffle(
     OwnExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
 }
 
-/// A part that shuffles.
+/// An open producer.
 struct Begun {
     node: NodeId,
     number: Number,
@@ -65,7 +65,7 @@ struct Begun {
     side: usize,
 }
 
-/// The parts that read. They are closed when this is dropped.
+/// The producers. Dropping this closes them.
 struct Sources {
     begun: Vec<Begun>,
     fellows: Fellows,
@@ -79,14 +79,14 @@ impl Drop for Sources {
         };
         for begun in &self.begun {
             if let Ok(question) = encode(&Question::Close(begun.number)) {
-                // Should it not arrive, the other node gives the part up by itself after a while.
+                // If the request is lost, the fragment's lease expires.
                 runtime.spawn(self.fellows.others.ask(begun.node, question));
             }
         }
     }
 }
 
-/// Opens all parts; gives the rows of those that have partitions.
+/// Opens all fragments and returns the consumers' rows.
 async fn open(
     shuffled: &Shuffled,
     runtime: &Arc<Runtime>,
@@ -147,7 +147,7 @@ async fn open(
     Ok(all.filter_map(futures::future::ready).boxed())
 }
 
-/// Whether parts have few groups all together: they are not worth being merged by several nodes.
+/// Whether every producer's partial aggregate is small, so that one node should merge them all.
 async fn few(fellows: &Fellows, parts: &[Begun]) -> Result<bool, SqlError> {
     let asked = parts.iter().map(|part| async move {
         match ask(fellows, part.node, &Question::Few(part.number)).await? {
@@ -159,7 +159,7 @@ async fn few(fellows: &Fellows, parts: &[Begun]) -> Result<bool, SqlError> {
     Ok(try_join_all(asked).await?.into_iter().all(|few| few))
 }
 
-/// The part that has some partitions.
+/// Builds the consumer fragment for `partitions`.
 fn away_of(
     shuffled: &Shuffled,
     from: &[Vec<(NodeId, Number)>],
@@ -187,7 +187,7 @@ fn away_of(
 
 type Placed = (NodeId, Part, Option<Arc<PartAccount>>);
 
-/// The parts of a side, that of this node among them.
+/// The producers of a side, including the local one.
 fn parts_of(side: &Spread) -> Vec<Placed> {
     let here = side.here();
     let own = (!here.spans.is_empty()).then_some((side.fellows.me, here, None));
@@ -196,7 +196,7 @@ fn parts_of(side: &Spread) -> Vec<Placed> {
     away.chain(own).collect()
 }
 
-/// Has a part be ready to read at a node, or here when that node is not.
+/// Opens a producer on its node, or locally if that node refuses or does not respond.
 async fn begin(
     fellows: &Fellows,
     runtime: &Runtime,
@@ -233,16 +233,16 @@ async fn begin(
     }
 }
 
-/// What was read of the table of a side.
+/// Scan statistics for one side's table.
 struct Table {
-    /// Its storage, if all of it is to be read.
+    /// Its storage id, if this is a full scan.
     storage: Option<u32>,
     read: Arc<AtomicUsize>,
-    /// All parts have read all.
+    /// Every producer read its spans to the end.
     all: bool,
 }
 
-/// Asks the parts what became of them, and closes them.
+/// Collects the producers' statistics and closes them.
 async fn finish(sources: &mut Sources, mut tables: Vec<Table>) -> Vec<Table> {
     let fellows = sources.fellows.clone();
     for begun in std::mem::take(&mut sources.begun) {

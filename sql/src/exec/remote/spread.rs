@@ -1,4 +1,4 @@
-//! [`Spread`]: which node does which part of a query.
+//! [`Spread`]: assigns the fragments of a scan to the nodes that lead its ranges.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -15,28 +15,28 @@ use super::account::{PartAccount, SpreadAccount};
 use super::part::{Inlet, Part};
 use super::work::Work;
 
-/// More spans than this are read from here.
+/// A scan with more spans is not distributed.
 const SPANS_MAX: usize = 4_096;
 
-/// The parts of a query that read the rows of one table, and who does them.
+/// The plan fragments that scan one table, and their nodes.
 pub struct Spread {
-    /// What is done with each.
+    /// The operators of each fragment.
     pub work: Arc<Work>,
     /// The other nodes.
     pub fellows: Fellows,
-    /// Rows that the parts have read so far.
+    /// Rows read so far by all fragments.
     pub read: Arc<AtomicUsize>,
     pub(super) read_at: Timestamp,
-    /// Each part tells which rows it has read.
+    /// Each fragment returns its read set.
     notes_reads: bool,
-    /// What every part is given.
+    /// The broadcast inputs.
     inlets: Vec<Inlet>,
     /// Runs of spans with the same leader, in the order of their keys.
     runs: Vec<Run>,
     account: Option<Arc<SpreadAccount>>,
 }
 
-/// What a scan reads, by who leads it.
+/// A scan's spans, grouped by leader.
 pub(super) struct Led {
     through_index: bool,
     spans: Vec<Span>,
@@ -45,24 +45,24 @@ pub(super) struct Led {
 
 /// Spans that one node leads.
 struct Run {
-    /// `None`: this node, or nobody knows.
+    /// `None` for this node or an unknown leader.
     leader: Option<NodeId>,
     spans: Vec<Span>,
     ranges: Vec<u64>,
 }
 
-/// A part, where it is to be done, and the ranges that it lies in.
+/// A fragment and its assigned node.
 pub struct Placement {
     /// `None`: this node.
     pub node: Option<NodeId>,
-    /// What is done.
+    /// The fragment.
     pub part: Part,
-    /// Keeps account of it, where somebody wants to know.
+    /// Statistics for EXPLAIN (DIST).
     pub account: Option<Arc<PartAccount>>,
 }
 
 impl Led {
-    /// What a scan reads; `None` when it does not read spans in order.
+    /// Groups a scan's spans by leader; `None` unless it is a distributable forward scan of spans.
     pub(super) fn by(
         executor: &Executor,
         scan: &TableScan,
@@ -76,7 +76,7 @@ impl Led {
         }))
     }
 
-    /// The other nodes that lead something of it.
+    /// The other nodes that lead some of the spans.
     pub(super) fn others(&self) -> impl Iterator<Item = NodeId> {
         self.runs.iter().filter_map(|run| run.leader)
     }
@@ -121,7 +121,7 @@ fn spans_of(executor: &Executor, scan: &TableScan) -> Result<Option<Vec<Span>>, 
 }
 
 impl Spread {
-    /// Spreads work over what a scan reads; that is noted for validation, and in the account.
+    /// Distributes `work` over a scan's spans, and records them for validation and in the statistics.
     pub(super) fn new(
         executor: &Executor,
         fellows: Fellows,
@@ -154,7 +154,7 @@ impl Spread {
         })
     }
 
-    /// What this node does, when the order of rows does not matter.
+    /// The local fragment, when row order does not matter.
     pub fn here(&self) -> Part {
         let own = self.runs.iter().filter(|run| run.leader.is_none());
         self.part(own.flat_map(|run| run.spans.clone()).collect())
@@ -170,7 +170,7 @@ impl Spread {
         }
     }
 
-    /// What each other node does, when the order of rows does not matter.
+    /// One fragment per remote node, when row order does not matter.
     pub fn away(&self) -> Vec<(NodeId, Placement)> {
         let mut all: Vec<(NodeId, Run)> = Vec::new();
         for run in &self.runs {
@@ -195,7 +195,7 @@ impl Spread {
         placed.collect()
     }
 
-    /// The parts in the order of their keys; those without a node are done here.
+    /// The fragments in key order; those without a node run locally.
     pub fn in_order(&self) -> Vec<Placement> {
         self.runs.iter().map(|run| self.placement(run)).collect()
     }

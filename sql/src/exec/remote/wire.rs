@@ -1,5 +1,5 @@
-//! What nodes say to each other about parts of queries. Changes need a new version of the nodes'
-//! protocol; new variants are appended.
+//! Wire messages for plan fragments. Changes need a new inter-node protocol version; new variants are
+//! appended.
 
 use std::borrow::Cow;
 
@@ -22,13 +22,13 @@ use crate::types::statistics::StatementStatistics;
 pub(super) enum Reply {
     /// Rows.
     Page(Page),
-    /// The part has failed, as it would have here.
+    /// The fragment failed with an error that local execution would also raise.
     Failed(Failure),
-    /// The node does not run it.
+    /// The node does not run the fragment.
     Refused(String),
-    /// What became of a part whose rows were shuffled.
+    /// Final statistics of a shuffle producer.
     Finished(Finished),
-    /// Whether a part whose groups are shuffled has few.
+    /// Whether a producer's partial aggregate is small.
     Few(bool),
     /// How many sessions use a database.
     Sessions(usize),
@@ -38,31 +38,31 @@ pub(super) enum Reply {
     Statistics(Vec<StatementStatistics>),
 }
 
-/// What became of a part whose rows were shuffled.
+/// Final statistics of a shuffle producer.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Finished {
     /// Rows of the table that were read.
     pub(super) read: u64,
-    /// Rows that were given away.
+    /// Rows sent.
     pub(super) rows: u64,
-    /// Bytes of them.
+    /// Bytes sent.
     pub(super) bytes: u64,
-    /// All rows were read: nobody had enough before.
+    /// The scan ran to the end; its consumers did not stop it early.
     pub(super) all: bool,
 }
 
-/// Some rows of a part.
+/// A page of a fragment's output.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Page {
-    /// Batches as a stream of Arrow; nothing when there are none.
+    /// Batches as an Arrow IPC stream; empty if there are none.
     pub(super) batches: Bytes,
-    /// At the end: rows of the table that were read.
+    /// On the last page, the number of table rows read.
     pub(super) read: Option<u64>,
-    /// What was read for it, if whoever asks validates that.
+    /// The page's read set, if the gateway validates reads.
     pub(super) reads: Vec<ReadEntry>,
 }
 
-/// An error of SQL.
+/// A serializable SQL error.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Failure {
     state: [u8; 5],
@@ -99,18 +99,18 @@ impl From<Failure> for SqlError {
     }
 }
 
-/// Writes a message.
+/// Encodes a message.
 pub(super) fn encode(message: &impl Serialize) -> Result<Bytes, SqlError> {
     let bytes = postcard::to_stdvec(message).map_err(SqlError::internal)?;
     Ok(bytes.into())
 }
 
-/// Reads a message.
+/// Decodes a message.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SqlError> {
     postcard::from_bytes(bytes).map_err(SqlError::internal)
 }
 
-/// Writes batches.
+/// Encodes batches as an Arrow IPC stream.
 pub(super) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError> {
     let Some(first) = batches.first() else {
         return Ok(Bytes::new());
@@ -122,7 +122,7 @@ pub(super) fn encode_batches(batches: &[RecordBatch]) -> Result<Bytes, SqlError>
     Ok(writer.into_inner().map_err(from_arrow)?.into())
 }
 
-/// Reads batches, which have the columns of `schema`.
+/// Decodes batches and checks their types against `schema`.
 pub(super) fn decode_batches(
     bytes: &Bytes,
     schema: &SchemaRef,

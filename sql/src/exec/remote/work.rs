@@ -1,4 +1,4 @@
-//! [`Work`]: what is done with rows, wherever they are.
+//! [`Work`]: the serializable operator pipeline of a plan fragment.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -12,14 +12,14 @@ use crate::exec::vector::expr::Form;
 use crate::plan::node::{Access, JoinKey, JoinType, Op, Plan, SpanPart, TableScan};
 use crate::types::{Datum, Oid, PgType};
 
-/// What is done with rows, wherever they are.
+/// The operators of a plan fragment, independent of its node and spans.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Work {
     pub(super) source: Source,
     pub(super) steps: Vec<Step>,
     pub(super) groups: Option<Groups>,
     pub(super) top: Option<Top>,
-    /// By what the rows are shuffled; if they are not, whoever asks gets them all.
+    /// The output partitioning; with `None`, the requester receives all rows.
     pub(super) shuffle: Option<Shuffle>,
 }
 
@@ -28,7 +28,7 @@ pub struct Work {
 pub(super) enum Source {
     /// Spans of a table.
     Table(Rows),
-    /// The first inlet: columns, and a guess how many rows.
+    /// The first exchange input: its columns and estimated row count.
     Inlet(Vec<Column>, f64),
 }
 
@@ -39,9 +39,9 @@ pub(super) struct Rows {
     pub(super) columns: Vec<Column>,
     pub(super) positions: Vec<usize>,
     pub(super) filter: Vec<Expr>,
-    /// The name of the index through which they are read, if they are.
+    /// The name of the secondary index used, if any.
     pub(super) index: Option<String>,
-    /// All rows of the table are read, part by part.
+    /// The fragments together scan the whole table.
     pub(super) of_all: bool,
 }
 
@@ -53,25 +53,25 @@ pub(super) enum Step {
     Join(Box<Joined>),
 }
 
-/// A join with the rows of an inlet.
+/// A join with an exchange input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Joined {
     pub(super) kind: JoinType,
     pub(super) keys: Vec<JoinKey>,
     pub(super) residual: Vec<Expr>,
-    /// Number of the inlet.
+    /// Index of the exchange input.
     pub(super) inlet: usize,
     /// Its columns.
     pub(super) given: Vec<Column>,
-    /// A guess how many rows it has.
+    /// Its estimated row count.
     pub(super) rows: f64,
-    /// The inlet is the left side.
+    /// The exchange input is the left side.
     pub(super) is_left: bool,
-    /// What the join gives.
+    /// The join's output columns.
     pub(super) columns: Vec<Column>,
 }
 
-/// A half of an aggregate.
+/// A partial or final aggregate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Groups {
     pub(super) half: Half,
@@ -80,21 +80,21 @@ pub(super) struct Groups {
     pub(super) columns: Vec<Column>,
 }
 
-/// Which half of an aggregate.
+/// The stage of a two-stage aggregate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Half {
-    /// Of the rows of a part.
+    /// Partial: aggregates the rows of one fragment.
     First,
-    /// Of first halves with the same keys, which are the first inlet.
+    /// Final: merges the partial results in the first exchange input by key.
     Second,
 }
 
-/// The first rows: those of every part together hold those of all.
+/// A per-fragment top-N. The union over all fragments contains the global top N.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Top {
-    /// In which order; none: that of the keys of the table.
+    /// Sort keys; empty for the table's key order.
     pub keys: Vec<SortKey>,
-    /// How many.
+    /// The row limit.
     pub most: u64,
 }
 
@@ -103,23 +103,23 @@ pub struct Top {
 pub struct Shuffle {
     /// The keys.
     pub keys: Keys,
-    /// Groups of so many bytes are few.
+    /// Bytes up to which a partial aggregate counts as small.
     pub few: usize,
-    /// Among how many.
+    /// Number of partitions.
     pub partitions: u32,
 }
 
-/// By what rows are shuffled.
+/// The partitioning key of a shuffle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Keys {
-    /// Expressions, and in which form equal ones have equal bytes.
+    /// Expressions, each with the form in which equal values have equal bytes.
     Exprs(Vec<(Expr, Form)>),
-    /// The first columns, which have.
+    /// This many leading columns, whose equal values already have equal bytes.
     First(usize),
 }
 
 impl Work {
-    /// What does nothing with rows yet.
+    /// A pipeline with only a source.
     pub(super) fn with(source: Source) -> Self {
         Self {
             source,
@@ -130,7 +130,7 @@ impl Work {
         }
     }
 
-    /// Number of the storage of its table, if all rows of one are read by all parts together.
+    /// The table's storage id, if the fragments together scan all of it.
     pub fn whole_table(&self) -> Option<u32> {
         match &self.source {
             Source::Table(rows) => rows.of_all.then_some(rows.table.storage),
@@ -138,7 +138,7 @@ impl Work {
         }
     }
 
-    /// What it is, in words.
+    /// A description for EXPLAIN.
     pub fn title(&self) -> String {
         let rows = match &self.source {
             Source::Table(rows) => match &rows.index {
@@ -175,17 +175,17 @@ impl Work {
         }
     }
 
-    /// Which half of an aggregate it gives, if it does.
+    /// Its aggregation stage, if any.
     pub fn half(&self) -> Option<Half> {
         self.groups.as_ref().map(|groups| groups.half)
     }
 
-    /// By what its rows are shuffled.
+    /// Its output partitioning, if any.
     pub fn shuffle(&self) -> Option<&Shuffle> {
         self.shuffle.as_ref()
     }
 
-    /// The plan for some spans, which adds what it has read to `read`.
+    /// Builds the plan for `spans`, which counts the rows it reads in `read`.
     pub fn plan(&self, spans: &[Span], read: &Arc<AtomicUsize>) -> Plan {
         let mut plan = self.source.plan(spans, read);
         for step in &self.steps {
@@ -214,7 +214,7 @@ impl Work {
     }
 }
 
-/// Of a part it is not known how many rows it has; they are many.
+/// A fragment's row count is unknown and assumed to be large.
 fn many(op: Op, columns: &[Column]) -> Plan {
     Plan {
         op,
