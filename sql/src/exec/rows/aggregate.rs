@@ -14,7 +14,7 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use super::order::group_key;
 
-/// The aggregate's body of a function.
+/// The aggregate implementation of a function.
 pub(super) fn body(function: &'static Function) -> Result<&'static AggregateImpl, SqlError> {
     match &function.body {
         FunctionBody::Aggregate(body) => Ok(body),
@@ -29,7 +29,7 @@ pub(super) fn body(function: &'static Function) -> Result<&'static AggregateImpl
 struct Running {
     state: Box<dyn AggregateState>,
     seen: Option<HashSet<Vec<u8>>>,
-    /// Arguments that wait to be sorted.
+    /// Arguments buffered for sorting.
     waiting: Vec<(Vec<u8>, Values)>,
 }
 
@@ -193,7 +193,7 @@ impl Executor {
         grouper.finish(plan, self.cx.eval.as_ref())
     }
 
-    /// What a call takes of one row: nothing if FILTER says so, else order bytes and arguments.
+    /// Evaluates a call's sort key and arguments for one row; `None` if FILTER rejects it.
     async fn input(
         &self,
         call: &AggCall,
@@ -284,7 +284,7 @@ fn take(
 }
 
 impl Running {
-    /// Keeps an input until all can be sorted.
+    /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
         room::kept(order.len() + size_of_val(args))?;
         room::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))

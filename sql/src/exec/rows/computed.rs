@@ -1,4 +1,4 @@
-//! Rows of computed tables: the catalog, and the cluster as its coordinator sees it.
+//! Produces the rows of virtual tables: the catalog, and the coordinator's view of the cluster.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,18 +14,17 @@ use crate::exec::context::Runtime;
 use super::Values;
 use super::executor::Executor;
 
-/// For how long the coordinator is looked for before a statement fails. A node may have to be told
-/// by one that is not it who is.
+/// Timeout for finding the coordinator, which may take a redirect from another node.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The cluster as it was when the statement first asked: all of its tables show the same moment.
+/// The cluster overview, fetched once per statement so that all virtual tables are consistent.
 #[derive(Default)]
 pub(super) struct Cluster(OnceCell<Arc<Overview>>);
 
 impl Executor {
-    /// The rows of a computed table, with the columns at these positions.
+    /// The rows of a virtual table, with the columns at these positions.
     pub(super) async fn computed_table(
         &self,
         table: &VirtualTable,
@@ -67,7 +66,7 @@ impl Executor {
     }
 }
 
-/// Asks the coordinator once; `None` when it was not found, or has not heard of any node yet.
+/// Queries the coordinator once; `None` if it is not found or has no node reports yet.
 async fn look(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
     let store = runtime.store().ok_or_else(nobody)?;
     match store.node().overview().await {
@@ -77,7 +76,7 @@ async fn look(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
     }
 }
 
-/// `57P03`: there is no coordinator, or none that is heard.
+/// `57P03`: no coordinator is reachable.
 pub(super) fn nobody() -> SqlError {
     SqlError::new(
         SqlState::CANNOT_CONNECT_NOW,

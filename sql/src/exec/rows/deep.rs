@@ -9,8 +9,7 @@ use futures::future::BoxFuture;
 
 use crate::parse::depth::with_stack;
 
-/// A future that is polled on more stack when little is left: a plan within a plan, or a subquery
-/// within an expression, polls the one inside from the one around it.
+/// A future that grows the stack when it runs low: nested plans and subqueries are polled recursively.
 pub struct Deep<'a, T>(BoxFuture<'a, T>);
 
 impl<'a, T> Deep<'a, T> {

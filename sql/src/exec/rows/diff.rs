@@ -1,4 +1,4 @@
-//! `pontoon_diff`: how the rows of a table differ between two moments.
+//! `pontoon_diff`: compares the rows of a table at two timestamps.
 
 use std::cmp::Ordering;
 use std::fmt::Write as _;
@@ -17,11 +17,11 @@ use crate::types::{Datum, Oid, io};
 use super::Values;
 use super::executor::Executor;
 
-/// The rows of a table as of a moment, in the order of their keys.
+/// A scan of a table as of a timestamp, in key order.
 struct Then {
     table: Arc<TableDesc>,
     layout: Layout,
-    /// What all keys of its rows begin with.
+    /// Length of the common key prefix.
     prefix: usize,
     scan: Scan,
     batch: KvBatch,
@@ -29,7 +29,7 @@ struct Then {
 }
 
 impl Then {
-    /// `None` when the table was not there.
+    /// `None` if the table did not exist at that time.
     async fn open(
         store: &Db,
         (database, table): (Oid, Oid),
@@ -56,7 +56,7 @@ impl Then {
         }))
     }
 
-    /// Reads on where all rows were passed.
+    /// Fetches the next batch if the current one is exhausted.
     async fn fill(&mut self) -> Result<(), SqlError> {
         if self.row >= self.batch.len() {
             self.batch = self.scan.next_batch().await?.unwrap_or_default();
@@ -96,7 +96,7 @@ fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// A value as JSON text: what JSON has no type for as its text.
+/// Formats a value as JSON. Types without a JSON equivalent become strings.
 fn json_of(value: &Datum, ty: crate::types::PgType, eval: &dyn EvalContext) -> String {
     let mut text = String::new();
     match value {
@@ -124,7 +124,7 @@ fn json_of(value: &Datum, ty: crate::types::PgType, eval: &dyn EvalContext) -> S
 }
 
 impl Executor {
-    /// The rows of a table that are not the same at two moments, the second now if it is not named.
+    /// The rows of a table that differ between two timestamps. The second defaults to now.
     pub(super) async fn diff(&self, store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
         let eval = self.cx.eval.as_ref();
         let now = store.now().await?;
@@ -176,7 +176,7 @@ impl Executor {
                     Ordering::Greater => "insert",
                     Ordering::Equal => "update",
                 };
-                // It may have been written again as it was.
+                // The row may have been rewritten with the same values.
                 if was != is {
                     let json = |text: Option<String>| {
                         text.map_or(Datum::Null, |text| Datum::Json(text.into()))

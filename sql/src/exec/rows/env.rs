@@ -1,4 +1,4 @@
-//! Where an expression finds its columns: a row, behind it the enclosing rows.
+//! Column lookup for expressions: the current row first, then the enclosing rows.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Slots {
     }
 }
 
-/// A row and the rows around it.
+/// A row and its enclosing rows.
 #[derive(Clone, Copy)]
 pub struct Env<'a> {
     /// Positions of the row's columns.

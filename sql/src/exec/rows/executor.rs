@@ -1,4 +1,4 @@
-//! The operators that make or pass rows.
+//! The row engine's operator dispatch, row sources, filters and projections.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,28 +29,28 @@ use super::env::{Env, Slots};
 use super::subquery::SubPlan;
 pub(super) use super::subquery::Subqueries;
 
-/// Rows between two looks whether the statement must end.
+/// Rows between two interrupt checks.
 const LOOK_ROWS: usize = 16;
 
-/// The rows of a CTE, with a number that changes whenever it is computed.
+/// The rows of a CTE, with a generation that changes at each evaluation.
 struct CteRows {
     generation: u64,
     rows: Arc<Vec<Values>>,
 }
 
-/// One execution of one statement, or of a part of one.
+/// One execution of a statement or plan fragment.
 pub struct Executor {
-    /// What the statement runs with.
+    /// The execution context.
     pub cx: ExecContext,
-    /// What a part is given besides what it reads.
+    /// A fragment's exchange inputs.
     pub inlets: Vec<Inlet>,
-    /// Subqueries that were planned, by their numbers in the statement.
+    /// Planned subqueries by id.
     pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
     ctes: Mutex<HashMap<u32, CteRows>>,
     generations: AtomicU64,
     held: AtomicUsize,
     pub(super) cluster: Cluster,
-    /// Within how many vectorized subqueries it runs.
+    /// Nesting depth in vectorized subqueries.
     pub(super) depth: usize,
 }
 
@@ -60,7 +60,7 @@ impl Executor {
         Self::for_part(cx, Vec::new())
     }
 
-    /// An executor for a part that is given something.
+    /// An executor for a fragment with these exchange inputs.
     pub fn for_part(cx: ExecContext, inlets: Vec<Inlet>) -> Arc<Self> {
         Self::at_depth(cx, inlets, 0)
     }
@@ -83,7 +83,7 @@ impl Executor {
         })
     }
 
-    /// Counts rows that are held until the running operator ends; fails when the statement holds too much.
+    /// Accounts for rows held until the running operator ends; fails at the statement's memory limit.
     pub fn hold(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let held = self.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -124,7 +124,7 @@ impl Executor {
             self.pause().await?;
             let before = self.held.load(Ordering::Relaxed);
             let rows = self.run_op(plan, outer, wanted).await?;
-            // What the operator held is gone. Its result must fit, and the caller counts it if it keeps it.
+            // Release the operator's memory. Its result must fit; a caller that keeps it accounts for it.
             self.held.fetch_min(before, Ordering::Relaxed);
             self.hold(rows.len(), plan.columns.len())?;
             self.held.fetch_min(before, Ordering::Relaxed);
@@ -132,7 +132,7 @@ impl Executor {
         })
     }
 
-    /// Ends what was cancelled, before some of the rows of a loop: one of them may take milliseconds.
+    /// Checks for an interrupt every few rows, because one row may take milliseconds.
     #[inline]
     pub(super) fn look(&self, row: usize) -> Result<(), SqlError> {
         if row % LOOK_ROWS == LOOK_ROWS - 1 {
@@ -141,7 +141,7 @@ impl Executor {
         Ok(())
     }
 
-    /// Ends what was cancelled, and gives way to others after long work.
+    /// Checks for an interrupt, and yields if this poll has run long.
     pub(super) async fn pause(&self) -> Result<(), SqlError> {
         self.cx.eval.check_cancelled()?;
         place::pause_when_long().await;
@@ -314,15 +314,14 @@ impl Executor {
         }
     }
 
-    /// Makes the rows of a CTE known to its uses. What subqueries gave before that read it counts no
-    /// more.
+    /// Sets the rows of a CTE, invalidating cached results of the subqueries that read it.
     pub fn set_cte(&self, cte: u32, rows: Vec<Values>) {
         let generation = self.generations.fetch_add(1, Ordering::Relaxed);
         let rows = Arc::new(rows);
         self.ctes.lock().insert(cte, CteRows { generation, rows });
     }
 
-    /// Which computation of a CTE its uses read now.
+    /// The current generation of a CTE.
     pub(super) fn generation_of(&self, cte: u32) -> Option<u64> {
         self.ctes.lock().get(&cte).map(|c| c.generation)
     }

@@ -1,5 +1,5 @@
-//! Joins: by hash where there are keys, else by trying all pairs; lateral ones by running the
-//! right side for each left row.
+//! Joins: a hash join if there are keys, otherwise nested loops. A lateral join runs the right side for each
+//! left row.
 
 use std::collections::HashMap;
 
@@ -14,14 +14,14 @@ use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 
-/// One join's right side and how its partners are found.
+/// The right side of a join and its hash table.
 struct Partners<'a> {
     rows: &'a [Values],
     /// Positions by key; `None` without keys: every row.
     by_key: Option<HashMap<Vec<u8>, Vec<u32>>>,
 }
 
-/// A join gives others a chance to go on, or to cancel it, after so many pairs of rows.
+/// Row pairs between two yield and interrupt checks.
 const PAUSE_PAIRS: usize = 1_024;
 
 impl Executor {
@@ -96,7 +96,7 @@ impl Executor {
             by_key,
         };
         let mut used = vec![false; right_rows.len()];
-        // Rows and pairs of rows so far: one row may meet a million others.
+        // Counts pairs as well as rows, because one row may be compared with a million others.
         let mut looked_at = 0_usize;
         for row in left_rows {
             if looked_at.is_multiple_of(PAUSE_PAIRS) {
@@ -178,7 +178,7 @@ impl Executor {
     }
 }
 
-/// Adds a pair; true when the left row needs no more partners.
+/// Emits a match; returns true if the left row needs no further matches.
 fn emit(
     kind: JoinType,
     left: &[Datum],

@@ -1,10 +1,9 @@
-//! Runs a plan row by row, each operator to its end before the next.
+//! The row engine: runs a plan row by row, materializing each operator's output.
 //!
-//! This engine can do everything that a plan can say, correlated subqueries and LATERAL included:
-//! a dependent part is simply run for each outer row, with results remembered by the outer values
-//! that it uses. It runs statements that touch few rows, where setting DataFusion up would cost
-//! more than the work, and the parts of larger ones that DataFusion cannot express. What it holds
-//! is counted against the statement's memory (53200).
+//! It supports every plan, including correlated subqueries and LATERAL: a dependent subplan runs once per
+//! outer row, with results memoized by the outer values it uses. It runs statements that touch few rows,
+//! where DataFusion's set-up would cost more than the work, and the operators of larger ones that DataFusion
+//! cannot express. Buffered rows count against the statement's memory limit (53200).
 
 mod aggregate;
 mod computed;

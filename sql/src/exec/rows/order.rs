@@ -33,7 +33,7 @@ pub(super) fn append_untyped(value: &Datum, to: &mut Vec<u8>) {
         Datum::Float4(_) => Oid::FLOAT4,
         Datum::Float8(_) => Oid::FLOAT8,
         Datum::Numeric(n) => {
-            // Equal values of different scale are told apart: a subquery may show them.
+            // Equal values of different scale get different keys, because a subquery may return them.
             to.push(2);
             n.append_bytes(to);
             return;
@@ -90,16 +90,16 @@ fn append_ordered(value: &Datum, key: &SortKey, to: &mut Vec<u8>) {
     );
 }
 
-/// Sorts rows by keys, equal ones staying in order.
+/// Sorts rows by key, stably.
 ///
 /// # Errors
-/// When the statement must end.
+/// The statement is interrupted.
 pub fn sort_rows(keyed: &mut [(Vec<u8>, Values)]) -> Result<(), SqlError> {
     interrupt::sort_by(keyed, |(a, _), (b, _)| a.cmp(b))
 }
 
 impl Executor {
-    /// Rows with the bytes that order them.
+    /// Pairs each row with its encoded sort key.
     pub(super) async fn keyed(
         &self,
         rows: Vec<Values>,

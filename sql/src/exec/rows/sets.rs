@@ -151,8 +151,8 @@ impl Executor {
         sieve.sift(rows)
     }
 
-    /// How many rows of a recursive CTE its use can see: a LIMIT directly above it ends recursions
-    /// that would not end by themselves.
+    /// How many rows of a recursive CTE the body needs. A LIMIT directly above the reference stops an
+    /// otherwise infinite recursion.
     pub(super) async fn enough(
         &self,
         body: &Plan,

@@ -1,6 +1,6 @@
-//! Decides row by row what DISTINCT and the set operations keep.
+//! A hash-based row filter for DISTINCT and the set operations.
 //!
-//! A sieve holds one key for each different row, and no rows. Both engines use it.
+//! It stores one key per distinct row, not the rows. Both engines use it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,7 +13,7 @@ use crate::types::{Datum, OWN_BLANKS};
 use super::Values;
 use super::order::group_key;
 
-/// The bytes that equal rows share.
+/// Encodes a row as an equality key.
 pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlError> {
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
@@ -35,14 +35,14 @@ pub struct Sieve {
     op: SetOp,
     all: bool,
     columns: Vec<Column>,
-    /// How many rows of the right side have each key. With ALL, a match takes one away.
+    /// Right-side row count per key. With ALL, each match decrements it.
     right: HashMap<Vec<u8>, usize>,
     kept: HashSet<Vec<u8>>,
 }
 
 impl Sieve {
-    /// The sieve of a set operation. For a UNION it takes the rows of both sides; otherwise it counts
-    /// the right side first and takes the left.
+    /// A filter for a set operation. UNION filters both sides; the others count the right side first and
+    /// filter the left.
     pub fn of(op: SetOp, all: bool, columns: &[Column]) -> Self {
         Self {
             op,
@@ -53,7 +53,7 @@ impl Sieve {
         }
     }
 
-    /// A sieve that keeps the first of equal rows.
+    /// A filter that keeps the first of equal rows.
     pub fn distinct(columns: &[Column]) -> Self {
         Self::of(SetOp::Union, false, columns)
     }
@@ -78,7 +78,7 @@ impl Sieve {
         Ok(())
     }
 
-    /// Those of the next rows that belong to the result.
+    /// Returns the rows that belong to the result.
     pub fn sift(&mut self, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
         let (mut kept, mut steps) = (Vec::new(), Steps::default());
         for row in rows {

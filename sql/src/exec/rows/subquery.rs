@@ -1,14 +1,13 @@
-//! Subqueries within expressions: which of them a row needs, and what they gave for rows before it.
+//! Runs and memoizes the subqueries in expressions.
 //!
-//! The interpreter does not run subqueries, it asks its row for their results. So the subqueries of
-//! an expression are run before it, and only those that PostgreSQL would run: the ones in a branch of
-//! CASE, or behind an operand that decides COALESCE, AND or OR, wait until that branch is taken.
+//! The interpreter reads subquery results from its row, so they are computed before the expression. Only
+//! those that PostgreSQL would run are run: subqueries in an untaken CASE branch, or after an operand that
+//! short-circuits COALESCE, AND or OR, are skipped.
 //!
-//! A result depends on the enclosing columns that the subquery names and on the CTEs that it reads, and
-//! is remembered by them. One with volatile functions is computed for each row, or once for the statement
-//! where it names no enclosing column.
+//! Results are cached by the outer columns and CTEs that the subquery references. A subquery with volatile
+//! functions runs for each row, or once per statement if it is uncorrelated.
 //!
-//! A large subquery that depends on nothing outside of it is run by DataFusion, as a statement would be.
+//! A large subquery without outer dependencies runs on DataFusion, as a statement would.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -32,7 +31,7 @@ use super::deep::Deep;
 use super::env::{Env, Slots};
 use super::executor::Executor;
 
-/// Results remembered for one subquery before they are forgotten.
+/// Cached results per subquery at which the cache is cleared.
 const REMEMBERED_MAX: usize = 10_000;
 
 /// Levels of subqueries that DataFusion runs. One that fails is run again by the row engine, so the work
@@ -42,10 +41,10 @@ const VECTORIZED_DEPTH_MAX: usize = 3;
 /// Results of subqueries for one row, by their numbers.
 pub(super) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
-/// A subquery made ready to run.
+/// A planned subquery.
 pub(super) struct SubPlan {
     plan: Arc<Plan>,
-    /// Where the columns that count lie in the plan's rows.
+    /// Positions of the output columns in the plan's rows.
     order: Vec<usize>,
     /// Columns of enclosing rows that it uses.
     free: Vec<ColId>,
@@ -56,7 +55,7 @@ pub(super) struct SubPlan {
     results: Mutex<Remembered>,
 }
 
-/// Results by the values of the enclosing columns, for one computation of the CTEs.
+/// Cached results by outer column values, valid for one generation of the CTEs.
 #[derive(Default)]
 struct Remembered {
     generations: Vec<Option<u64>>,
@@ -100,7 +99,7 @@ impl SubPlan {
 }
 
 impl Remembered {
-    /// Forgets what was computed from other rows of the CTEs.
+    /// Clears the cache if a CTE's generation has changed.
     fn renew(&mut self, generations: &[Option<u64>]) {
         if self.generations != generations {
             self.rows.clear();
@@ -213,7 +212,7 @@ impl Executor {
                 } => {
                     for (condition, result) in whens {
                         let taken = self.gathered_value(condition, env, found).await?;
-                        // A volatile condition may turn out otherwise when the value is computed.
+                        // A volatile condition may give a different result at evaluation.
                         let certain = !walk::is_volatile(condition);
                         let holds = matches!(taken, Datum::Bool(true));
                         if holds || !certain {
@@ -266,7 +265,7 @@ impl Executor {
         self.eval(expr, &env.with(found))
     }
 
-    /// Operands up to the one that decides the value of all.
+    /// Runs the subqueries of the operands up to the one that short-circuits.
     async fn gather_until(
         &self,
         items: &[Expr],
@@ -304,7 +303,7 @@ impl Executor {
     }
 }
 
-/// What a subquery gave, with the keys by which IN finds its rows.
+/// Builds a subquery's result, with a hash set for IN lookups.
 fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlError> {
     let SubqueryKind::Compare {
         left,
@@ -356,7 +355,7 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
 pub(super) struct Subqueries<'a>(Vec<&'a Expr>);
 
 impl<'a> Subqueries<'a> {
-    /// Finds them.
+    /// Selects the expressions that contain subqueries.
     pub(super) fn of(exprs: impl IntoIterator<Item = &'a Expr>) -> Self {
         Self(exprs.into_iter().filter(|e| e.has_subquery()).collect())
     }
@@ -366,7 +365,7 @@ impl<'a> Subqueries<'a> {
         self.0.is_empty()
     }
 
-    /// Runs what they need for a row.
+    /// Runs the subqueries needed for a row.
     pub(super) async fn run(
         &self,
         executor: &Executor,

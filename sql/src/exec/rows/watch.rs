@@ -1,8 +1,7 @@
-//! `pontoon_internal.watch` and `pontoon_internal.revision`: the metadata of the cluster and what
-//! changes of it, as rows.
+//! `pontoon_internal.watch` and `pontoon_internal.revision`: cluster metadata and its changes, as rows.
 //!
-//! The last row of a watch has no id: it says from which revision to go on. Nothing here is a
-//! matter of the transaction that asks; it is told what is so now.
+//! The last row of a watch has no id and carries the revision to resume from. These functions are not
+//! transactional: they return the current state.
 
 use std::time::Duration;
 
@@ -18,13 +17,13 @@ use super::Values;
 use super::computed::nobody;
 use super::executor::Executor;
 
-/// The longest wait, in milliseconds: a statement that waits holds back the removal of old rows.
+/// Maximum wait in milliseconds; a waiting statement holds back MVCC garbage collection.
 const WAIT_MS_MAX: i32 = 600_000;
-/// What asks for all topics.
+/// The argument that selects all topics.
 const ALL: &str = "all";
 
 impl Executor {
-    /// Asks the cluster, and waits for its answer if it is to.
+    /// Executes a cluster function, waiting for changes if requested.
     pub(super) async fn ask_cluster(
         &self,
         call: ClusterCall,
@@ -71,7 +70,7 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
         ))
     })?;
     let wait = Duration::from_millis(wait_ms);
-    // On the heap, as the future of every statement holds room for this one.
+    // Boxed, because it would otherwise enlarge every statement's future.
     match Box::pin(store.watch(&topics, Timestamp(since), wait)).await {
         Ok(watched) => rows(&watched, what),
         Err(error @ Error::Unavailable { .. }) => Err(nobody().with_detail(format!("{error}."))),
@@ -119,6 +118,6 @@ fn row(event: &WatchEvent) -> Result<Values, SqlError> {
 }
 
 fn revision(at: Timestamp) -> Datum {
-    // The sign is free until the year 3084.
+    // The sign bit is unused until the year 3084.
     Datum::Int8(i64::try_from(at.0).unwrap_or(i64::MAX))
 }

@@ -1,7 +1,7 @@
-//! Frames: which rows of its partition a row's window covers.
+//! Computes window frames.
 //!
-//! The rows of a partition are asked for in order, and the edges of a frame never move back from one
-//! row to the next, so that all frames of a partition are found in one pass.
+//! The rows of a partition are visited in order and frame bounds never move backwards, so one pass finds all
+//! frames.
 
 use std::ops::Range;
 
@@ -21,9 +21,9 @@ enum Bound {
     Unbounded,
     /// The row itself or its peers.
     Current,
-    /// That many rows or groups away.
+    /// An offset in rows or peer groups.
     Count { count: usize, before: bool },
-    /// As far away as the value of the key.
+    /// A RANGE offset from the value of the sort key.
     Value { offset: Datum, before: bool },
 }
 
@@ -106,7 +106,7 @@ impl Executor {
 pub(super) struct Frames<'a> {
     frame: Option<&'a Frame>,
     partition: &'a Partition,
-    /// Where the last frame by values began and ended.
+    /// Start and end of the previous RANGE frame.
     head: usize,
     tail: usize,
 }
@@ -149,8 +149,7 @@ impl<'a> Frames<'a> {
         Ok(start..end.max(start))
     }
 
-    /// The row or the group that lies `count` rows or groups away; empty at the end of the partition
-    /// where it would lie beyond.
+    /// The row or peer group at offset `count`; an empty range at the partition's edge if out of bounds.
     fn counted(&self, unit: FrameUnit, at: usize, count: usize, before: bool) -> Range<usize> {
         let rows = self.partition.rows.len();
         let from = if unit == FrameUnit::Rows {

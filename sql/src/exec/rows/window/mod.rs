@@ -1,4 +1,4 @@
-//! Window functions: each partition is sorted, each row gets its frame, the function looks at it.
+//! Window functions: sorts each partition, computes each row's frame, and evaluates the function over it.
 
 mod frame;
 mod ranking;
@@ -20,10 +20,10 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use frame::{Frame, Frames};
 
-/// Rows between two looks at cancellation.
+/// Rows between two interrupt checks.
 const PAUSE_ROWS: usize = 1_024;
 
-/// What places a row in its window.
+/// A row's partition and sort keys.
 struct Keyed {
     /// Partition and order as bytes.
     partition: Vec<u8>,
@@ -40,7 +40,7 @@ struct Partition {
     rows: Vec<usize>,
     /// For each of them the number of its peer group.
     peers: Vec<usize>,
-    /// Where each peer group lies.
+    /// The bounds of each peer group.
     groups: Vec<Range<usize>>,
     /// For each row the value of the first key in ORDER BY.
     keys: Vec<Datum>,
@@ -65,19 +65,18 @@ impl Partition {
         })
     }
 
-    /// The number of the group of peers of the row at a place.
+    /// The peer group index of the row at position `at`.
     fn group_of(&self, at: usize) -> usize {
         self.peers.get(at).copied().unwrap_or(0)
     }
 
-    /// Where the peers of the row at a place lie.
+    /// The bounds of the peer group of the row at position `at`.
     fn peers_of(&self, at: usize) -> Range<usize> {
         let group = self.groups.get(self.group_of(at));
         group.cloned().unwrap_or(at..at + 1)
     }
 
-    /// The arguments of a call in the row at a place of the partition, `None` where FILTER leaves
-    /// the row out.
+    /// The call's arguments for the row at position `at`; `None` if FILTER rejects the row.
     fn args_at<'a>(&self, at: usize, args: &'a [Option<Values>]) -> Option<&'a Values> {
         args.get(*self.rows.get(at)?)?.as_ref()
     }
@@ -96,7 +95,7 @@ impl Executor {
         for call in calls {
             results.push(self.window_call(&rows, &input.columns, call, outer).await?);
         }
-        // The order of the last call's window is what PostgreSQL would show.
+        // Emit rows in the first call's window order, to approximate PostgreSQL's output order.
         let mut out = Vec::with_capacity(rows.len());
         let order = match calls.first() {
             Some(call) => {
@@ -132,7 +131,7 @@ impl Executor {
         Ok(keyed.into_iter().map(|k| k.row).collect())
     }
 
-    /// What places each row in the window of a call.
+    /// Evaluates each row's partition and sort keys for a call.
     async fn window_keys(
         &self,
         rows: &[Values],
@@ -269,7 +268,7 @@ impl Executor {
                 out.push(value.clone());
                 continue;
             }
-            // A frame that only grows at its end goes on with the same state.
+            // A frame that only grows at its end reuses the aggregate state.
             if frame.start != covered.start || frame.end < covered.end {
                 state = (aggregate.start)(&types);
                 covered = frame.start..frame.start;

@@ -1,4 +1,4 @@
-//! Functions that only a window can have: places of rows, and values of other rows.
+//! Non-aggregate window functions: ranking, offset and value functions.
 
 use crate::bind::tree::WindowCall;
 use crate::error::{SqlError, SqlState};
@@ -17,7 +17,7 @@ fn int(n: usize) -> Datum {
 struct Call<'a> {
     partition: &'a Partition,
     args: &'a [Option<Values>],
-    /// Arguments that are written.
+    /// Number of arguments given in the call.
     count: usize,
 }
 
@@ -71,7 +71,7 @@ impl Call<'_> {
         row.and_then(|a| a.get(n)).cloned().unwrap_or_default()
     }
 
-    /// The place of a row among its peers and all rows.
+    /// Evaluates a ranking function for the row at `at`.
     fn place(&self, name: &str, at: usize) -> Result<Datum, SqlError> {
         let count = self.partition.rows.len();
         let group = self.partition.peers_of(at);
@@ -90,7 +90,7 @@ impl Call<'_> {
         })
     }
 
-    /// The number of buckets counts as the first row has it.
+    /// The bucket count is taken from the partition's first row.
     fn ntile(&self, at: usize) -> Result<Datum, SqlError> {
         let Some(buckets) = self.arg(0, 0).as_i64() else {
             return Ok(Datum::Null);
@@ -135,7 +135,7 @@ impl Call<'_> {
         }
     }
 
-    /// How far the row that nth_value asks for lies behind the first of the frame.
+    /// The offset of nth_value's row from the start of the frame.
     fn nth(&self, at: usize) -> Result<Option<usize>, SqlError> {
         let Some(n) = self.arg(at, 1).as_i64() else {
             return Ok(None);
