@@ -1,4 +1,4 @@
-//! Aggregates by DataFusion: whole, or in two halves where parts of the rows are read elsewhere.
+//! Lowers aggregates to DataFusion: single-stage, or partial and final when the input is distributed.
 
 use std::sync::Arc;
 
@@ -65,12 +65,12 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
     }
 }
 
-/// A grouping as DataFusion has it.
+/// A grouping in DataFusion's representation.
 struct Grouped {
     by: PhysicalGroupBy,
     aggregates: Vec<Arc<AggregateFunctionExpr>>,
     filters: Vec<Option<Arc<dyn PhysicalExpr>>>,
-    /// Of the rows that are grouped.
+    /// The input schema.
     schema: SchemaRef,
 }
 
@@ -115,12 +115,12 @@ pub(super) async fn aggregate(executor: &Arc<Executor>, plan: &Plan) -> Result<L
     })
 }
 
-/// Whether nodes can do the first half of an aggregate of their rows.
+/// Whether an aggregate can be split into partial and final stages.
 pub(super) fn has_halves(plan: &Plan) -> bool {
     natives(plan).is_some()
 }
 
-/// A half of an aggregate that a part does.
+/// Lowers the partial or final aggregate of a plan fragment.
 pub async fn half_of(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -137,7 +137,7 @@ pub async fn half_of(
     }
 }
 
-/// Lowers an aggregate whose rows several nodes have: each does the first half of its own.
+/// Lowers a distributed aggregate: each node computes a partial aggregate of its rows.
 async fn in_halves(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -160,7 +160,7 @@ async fn in_halves(
             });
         }
         Distribution::Shuffled(shuffled) => {
-            // What the parts do; it is not run here.
+            // The fragments' plan, lowered for its grouping and schema but not executed here.
             let own = shuffled.work.plan(&[], &Arc::default());
             let (grouped, half) = halved(&Executor::new(cx.clone()), &own, natives).await?;
             (grouped, remote::shuffle(executor, shuffled, half.schema()))
@@ -172,7 +172,7 @@ async fn in_halves(
     })
 }
 
-/// An aggregate with its first half.
+/// Returns the grouping and its partial aggregate operator.
 async fn halved(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -202,8 +202,7 @@ fn natives(plan: &Plan) -> Option<Natives> {
     else {
         return None;
     };
-    // DataFusion does not make a row without columns, which is all that is left of an aggregate that
-    // nothing reads.
+    // DataFusion cannot produce a zero-column row, which is the output of a fully pruned aggregate.
     let has_columns = !(keys.is_empty() && calls.is_empty());
     let simple = has_columns
         && sets.is_none()
@@ -215,7 +214,7 @@ fn natives(plan: &Plan) -> Option<Natives> {
     calls.iter().map(native).collect()
 }
 
-/// The grouping of rows that `below` gives; `None` when DataFusion cannot do it.
+/// Builds the grouping over `below`; `None` if DataFusion cannot evaluate it.
 async fn grouped(
     executor: &Arc<Executor>,
     plan: &Plan,

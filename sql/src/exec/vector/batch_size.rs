@@ -1,8 +1,8 @@
 //! Limits batches by bytes, those of DataFusion's joins and sorts included.
 //!
-//! DataFusion limits a batch by its rows. A join copies a value once for each row that it matches, so
-//! 8,192 rows that match one document of 1 MB take 8 GB. An operator therefore starts when the length of
-//! its rows is known: that of the whole build side, and of the first batch that it streams.
+//! DataFusion limits batches by row count. A join copies a value once per match, so 8,192 rows that match one
+//! 1 MB document take 8 GB. An operator therefore starts only after its row width is measured, over the whole
+//! build side and the first streamed batch.
 
 use std::sync::Arc;
 
@@ -25,9 +25,9 @@ use crate::types::arrow::value_offsets;
 use super::leaf::OwnExec;
 use super::lower::unexpected;
 
-/// Rows of a batch, unless they are long.
+/// Rows per batch; fewer if the rows are wide.
 pub const BATCH_ROWS: usize = 8_192;
-/// Bytes at which a batch of long rows ends.
+/// Byte limit for a batch of wide rows.
 pub const BATCH_BYTES: usize = 16 << 20;
 
 type Operator = Arc<dyn ExecutionPlan>;
@@ -43,8 +43,8 @@ pub fn leading_rows<'a>(rows: impl IntoIterator<Item = &'a Vec<Datum>>, rows_max
     rows.into_iter().take(rows_max).take_while(fits).count()
 }
 
-/// The operator that `make` makes of `inputs`, with batches of about [`BATCH_BYTES`] at most. It streams
-/// its last input and keeps the others in memory.
+/// Builds an operator over `inputs` with `make`, limiting its batches to about [`BATCH_BYTES`]. It streams
+/// its last input and buffers the others.
 pub(super) fn limited<const N: usize>(
     runtime: &Arc<Runtime>,
     inputs: [Operator; N],
@@ -80,13 +80,13 @@ fn may_be_long(schema: &SchemaRef) -> bool {
     fields.any(|field| matches!(field.data_type(), DataType::Utf8 | DataType::Binary))
 }
 
-/// Reads ahead in the inputs. Returns operators that give all of their rows, and the rows of a batch.
+/// Reads ahead to measure row width. Returns operators that replay the inputs, and the batch size in rows.
 async fn measure(
     runtime: &Runtime,
     mut kept: Vec<SendableRecordBatchStream>,
 ) -> Result<(Vec<Operator>, usize)> {
     let streamed = kept.pop().ok_or_else(|| into_datafusion(unexpected()))?;
-    // Until the operator reserves the memory of these rows.
+    // Accounts for these rows until the operator reserves their memory.
     let reserved = MemoryConsumer::new("build side").register(runtime.task_context().memory_pool());
     let (mut inputs, mut row_bytes, mut has_empty) = (Vec::new(), 0, false);
     for mut input in kept {
@@ -129,7 +129,7 @@ fn slices(batch: RecordBatch, rows: usize) -> impl Iterator<Item = Result<Record
     starts.map(move |start| Ok(batch.slice(start, rows.min(batch.num_rows() - start))))
 }
 
-/// An operator that gives these batches, and can be started once.
+/// An operator that emits these batches and can be executed once.
 fn replay(
     schema: SchemaRef,
     batches: impl Stream<Item = Result<RecordBatch>> + Send + 'static,

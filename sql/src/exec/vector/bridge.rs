@@ -1,8 +1,7 @@
-//! Operators that the row engine runs, between operators of DataFusion.
+//! Embeds row engine operators in a DataFusion plan.
 //!
-//! The plan of such an operator is copied with each input replaced by a reference to a CTE of its
-//! own, which is then given the input's rows. Where the operator works row by row, it is run for
-//! each batch of its input; else all input is collected first.
+//! The operator's plan is copied with each input replaced by a synthetic CTE, which receives that input's
+//! rows. A row-at-a-time operator runs once per input batch; for others, all input is collected first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,10 +26,10 @@ use super::batch_size::{BATCH_ROWS, leading_rows};
 use super::leaf::{OwnExec, schema_of};
 use super::stream::rows_of;
 
-/// Numbers of the CTEs that stand for inputs; the binder's count from the other end.
+/// Ids of the synthetic CTEs, in a range disjoint from the binder's.
 static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
 
-/// Replaces an input by a reference; gives the reference's number.
+/// Replaces an input with a CTE reference and returns its id.
 pub fn detach(input: &mut Plan) -> u32 {
     let cte = NEXT_INPUT.fetch_add(1, Ordering::Relaxed) | 0x8000_0000;
     let positions = (0..input.columns.len()).collect();
@@ -40,7 +39,7 @@ pub fn detach(input: &mut Plan) -> u32 {
 
 /// One input of a bridged operator.
 pub struct Input {
-    /// Number of the reference.
+    /// Id of the synthetic CTE.
     pub cte: u32,
     /// Where its rows come from.
     pub exec: Arc<dyn ExecutionPlan>,
@@ -48,7 +47,7 @@ pub struct Input {
     pub columns: Vec<Column>,
 }
 
-/// An operator that the row engine runs. `by_batch` (one input only): for each batch by itself.
+/// Wraps a row engine operator. With `by_batch` (one input only), it runs once per batch.
 pub fn bridge(
     executor: &Arc<Executor>,
     plan: Plan,
@@ -130,7 +129,7 @@ impl Running {
             self.streams.as_mut_slice(),
             self.names.as_slice(),
         ) {
-            // Groups need no more than one batch of the input at a time.
+            // Aggregation consumes its input one batch at a time.
             let mut grouper = Grouper::new(&self.plan)?;
             while let Some(batch) = stream.next().await {
                 let batch = batch.map_err(from_datafusion)?;

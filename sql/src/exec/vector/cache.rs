@@ -1,12 +1,11 @@
-//! [`ColumnCache`]: rows of tables that were scanned, kept by columns for the scans to come.
+//! [`ColumnCache`]: caches scanned table rows in columnar form.
 //!
-//! It holds [`Chunk`]s up to a budget of bytes. Nothing here decides whether a chunk still holds:
-//! each reader asks the store what was written to the chunk's span since, under its own
-//! timestamp. So the cache may forget anything at any time, and need not be told of any write.
+//! It holds [`Chunk`]s up to a byte budget. The cache does not track validity: each reader asks the store, at
+//! its read timestamp, which keys in the chunk's span have changed. The cache can therefore evict anything at
+//! any time and needs no invalidation on writes.
 //!
-//! A table larger than the budget keeps the chunks that came first: to let a scan push out what
-//! the next one begins with would make the cache useless to both. The table that was not used for
-//! longest gives way to others.
+//! Eviction removes the least recently used table. A table larger than the budget keeps its first chunks;
+//! otherwise each scan would evict the chunks that the next one needs first.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,10 +19,10 @@ use super::chunk::Chunk;
 
 /// Rows of a chunk.
 const CHUNK_ROWS: usize = 65_536;
-/// Tables with fewer rows are not kept.
+/// Tables with fewer rows are not cached.
 const KEPT_ROWS_MIN: usize = 1_000;
 
-/// Chunks by storage of their tables.
+/// Cached chunks by storage id.
 #[derive(Debug)]
 pub struct ColumnCache {
     budget: usize,
@@ -36,7 +35,7 @@ pub struct ColumnCache {
 struct Held {
     tables: HashMap<u32, Table>,
     memory: usize,
-    /// Counts lookups.
+    /// LRU clock, advanced by each lookup.
     now: u64,
 }
 
@@ -46,22 +45,22 @@ struct Table {
     used: u64,
 }
 
-/// What the cache has of a span, from its beginning on.
+/// The result of a lookup at the start of a span.
 #[derive(Debug)]
 pub enum Found {
-    /// This chunk, in which the span begins.
+    /// A hit: the span starts in this chunk.
     Chunk(Arc<Chunk>),
-    /// Nothing up to this key, where a chunk begins or the span ends.
+    /// A miss up to this key, where a chunk begins or the span ends.
     Nothing(Key),
 }
 
 impl ColumnCache {
-    /// A cache of so many bytes.
+    /// Creates a cache of `budget` bytes.
     pub fn new(budget: usize) -> Self {
         Self::with_chunks(budget, CHUNK_ROWS, KEPT_ROWS_MIN)
     }
 
-    /// A cache of so many bytes, with chunks of so many rows, of tables of at least `rows_min`.
+    /// Creates a cache of `budget` bytes with `chunk_rows` rows per chunk, for tables of at least `rows_min`.
     pub fn with_chunks(budget: usize, chunk_rows: usize, rows_min: usize) -> Self {
         Self {
             budget,
@@ -76,7 +75,7 @@ impl ColumnCache {
         self.chunk_rows
     }
 
-    /// Rows below which a table is not worth keeping.
+    /// Minimum row count of a cached table.
     pub fn rows_min(&self) -> usize {
         self.rows_min
     }
@@ -94,7 +93,7 @@ impl ColumnCache {
         self.held.lock().memory
     }
 
-    /// What there is of a table's columns from the beginning of `span`, which is not empty.
+    /// Looks up a table's columns at the start of `span`, which must not be empty.
     pub fn find(
         &self,
         storage: u32,
@@ -122,7 +121,7 @@ impl ColumnCache {
         Found::Nothing(next.map_or(&span.end, |(start, _)| start).clone())
     }
 
-    /// The columns that chunks of a table have: a new one had better have them too.
+    /// The columns cached for a table, which a new chunk should also include.
     pub fn positions_of(&self, storage: u32) -> Vec<usize> {
         let held = self.held.lock();
         let chunks = held.tables.get(&storage).map(|t| t.by_start.values());
@@ -130,7 +129,7 @@ impl ColumnCache {
         last.map_or_else(Vec::new, |chunk| chunk.positions().collect())
     }
 
-    /// Keeps a chunk, if there is room, in place of those that its span touches.
+    /// Removes overlapping chunks, and inserts `chunk` if the budget allows.
     pub fn keep(&self, storage: u32, chunk: Chunk) {
         let mut held = self.held.lock();
         held.remove_span(storage, chunk.span());
@@ -148,7 +147,7 @@ impl ColumnCache {
             .insert(chunk.span().start.clone(), Arc::new(chunk));
     }
 
-    /// Drops a chunk that no longer serves.
+    /// Removes a stale chunk.
     pub fn drop_chunk(&self, storage: u32, chunk: &Arc<Chunk>) {
         let mut held = self.held.lock();
         let Some(table) = held.tables.get_mut(&storage) else {
@@ -185,7 +184,7 @@ impl Held {
         }
     }
 
-    /// Removes the table that was not used for longest, but not `but`; whether there was one.
+    /// Evicts the least recently used table other than `but`; returns whether there was one.
     fn give_way(&mut self, but: u32) -> bool {
         let others = self.tables.iter().filter(|(storage, _)| **storage != but);
         let Some(oldest) = others.min_by_key(|(_, table)| table.used).map(|(s, _)| *s) else {

@@ -1,8 +1,7 @@
-//! [`Chunk`]: some rows of a table as columns, in key order, and which of them still hold.
+//! [`Chunk`]: a column cache entry, with the rows of one span in key order.
 //!
-//! A chunk is what a scan found in a span at one timestamp. It never changes; the [`Watch`] on its
-//! span tells a later reader which keys have been written since. The reader fetches these rows
-//! anew and [`Chunk::merge`] puts them in the place of the old ones.
+//! A chunk is the immutable result of a scan at one timestamp. The [`Watch`] on its span reports the keys
+//! written since. A later reader refetches those rows, and [`Chunk::merge`] overlays them on the cached ones.
 
 use std::sync::Arc;
 
@@ -15,11 +14,11 @@ use crate::error::SqlError;
 use crate::exec::error::from_arrow;
 use crate::table::Layout;
 
-/// Rows of a batch that a chunk gives. Each has buffers of its own: an operator that keeps some of
-/// them does not keep, or count, the whole chunk.
+/// Rows per batch of a chunk. Each batch has separate buffers, so an operator that retains a few does not
+/// pin, or account for, the whole chunk.
 const BATCH_ROWS: usize = 8_192;
 
-/// Keys one after another, in order.
+/// Sorted keys in one contiguous buffer.
 #[derive(Debug, Default)]
 pub struct KeyList {
     bytes: Vec<u8>,
@@ -80,24 +79,24 @@ pub struct Chunk {
     memory: usize,
 }
 
-/// A row that takes the place of one of a chunk, or stands between two.
+/// An insert, update or delete relative to a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The row of the chunk before which it stands, or which it replaces.
+    /// The chunk row that it precedes or replaces.
     pub row: usize,
     /// Whether it replaces.
     pub replaces: bool,
-    /// Its number among the new rows; `None`: it is gone.
+    /// Its index among the new rows; `None` for a delete.
     pub new: Option<usize>,
 }
 
 impl Chunk {
-    /// The keys it is about.
+    /// The span it covers.
     pub fn span(&self) -> &Span {
         self.watch.span()
     }
 
-    /// What tells of changes.
+    /// The watch that tracks writes to its span.
     pub fn watch(&self) -> &Watch {
         &self.watch
     }
@@ -117,7 +116,7 @@ impl Chunk {
         Arc::ptr_eq(&self.layout, layout) && positions.iter().all(|p| self.column(*p).is_some())
     }
 
-    /// The positions it has.
+    /// The descriptor positions of its columns.
     pub fn positions(&self) -> impl Iterator<Item = usize> {
         self.columns.iter().map(|(position, _)| *position)
     }
@@ -157,8 +156,8 @@ impl Chunk {
         columns.map(|c| c.slice(from - first, to - from)).collect()
     }
 
-    /// Where `keys`, in order, stand among the rows. `present` says which of them still have a
-    /// row; those are numbered in order.
+    /// Locates the sorted `keys` among the rows. `present` reports which keys still have a row; those are
+    /// numbered in order.
     pub fn changes(&self, keys: &[Key], present: impl Fn(usize) -> bool) -> Vec<Change> {
         let mut next_new = 0;
         let place = |(n, key): (usize, &Key)| {
@@ -171,8 +170,8 @@ impl Chunk {
         keys.iter().enumerate().map(place).collect()
     }
 
-    /// Rows `from..to`, which lie in one batch, with `changes` put in, which lie among these rows;
-    /// `new` are the columns at `positions` of the new rows.
+    /// Applies `changes` to rows `from..to`, which must be in one batch and cover the changes. `new` holds
+    /// the new rows' columns at `positions`.
     pub fn merge(
         &self,
         positions: &[usize],
@@ -199,7 +198,7 @@ impl Chunk {
     }
 }
 
-/// A chunk in the making.
+/// Builds a chunk.
 #[derive(Debug)]
 pub struct ChunkBuilder {
     layout: Arc<Layout>,
@@ -223,7 +222,7 @@ impl ChunkBuilder {
         }
     }
 
-    /// The positions it wants, in order.
+    /// The descriptor positions of its columns, sorted.
     pub fn positions(&self) -> &[usize] {
         &self.positions
     }
@@ -243,7 +242,7 @@ impl ChunkBuilder {
         }
     }
 
-    /// The chunk, and an empty builder of the same columns. `watch` covers the rows.
+    /// Returns the chunk and resets the builder, keeping its columns. `watch` covers the rows.
     pub fn finish(&mut self, watch: Watch) -> Result<Chunk, SqlError> {
         let fresh = Self::new(Arc::clone(&self.layout), self.positions.clone());
         let Self {
@@ -300,7 +299,7 @@ fn batches_of(parts: &[ArrayRef]) -> Result<Vec<ArrayRef>, ArrowError> {
     Ok(batches)
 }
 
-/// One array of several, always a copy.
+/// Concatenates arrays, always copying.
 fn joined(parts: &[ArrayData], rows: usize) -> Result<ArrayRef, ArrowError> {
     let mut copy = MutableArrayData::new(parts.iter().collect(), false, rows);
     for (number, part) in parts.iter().enumerate() {

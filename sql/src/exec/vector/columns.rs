@@ -1,8 +1,8 @@
 //! [`ColumnReader`]: the rows of an access as columns, from the cache and from the store.
 //!
-//! Spans of the table itself are answered from the [`ColumnCache`] as far as it goes. What it
-//! lacks is read from the store and, where a whole table is read, kept in the cache. Either way
-//! the rows are those that the transaction sees, its own writes included, in key order.
+//! Spans of the primary storage are served from the [`ColumnCache`] where possible. Misses are read from the
+//! store and, during a full scan, added to the cache. Either way the reader returns the rows visible to the
+//! transaction, including its writes, in key order.
 //!
 //! [`ColumnCache`]: super::cache::ColumnCache
 
@@ -23,12 +23,12 @@ use super::batch_size::BATCH_ROWS;
 use super::cache::Found;
 use super::chunk::{Change, Chunk, ChunkBuilder};
 
-/// A chunk of which more than one row in so many has changed is read anew.
+/// A chunk is reread when more than `1 / STALE_SHARE` of its rows have changed.
 const STALE_SHARE: usize = 8;
 /// Bytes of keys and values after which a chunk is closed whatever number of rows it has.
 const CHUNK_BYTES_MAX: usize = 64 << 20;
 
-/// Some rows by columns.
+/// A batch of rows in columnar form.
 #[derive(Debug)]
 pub struct Columns {
     /// The columns asked for, in that order.
@@ -50,7 +50,7 @@ pub struct ColumnReader {
     store: Option<StoreRead>,
     /// Columns of a chunk, which come before both.
     ready: VecDeque<Columns>,
-    /// Whether what is read from the store is kept.
+    /// Whether rows read from the store are cached.
     keeps: bool,
 }
 
@@ -60,8 +60,7 @@ struct StoreRead {
     kept: Option<Kept>,
 }
 
-/// What becomes a chunk, and what notes the writes to its span and to all that is still to be
-/// read after it.
+/// A chunk under construction, and the watch on its span and the unread remainder.
 struct Kept {
     builder: ChunkBuilder,
     bytes: usize,
@@ -151,7 +150,7 @@ impl ColumnReader {
                 }
                 Found::Nothing(end) => {
                     let start = span.start;
-                    // What is kept is noted by one range.
+                    // A watch covers only one range.
                     let end = match self.txn.range_end(&start) {
                         Some(range) if start < range => end.min(range),
                         _ => end,
@@ -163,7 +162,7 @@ impl ColumnReader {
         }
     }
 
-    /// What comes before `key` is dealt with.
+    /// Advances the current span to `key`.
     fn pass(&mut self, key: Key) {
         if let Some(span) = self.spans.front_mut() {
             span.start = key;
@@ -228,7 +227,7 @@ impl ColumnReader {
             .push(batch.iter().map(|(key, _)| key), &decoded);
         kept.bytes += batch.bytes();
         if store.rows.met_newer() {
-            // Commits that the watch may not have heard of.
+            // The watch may have missed these newer commits.
             store.kept = None;
         } else if kept.builder.len() >= self.runtime.columns().chunk_rows()
             || kept.bytes >= CHUNK_BYTES_MAX
@@ -241,10 +240,10 @@ impl ColumnReader {
         Ok(Some(Columns { arrays, rows }))
     }
 
-    /// Keeps what was read last, up to the end of its span.
+    /// Caches the final chunk, which extends to the end of its span.
     fn keep_last(&self, mut kept: Kept) -> Result<(), SqlError> {
         let cache = self.runtime.columns();
-        // The end of a table that has chunks already, or a table that is worth it.
+        // Cache it if it is large enough or the tail of an already cached table.
         let rows = kept.builder.len();
         if rows >= cache.rows_min() || (rows > 0 && cache.has(self.storage)) {
             let chunk = kept.builder.finish(kept.watch)?;
@@ -253,7 +252,7 @@ impl ColumnReader {
         Ok(())
     }
 
-    /// Reads the rows of a chunk with keys in `part`; false when the chunk does not serve.
+    /// Reads the rows of a chunk with keys in `part`; returns false if the chunk is unusable or too stale.
     async fn read_chunk(&mut self, chunk: &Chunk, part: &Span) -> Result<bool, SqlError> {
         let Some(keys) = self.txn.changes(chunk.watch(), part).await? else {
             return Ok(false);
@@ -282,7 +281,7 @@ impl ColumnReader {
         Ok(true)
     }
 
-    /// Rows of a chunk with the changes put in, batch by batch.
+    /// Applies the changes to a chunk's rows, batch by batch.
     fn merge(
         &mut self,
         chunk: &Chunk,
@@ -293,7 +292,7 @@ impl ColumnReader {
         let mut from = rows.start;
         loop {
             let to = rows.end.min(chunk.batch_end(from));
-            // What stands before the first row of the next batch belongs to that one.
+            // An insert just before the first row of the next batch belongs to that batch.
             let count = if to == rows.end {
                 changes.len()
             } else {
@@ -325,8 +324,8 @@ impl StoreRead {
 }
 
 impl Kept {
-    /// A chunk of all rows so far, of which `last` is the last key. What notes the writes goes on
-    /// for the rest of the span; `None` when there is no rest.
+    /// Finishes a chunk ending at key `last`, and splits off the watch for the rest of the span. `None` if
+    /// nothing remains.
     fn close(&mut self, last: &[u8]) -> Result<Option<Chunk>, SqlError> {
         let Some(rest) = self.watch.split_after(last) else {
             return Ok(None);

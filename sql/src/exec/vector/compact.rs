@@ -1,8 +1,8 @@
-//! Takes rows out of larger buffers that they share, before an operator keeps them.
+//! Copies slices out of large shared buffers before an operator retains them.
 //!
-//! Aggregates and the column cache give slices of large arrays. DataFusion counts the whole buffer
-//! for each slice, so that an operator that keeps some batches of a few kilobytes seems to hold
-//! gigabytes; and where the rest of the buffer is not needed any more, it does.
+//! Aggregates and the column cache emit slices of large arrays. DataFusion accounts for the whole buffer per
+//! slice, so an operator that retains kilobyte-sized batches appears to hold gigabytes. A slice also pins a
+//! buffer that is otherwise unused.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use futures::StreamExt;
 
 use super::leaf::OwnExec;
 
-/// Buffers that are larger than what is used of them by this factor are copied.
+/// A slice is copied if its buffers exceed its size by this factor.
 const SLACK_MAX: usize = 2;
-/// Buffers of up to so many bytes are never copied.
+/// Buffers up to this size are never copied.
 const SMALL_BYTES: usize = 16 << 10;
 
-/// The same rows in buffers of their own.
+/// An operator that compacts each batch of `input`.
 pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = input.schema();
     let own = Arc::clone(&schema);
@@ -44,7 +44,7 @@ fn compact(batch: RecordBatch) -> Result<RecordBatch> {
     Ok(batch)
 }
 
-/// The array, copied if much of its buffers is not its own.
+/// Copies the array if it uses only a small part of its buffers.
 fn own_buffers(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let data = array.to_data();
     let used = data.get_slice_memory_size()?;

@@ -25,18 +25,17 @@ use crate::types::column_builder::BytesBuilder;
 use crate::types::registry::{Comparison, Function, FunctionBody};
 use crate::types::{Datum, Oid, sort_key};
 
-/// Rows that are computed one by one between two looks whether the statement must end; a row may take
-/// milliseconds.
+/// Rows between two interrupt checks in row-wise evaluation; a row may take milliseconds.
 const LOOK_ROWS: usize = 16;
 
-/// Results of subqueries that do not depend on the row, by their numbers.
+/// Results of uncorrelated subqueries, by id.
 pub type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
-/// What expressions over one kind of batch need.
+/// Evaluates expressions over batches of one schema.
 pub struct Evaluator {
-    /// What the statement runs with.
+    /// The execution context.
     pub cx: ExecContext,
-    /// Where the columns lie.
+    /// Column positions.
     pub slots: Slots,
     /// Their types.
     pub types: Vec<Oid>,
@@ -458,7 +457,7 @@ fn taken(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch, SqlError> {
     RecordBatch::try_new_with_options(batch.schema(), columns, &options).map_err(from_arrow)
 }
 
-/// Brings values of the rows where `mask` is true back to their places, NULL elsewhere.
+/// Scatters `values` to the rows where `mask` is true; other rows are NULL.
 fn scattered(values: &ArrayRef, mask: &BooleanArray) -> Result<ArrayRef, SqlError> {
     let mut next = 0_u32;
     let indices: UInt32Array = mask
@@ -499,7 +498,7 @@ fn compared(
 }
 
 fn without_minus_zero(array: &ArrayRef) -> ArrayRef {
-    // Adding zero makes zero of minus zero; NaN is brought to its one positive form.
+    // Adding zero turns -0 into +0; NaN is canonicalized to its positive form.
     if let Some(floats) = array.as_any().downcast_ref::<Float64Array>() {
         Arc::new(floats.unary::<_, arrow::datatypes::Float64Type>(|v| {
             if v.is_nan() { f64::NAN.abs() } else { v + 0.0 }

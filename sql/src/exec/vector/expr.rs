@@ -1,4 +1,4 @@
-//! A bound expression as an expression of DataFusion.
+//! Adapts a bound expression to a DataFusion physical expression.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -18,7 +18,7 @@ use crate::types::arrow::arrow_type;
 
 use super::evaluate::Evaluator;
 
-/// What the expression gives of its values.
+/// The output representation of an expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Form {
     /// The values.
@@ -31,7 +31,7 @@ pub enum Form {
     Mask,
 }
 
-/// An expression of ours. Two of them are equal only if they are the same object.
+/// A bound expression for DataFusion. Equality is by identity.
 pub struct VectorExpr {
     evaluator: Arc<Evaluator>,
     expr: Arc<Expr>,
@@ -98,7 +98,7 @@ impl PhysicalExpr for VectorExpr {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        // A join that finds nothing evaluates its condition again and again, and gives no batch.
+        // Check here, because a join without matches keeps evaluating its condition and emits no batch.
         let looked = self.evaluator.cx.eval.check_cancelled();
         looked.map_err(into_datafusion)?;
         let array = match self.form {

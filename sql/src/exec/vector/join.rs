@@ -1,8 +1,7 @@
-//! Joins by DataFusion: by hash where there are equalities, else by nested loops.
+//! Lowers joins to DataFusion: a hash join if there are equalities, otherwise nested loops.
 //!
-//! DataFusion keeps the rows of its left side, here the *build* side, and streams those of the other
-//! one. Either side of any kind of join can be the build side; it is the one of which fewer rows are
-//! expected.
+//! DataFusion buffers its left input, the *build* side, and streams the other. For any join type, the side
+//! with the lower row estimate becomes the build side.
 
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ use super::expr::{Form, VectorExpr};
 use super::leaf::schema_of;
 use super::lower::{Lowered, by_rows, lower, only, plain_key, ready, unexpected};
 
-/// Equal expressions of both sides.
+/// The equi-join key pairs.
 type On = Vec<(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)>;
 /// An evaluator with expressions for it.
 type Ready = (Arc<Evaluator>, Vec<Arc<Expr>>);
@@ -39,7 +38,7 @@ struct Conditions {
     residual: Ready,
 }
 
-/// Lowers a join that this node runs alone.
+/// Lowers a local join.
 pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowered, SqlError> {
     let Op::Join {
         kind,
@@ -83,7 +82,7 @@ pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowere
     Ok(Lowered { exec, columns })
 }
 
-/// DataFusion's name for a join whose left side is the build side, or its right one.
+/// DataFusion's join type, mirrored if the right side is the build side.
 fn kind_of(kind: JoinType, builds_right: bool) -> DfJoin {
     match (kind, builds_right) {
         (JoinType::Inner, _) => DfJoin::Inner,
@@ -156,7 +155,7 @@ fn on(keys: &[JoinKey], left: Ready, right: Ready, builds_right: bool) -> On {
     pairs.collect()
 }
 
-/// The conditions that are no keys, over the columns of both sides.
+/// The residual conditions, over the columns of both sides.
 fn filter(
     (evaluator, conditions): Ready,
     (left, right): (usize, usize),
@@ -207,7 +206,7 @@ fn join_by_rows(
     Ok(by_rows(executor, copy, inputs, false))
 }
 
-/// The form in which the sides of a key are equal bytes when they are equal values.
+/// The representation in which equal values of a join key have equal bytes.
 pub fn form_of(key: &JoinKey) -> Form {
     let (l, r) = (key.left.ty().oid, key.right.ty().oid);
     let int = |o| matches!(o, Oid::INT2 | Oid::INT4 | Oid::INT8);

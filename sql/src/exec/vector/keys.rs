@@ -1,8 +1,8 @@
-//! Values of different integer types under one hash key.
+//! Widens different integer types to a common hash key.
 
 use crate::types::{Datum, Oid};
 
-/// A value of one side of an equality between two types, in the wider one of them.
+/// Widens a value to int8 if the sides of an equality have different integer types.
 pub fn widened(value: Datum, left: Oid, right: Oid) -> (Datum, Oid) {
     if left == right {
         return (value, left);

@@ -1,5 +1,5 @@
-//! The operator of DataFusion that all of ours are: named inputs and a function that makes the
-//! stream.
+//! The generic DataFusion operator behind all custom operators: a name, inputs, and a function that builds
+//! the output stream.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::types::arrow::arrow_type;
 pub type Start =
     Arc<dyn Fn(Vec<SendableRecordBatchStream>) -> Result<SendableRecordBatchStream> + Send + Sync>;
 
-/// An operator of ours.
+/// A custom operator.
 pub struct OwnExec {
     name: &'static str,
     inputs: Vec<Arc<dyn ExecutionPlan>>,

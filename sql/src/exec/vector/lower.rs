@@ -1,4 +1,4 @@
-//! Our plan as a tree of DataFusion's physical operators.
+//! Lowers a plan to a tree of DataFusion physical operators.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
 use super::sort::{sort, sort_of};
 use super::stream::rows_of;
 
-/// An operator of DataFusion and the columns of ours that it produces, in its order.
+/// A DataFusion operator and the plan columns it produces, in output order.
 pub struct Lowered {
     /// The operator.
     pub exec: Arc<dyn ExecutionPlan>,
@@ -168,7 +168,7 @@ fn operator<'a>(
                     .bounds(limit.as_ref(), offset.as_ref(), None)
                     .await?;
                 if limit == Some(0) {
-                    // DataFusion's sort for the first rows does not take it, and nothing is to be read.
+                    // DataFusion's top-N sort rejects a limit of 0, and no input should be read.
                     let none = Plan {
                         op: Op::Empty,
                         columns: plan.columns.clone(),
@@ -228,7 +228,7 @@ fn operator<'a>(
                         return Ok(by_rows(executor, plan.clone(), Vec::new(), false));
                     }
                     Some(_) => {
-                        // Running it with an empty body leaves the rows behind.
+                        // Running it with a trivial body materializes the CTE.
                         let mut only = plan.clone();
                         only.columns.clear();
                         if let Op::With { body, .. } = &mut only.op {
@@ -259,8 +259,8 @@ fn operator<'a>(
     .boxed()
 }
 
-/// The first rows of a plan over ranges of which other nodes lead some, sorted by keys if there are
-/// any: the first of each part, which together hold those that are wanted.
+/// Pushes a limit, or a top-N if there are `keys`, down to the fragments of a distributed plan. Their
+/// combined output contains the wanted rows.
 async fn first_in_parts(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -281,7 +281,7 @@ async fn first_in_parts(
     Ok(Some(Lowered { exec, columns }))
 }
 
-/// What nodes make of a plan side by side, in any order.
+/// Gathers the output of a distributed plan, in any order.
 async fn side_by_side(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -301,7 +301,7 @@ async fn side_by_side(
     }
 }
 
-/// The parts for other nodes.
+/// The remote fragments.
 pub(super) async fn all_away(
     executor: &Arc<Executor>,
     spread: &Spread,
@@ -313,7 +313,7 @@ pub(super) async fn all_away(
     Ok(away)
 }
 
-/// A part for another node, with what is done should that not do it.
+/// A remote fragment with its local fallback.
 async fn away_of(
     executor: &Arc<Executor>,
     spread: &Spread,
@@ -330,7 +330,7 @@ async fn away_of(
     })
 }
 
-/// What is done with the rows of ranges of which other nodes lead some, in the order of the parts.
+/// Concatenates the output of a distributed scan's fragments in key order.
 async fn in_parts(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -409,14 +409,14 @@ async fn collect(
     Ok(rows)
 }
 
-/// Expressions with an evaluator for them, their subqueries run; `None` if the row engine must compute
-/// them: a subquery depends on the row, running it without need could be noticed, or the order of calls could.
+/// Runs the subqueries of `exprs` and builds their evaluator. `None` if the row engine must evaluate them: a
+/// subquery is correlated, or eager evaluation or the order of calls would be observable.
 pub(super) async fn ready(
     executor: &Arc<Executor>,
     exprs: Vec<Expr>,
     columns: &[Column],
 ) -> Result<Option<(Arc<Evaluator>, Vec<Arc<Expr>>)>, SqlError> {
-    // A kernel finishes one call for all rows before the next, which `currval` beside `nextval` shows.
+    // A kernel finishes one call for all rows before the next, which breaks `currval` next to `nextval`.
     if exprs.iter().map(sequence_calls).sum::<usize>() > 1 {
         return Ok(None);
     }
@@ -434,7 +434,7 @@ pub(super) async fn ready(
             let env = Env::new(&slots, &[], None);
             match executor.subquery(query, &env).await {
                 Ok(rows) => results.push((query.id, rows)),
-                // No row may need it.
+                // The subquery might not be needed by any row.
                 Err(e) if e.is_of_data() => return Ok(None),
                 Err(e) => return Err(e),
             }
@@ -453,7 +453,7 @@ fn sequence_calls(expr: &Expr) -> usize {
     calls
 }
 
-/// Runs a plan by the row engine, over the inputs that were taken out of it.
+/// Runs a plan on the row engine, over its detached inputs.
 pub(super) fn by_rows(
     executor: &Arc<Executor>,
     plan: Plan,
@@ -527,7 +527,7 @@ async fn project(
     })
 }
 
-/// An expression; plain columns as DataFusion's own.
+/// Lowers an expression; plain columns become native DataFusion columns.
 pub(super) fn physical(
     evaluator: &Arc<Evaluator>,
     expr: Arc<Expr>,

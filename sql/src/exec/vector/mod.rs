@@ -1,11 +1,10 @@
 //! Runs a plan through DataFusion, batch by batch.
 //!
-//! Our plan becomes a tree of DataFusion's physical operators directly; its logical planner and
-//! optimizer are not used (they cost more than most statements, fold constants that PostgreSQL
-//! would not evaluate, and coerce types by other rules). Expressions are evaluated by [`expr`]
-//! with our functions. Joins, grouping and sorting on types whose Arrow bytes do not compare as
-//! PostgreSQL compares go through sort keys. What DataFusion has no operator for is computed by
-//! the row engine, a batch at a time where the operator allows it ([`bridge`]).
+//! The plan is lowered directly to DataFusion's physical operators. Its logical planner and optimizer are not
+//! used: they cost more than most statements, fold constants that PostgreSQL would not evaluate, and coerce
+//! types by other rules. [`expr`] evaluates expressions with Pontoon's functions. Joins, grouping and sorting
+//! use sort keys for types whose Arrow bytes do not compare as in PostgreSQL. Operators that DataFusion lacks
+//! run on the row engine, a batch at a time where possible ([`bridge`]).
 
 pub mod aggregate;
 pub mod batch_size;

@@ -1,8 +1,8 @@
-//! An operator that passes batches on and looks whether the statement must end.
+//! A pass-through operator that yields and checks for interrupts.
 //!
-//! DataFusion's operators go on for as long as their inputs give batches at once, and rows that lie in
-//! memory do. One that makes many batches of a few, or gives them after the end of its input, has this
-//! one above it: the plan is left now and then, so that the session sees its socket and its clock.
+//! DataFusion's operators do not yield while their inputs are ready, and in-memory inputs always are. This
+//! operator sits above those that multiply batches or emit them after their input ends, so that the session
+//! periodically polls its socket and timers.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::place;
 
 use super::leaf::OwnExec;
 
-/// The same batches, one after the other.
+/// Wraps `exec` with a yield and interrupt check per batch.
 pub fn pass(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = exec.schema();
     let (eval, own) = (Arc::clone(&cx.eval), Arc::clone(&schema));

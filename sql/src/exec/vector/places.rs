@@ -1,7 +1,7 @@
-//! Where the parts of a plan would run, without running anything of it.
+//! Assigns a plan's fragments to nodes without executing anything, for EXPLAIN (DIST).
 //!
-//! It goes through a plan as `lower` does, and what spreads there spreads here. What subqueries
-//! would read is not looked at: lowering runs them.
+//! The traversal mirrors `lower` and distributes the same operators. It skips subqueries, because lowering
+//! executes them.
 
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
@@ -14,7 +14,7 @@ use crate::types::Datum;
 
 use super::aggregate::has_halves;
 
-/// Places the parts of a plan; they are entered in the account of the executor's context.
+/// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
     if !is_large(plan, &executor.cx.runtime) {
         return Ok(());
@@ -24,7 +24,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
         Op::Aggregate { input, .. } if has_halves(plan) => {
             place_as(executor, plan, Wanted::Groups, Some(input))
         }
-        // Read from here, as far as it is needed.
+        // The gateway reads only as many rows as it needs.
         Op::Limit {
             input,
             with_ties: None,
@@ -70,7 +70,7 @@ fn place_all(executor: &Executor, plans: Vec<&Plan>) -> Result<(), SqlError> {
     plans.into_iter().try_for_each(|plan| place(executor, plan))
 }
 
-/// Places a plan that nodes may do side by side; if they do not, what is `below` it.
+/// Assigns the fragments of `plan` if it is distributable, otherwise those of `below`.
 fn place_as(
     executor: &Executor,
     plan: &Plan,
@@ -83,7 +83,7 @@ fn place_as(
     }
 }
 
-/// How many rows are wanted at most, where that is said without a query.
+/// LIMIT plus OFFSET, if they are constants or parameters.
 fn most(limit: Option<&Expr>, offset: Option<&Expr>, params: &[Datum]) -> Option<u64> {
     let value = |expr: &Expr| {
         let value = match expr {

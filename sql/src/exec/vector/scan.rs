@@ -76,7 +76,7 @@ impl Running {
                 return Ok(None);
             };
             self.read += columns.rows;
-            // Whoever wants only the first rows may not ask again.
+            // Count per batch, because a consumer with a limit might not poll again.
             if let Access::Part(part) = &self.scan.access {
                 part.read.fetch_add(columns.rows, Ordering::Relaxed);
             }

@@ -1,7 +1,7 @@
 //! DISTINCT and the set operations, batch by batch.
 //!
-//! DataFusion removes duplicates where the bytes of all columns compare as PostgreSQL compares. The
-//! rest goes through a [`Sieve`], so memory grows with the different rows alone.
+//! DataFusion removes duplicates if the bytes of all columns compare as in PostgreSQL. Other cases use a
+//! [`Sieve`], so memory grows only with the number of distinct rows.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(super) fn set_operation(
     }
 }
 
-/// One of each set of equal rows.
+/// Removes duplicate rows.
 pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
     let is_plain = |column: &Column| plain_key(column.ty.oid) && column.ty.typmod != OWN_BLANKS;
     if below.columns.iter().all(is_plain) {
@@ -141,7 +141,7 @@ struct Sifting {
     executor: Arc<Executor>,
     sieve: Sieve,
     positions: Vec<usize>,
-    /// A side is dropped at its end, and with it what its operators hold.
+    /// Each side is dropped when exhausted, which frees its operators' memory.
     left: Option<SendableRecordBatchStream>,
     right: Option<SendableRecordBatchStream>,
     keys_held: usize,

@@ -1,4 +1,4 @@
-//! Sorts and distinct rows by DataFusion.
+//! Lowers sorts and DISTINCT to DataFusion.
 
 use std::sync::Arc;
 
@@ -19,8 +19,7 @@ use super::compact::compacted;
 use super::expr::{Form, VectorExpr};
 use super::lower::{Lowered, bridge_one, lower, physical, plain_key, ready};
 
-/// Up to so many first rows are kept in memory while the others pass; for more, all rows are sorted,
-/// which can spill.
+/// Largest limit for an in-memory top-N. Larger limits use a full sort, which can spill.
 const FIRST_ROWS_MAX: usize = 100_000;
 
 /// Lowers a sort, of which at most `fetch` rows are wanted.
@@ -79,7 +78,7 @@ pub(super) async fn sort_of(
     })
 }
 
-/// Rows of a lowered plan without those that are equal to another one.
+/// Removes duplicate rows from a lowered plan.
 pub(super) fn distinct(below: Lowered) -> Result<Lowered, SqlError> {
     let schema = below.exec.schema();
     let group = schema

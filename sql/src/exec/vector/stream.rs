@@ -22,8 +22,8 @@ use crate::types::arrow::{datum_at, value_offsets};
 
 use super::lower::lower;
 
-/// Starts a plan. Should a node go away before it has given its part of the first rows, all of it is
-/// run again by this node alone, at the same snapshot.
+/// Starts a plan. If a fragment is lost before the first batch is produced, the whole plan is retried locally
+/// at the same snapshot.
 pub async fn stream(
     executor: &Arc<Executor>,
     plan: &Arc<Plan>,
@@ -46,7 +46,7 @@ pub async fn stream(
     })
 }
 
-/// Starts a plan that this node runs alone.
+/// Starts a plan with distribution disabled.
 async fn alone(
     executor: &Executor,
     plan: &Arc<Plan>,
@@ -60,7 +60,7 @@ async fn alone(
     Ok(Box::new(started))
 }
 
-/// Rows of which the first are there.
+/// A stream with its first batch prefetched.
 struct Begun {
     first: Option<Result<Option<RowBatch>, SqlError>>,
     rest: Batches,
@@ -130,7 +130,7 @@ impl RowSource for Batches {
     }
 }
 
-/// Appends the rows of some columns.
+/// Converts columns to rows and appends them to `out`.
 pub fn rows_of(
     columns: &[ArrayRef],
     rows: usize,

@@ -153,11 +153,11 @@ fn numeric(bytes: &[u8]) -> Result<Numeric> {
     Numeric::from_bytes(bytes).ok_or_else(|| into_datafusion(damaged()))
 }
 
-/// The exact sum. The upper and lower halves of the numbers are added apart, without a sign or a carry,
-/// so that the loop is vectorized.
+/// The exact sum. The upper and lower 32 bits are summed separately, without sign or carry, so that the loop
+/// vectorizes.
 fn total_of(integers: &[i64]) -> i128 {
     const BIAS: u64 = 1 << 63;
-    /// So many halves cannot leave 64 bits.
+    /// The number of 32-bit halves whose sum cannot overflow 64 bits.
     const HALVES_MAX: usize = u32::MAX as usize;
     let part_total = |part: &[i64]| {
         let (mut upper, mut lower) = (0_u64, 0_u64);
@@ -171,7 +171,7 @@ fn total_of(integers: &[i64]) -> i128 {
     integers.chunks(HALVES_MAX).map(part_total).sum()
 }
 
-/// Without groups.
+/// The accumulator for an ungrouped aggregate.
 #[derive(Debug)]
 struct One {
     what: Exact,
@@ -183,7 +183,7 @@ impl Accumulator for One {
         let Some(array) = values.first() else {
             return Ok(());
         };
-        // A batch of integers cannot leave 128 bits.
+        // The sum of a batch cannot overflow 128 bits.
         if let Some(integers) = array.as_primitive_opt::<Int64Type>()
             && integers.null_count() == 0
         {
