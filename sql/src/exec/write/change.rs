@@ -15,7 +15,7 @@ use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
-/// Keys of rows and index entries that are changed together, where a write can be divided.
+/// Row and index keys per batch, for writes that can be split.
 const KEYS_TOGETHER: usize = 1 << 16;
 /// The memory of a short key with its value.
 const SHORT_KEY_BYTES: usize = 64;
@@ -25,16 +25,16 @@ pub fn rows_together(table: &TableDesc) -> usize {
     KEYS_TOGETHER.div_ceil(1 + table.indexes.len())
 }
 
-/// A row before and after, by position in the descriptor. Neither is no change.
+/// A row before and after a write, by descriptor position. With neither set it is a no-op.
 #[derive(Debug, Default)]
 pub struct Change {
-    /// The row as it is.
+    /// The old row; `None` for an insert.
     pub old: Option<Vec<Datum>>,
-    /// The row as it shall be.
+    /// The new row; `None` for a delete.
     pub new: Option<Vec<Datum>>,
 }
 
-/// Locks keys for a write that removes none of them, as the session's `lock_timeout` says.
+/// Locks keys for a write that removes none of them, subject to `lock_timeout`.
 pub async fn lock(cx: &ExecContext, keys: &[Key]) -> Result<(), SqlError> {
     lock_as(cx, keys, LockStrength::NoKeyUpdate).await
 }
@@ -54,7 +54,7 @@ async fn lock_as(cx: &ExecContext, keys: &[Key], strength: LockStrength) -> Resu
     }
 }
 
-/// How long a lock may be waited for.
+/// The lock wait policy, from `lock_timeout`.
 pub fn lock_wait(eval: &dyn EvalContext) -> LockWait {
     LockWait::Wait(Some(eval.lock_timeout_ms()).filter(|ms| *ms > 0))
 }
@@ -63,7 +63,7 @@ pub fn lock_wait(eval: &dyn EvalContext) -> LockWait {
 struct Added<'a> {
     key: Key,
     value: Value,
-    /// The index whose uniqueness it stands for, and its row.
+    /// The unique index that this key enforces, and its row.
     exclusive: Option<(&'a IndexDesc, &'a [Datum])>,
 }
 
@@ -74,7 +74,7 @@ struct KeyChanges<'a> {
     /// Old rows, and their index entries with values.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
-    /// A row is deleted, or gives up a unique key.
+    /// A row is deleted, or one of its unique keys changes.
     removes_keys: bool,
 }
 
@@ -231,7 +231,7 @@ pub(crate) fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
     positions.iter().map(value).collect()
 }
 
-/// The values of some columns as the detail of an error shows them.
+/// Formats column values for an error detail.
 pub(crate) fn values_text(
     table: &TableDesc,
     positions: &[usize],

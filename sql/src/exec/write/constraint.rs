@@ -11,7 +11,7 @@ use crate::exec::interp::{Row, eval};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
-/// A row by position in the descriptor, whose columns have their position as number.
+/// A row in descriptor order, with positions as column ids.
 pub(crate) struct ByPosition<'a>(pub(crate) &'a [Datum]);
 
 impl Row for ByPosition<'_> {
@@ -20,8 +20,7 @@ impl Row for ByPosition<'_> {
     }
 }
 
-/// The columns of a table with their positions as numbers, as stored expressions are bound to
-/// them.
+/// A table's columns with positions as column ids, for binding stored expressions.
 pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
     table
         .live_columns()

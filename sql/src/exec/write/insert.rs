@@ -65,7 +65,7 @@ pub async fn insert_all(
     })
 }
 
-/// What is to be done for proposed rows.
+/// Computes the changes for the proposed rows.
 async fn changes_of(
     insert: &BoundInsert,
     sources: Vec<Vec<Datum>>,
@@ -111,7 +111,7 @@ async fn changes_of(
     }
 }
 
-/// What RETURNING gives of the rows that were written.
+/// Evaluates RETURNING on the written rows.
 fn return_inserted(
     insert: &BoundInsert,
     changes: &[Change],
@@ -149,12 +149,12 @@ struct Arbiter<'a> {
     stored: HashMap<Key, Value>,
 }
 
-/// What the statement has done to a key of an arbiter.
+/// The statement's effect on an arbiter key.
 #[derive(Clone, Copy)]
 enum Written {
     /// A row that it wrote has the key.
     Taken,
-    /// The row that had it was given another one.
+    /// The row that held the key was updated to another key.
     Freed,
 }
 
@@ -250,7 +250,7 @@ impl<'a> Arbiter<'a> {
 
     async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<Change>, SqlError> {
         let table = &self.insert.table;
-        // What the rows before have done to arbiter keys.
+        // Effects of earlier rows on arbiter keys.
         let mut written: HashMap<Key, Written> = HashMap::new();
         let mut changes = Vec::with_capacity(rows.len());
         let mut steps = Steps::default();
@@ -297,7 +297,7 @@ impl<'a> Arbiter<'a> {
                 return Err(SqlError::internal("an index entry has no row"));
             };
             let old = self.cx.layout(table)?.datums(&stored)?;
-            // A row for which WHERE is false stays as it is, and may be met again.
+            // A row that fails WHERE is unchanged, and may conflict again.
             if let Some(new) = self.updated(update, &old, &row)? {
                 let freed = self.keys_of(&old)?;
                 written.extend(freed.into_iter().map(|(k, _)| (k, Written::Freed)));

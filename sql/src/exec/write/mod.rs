@@ -1,6 +1,6 @@
-//! Writes: the rows that a statement reads are turned into [`change::Change`]s and applied, some
-//! thousands together ([`pieces`]): all keys are locked, then all constraints are checked, then
-//! everything is buffered in the transaction. Nothing stays written when the statement must run again.
+//! Writes: turns a statement's source rows into [`change::Change`]s and applies them in batches of thousands
+//! ([`pieces`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
+//! statement that must be retried leaves no writes behind.
 
 mod change;
 mod constraint;

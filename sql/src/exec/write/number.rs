@@ -6,11 +6,11 @@ use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
 use crate::types::Datum;
 
-/// Set in each id. Those of rows that earlier versions have written lie below: they were made of wall clocks,
-/// with 41 bits of milliseconds since 2020 on top, the first of which is not set before 2054.
+/// Set in every id, to keep it above the wall-clock ids written by earlier releases. Those start with 41 bits
+/// of milliseconds since 2020, the highest of which is clear until 2054.
 const OF_ORACLE: u64 = 1 << 62;
 
-/// Ids for new rows of a table: no two are alike in the cluster, and they rise in the order of insertion.
+/// Ids for new rows of a table: unique in the cluster and increasing in insertion order.
 pub(super) struct RowIds {
     /// The column, unless the table has none.
     position: Option<usize>,

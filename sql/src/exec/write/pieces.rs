@@ -1,9 +1,8 @@
-//! [`Pieces`]: the rows that a write reads, some at a time, so that their number is limited by the disk
-//! and not by memory.
+//! [`Pieces`]: reads a write's source rows in batches, so that disk rather than memory limits their number.
 //!
-//! All of them are read as of the beginning of the statement: what it has written by then is not among
-//! them. When a row turns out to have changed since, everything that was written is taken back, but only
-//! after the rest was locked, too: then the statement runs again with rows that nobody can change.
+//! All rows are read as of the start of the statement, so it never sees its own writes. If a row has changed
+//! concurrently, the remaining rows are still locked, and then the statement's writes are undone. The retry
+//! thus runs on rows that no other transaction can change.
 
 use std::sync::Arc;
 
@@ -25,10 +24,10 @@ use crate::types::Datum;
 
 use super::change::{Change, apply, lock, rows_together};
 
-/// Rows that are read ahead, unless they are long: somewhat more, as they come many at a time.
+/// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
 const PIECE_ROWS: usize = 16_384;
 
-/// Whether no row of a table can come twice out of a plan.
+/// Whether a plan returns each table row at most once.
 pub(super) fn reads_once(plan: &Plan) -> bool {
     match &plan.op {
         Op::Scan(_) => true,
@@ -37,24 +36,24 @@ pub(super) fn reads_once(plan: &Plan) -> bool {
     }
 }
 
-/// The rows that a write reads, and what becomes of them.
+/// Reads a write's source rows and applies their changes in batches.
 pub(super) struct Pieces<'a> {
     cx: &'a ExecContext,
     wanted: &'a [Column],
     /// `None`: all rows were read.
     source: Option<Box<dyn RowSource>>,
-    /// Rows that were read and not given yet.
+    /// Rows read but not yet returned.
     collected: std::vec::IntoIter<Vec<Datum>>,
-    /// All rows are one piece.
+    /// All rows form one batch.
     whole: bool,
-    /// Before the first piece, if there are several.
+    /// The savepoint before the first batch, if there are several.
     before: Option<Savepoint>,
     /// A row has changed since it was read.
     is_stale: bool,
 }
 
 impl<'a> Pieces<'a> {
-    /// Begins to read. With `whole` all rows are one piece: for writes whose checks need them all.
+    /// Starts reading. With `whole`, all rows form one batch, for writes whose checks need them all.
     pub(super) async fn start(
         plan: Arc<Plan>,
         wanted: &'a [Column],
@@ -125,7 +124,7 @@ impl<'a> Pieces<'a> {
         Ok(piece)
     }
 
-    /// Applies the changes that were made of a piece.
+    /// Applies the changes of one batch.
     pub(super) async fn apply(
         &mut self,
         table: &Arc<TableDesc>,
@@ -149,10 +148,10 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// All rows were changed.
+    /// Finishes the write.
     ///
     /// # Errors
-    /// [`rerun`] when one had changed since it was read; then nothing was written.
+    /// [`rerun`] if a row changed after it was read; the statement's writes are then undone.
     pub(super) fn end(self) -> Result<(), SqlError> {
         let Some(before) = self.before else {
             return Ok(());
@@ -164,7 +163,7 @@ impl<'a> Pieces<'a> {
         Ok(self.cx.txn.release(before)?)
     }
 
-    /// Fails when more rows are to be given back than may be held.
+    /// Fails if the rows of RETURNING exceed the memory limit.
     pub(super) fn check_returned(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let most = self.cx.runtime.memory_max();
         if rows.saturating_mul(24 + width * 24) > most {

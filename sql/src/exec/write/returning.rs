@@ -1,4 +1,4 @@
-//! What a write gives back.
+//! The result of a write: its row count and RETURNING rows.
 
 use crate::bind::tree::Returning;
 use crate::error::SqlError;

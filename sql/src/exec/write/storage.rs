@@ -1,4 +1,4 @@
-//! Rows and entries in bulk, for COPY and for changes of the schema.
+//! Bulk writes of rows and index entries, for COPY and schema changes.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use super::change::{Change, apply, rows_together, values_at, values_text};
 use super::constraint::check_row;
 use super::number::RowIds;
 
-/// Inserts complete rows: one value for each live column in the order of the descriptor, of the
-/// column's type. Gives their number.
+/// Inserts complete rows: one value per live column, in descriptor order and of the column's type. Returns
+/// the row count.
 pub async fn insert_rows(
     table: &Arc<TableDesc>,
     rows: Vec<Vec<Datum>>,

@@ -22,7 +22,7 @@ use super::constraint::check_row;
 use super::pieces::{Pieces, reads_once};
 use super::returning::{Returned, outcome};
 
-/// A full row by position out of a row of the source.
+/// Expands a source row to all descriptor positions.
 fn row_of(
     table: &TableDesc,
     columns: &[(usize, Column)],
@@ -39,11 +39,11 @@ fn row_of(
     out
 }
 
-/// The rows that a statement has changed; `None` where none can come twice.
+/// The rows that a statement has changed; `None` if the source cannot repeat a row.
 struct Seen(Option<HashSet<Key>>);
 
 impl Seen {
-    /// Whether a row comes for the first time.
+    /// Whether a row is seen for the first time.
     fn is_new(&mut self, table: &TableDesc, row: &[Datum]) -> Result<bool, SqlError> {
         match &mut self.0 {
             Some(seen) => Ok(seen.insert(key::row_key(table, row)?)),
@@ -52,8 +52,8 @@ impl Seen {
     }
 }
 
-/// Whether an UPDATE may change what must be unique. Then its rows are checked together: one may take
-/// the place that another leaves.
+/// Whether an UPDATE may change a unique key. Its rows are then checked in one batch, because one may take a
+/// key that another frees.
 fn moves_keys(update: &BoundUpdate) -> bool {
     let table = &update.table;
     let is_unique = |position: &usize| {
@@ -93,7 +93,7 @@ pub async fn update(
     outcome(returned, update.returning.as_ref(), "UPDATE")
 }
 
-/// What becomes of some rows, and, for RETURNING, the rows of the source.
+/// Computes the changes for a batch, and keeps the source rows for RETURNING.
 fn changes_of(
     update: &BoundUpdate,
     sources: Vec<Vec<Datum>>,
@@ -130,7 +130,7 @@ fn changes_of(
     Ok((changes, kept))
 }
 
-/// Adds what RETURNING gives of changed rows.
+/// Evaluates RETURNING on the changed rows and appends the results.
 fn return_updated(
     update: &BoundUpdate,
     changes: &[Change],
