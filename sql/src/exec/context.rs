@@ -1,4 +1,4 @@
-//! What a statement runs with, and what all statements of a node share.
+//! The per-statement execution context and the per-node runtime.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,30 +26,30 @@ use super::spill::SpillFiles;
 use super::vector::batch_size::BATCH_ROWS;
 use super::vector::cache::ColumnCache;
 
-/// What one execution of a statement runs with. Cheap to clone.
+/// The context of one execution of a statement. Cheap to clone.
 #[derive(Clone)]
 pub struct ExecContext {
     /// The transaction.
     pub txn: Txn,
-    /// What it sees of the catalog.
+    /// The transaction's catalog snapshot.
     pub catalog: Arc<CatalogSnapshot>,
-    /// What functions may know.
+    /// The evaluation context for SQL functions.
     pub eval: Arc<dyn EvalContext>,
     /// Values of the parameters.
     pub params: Arc<[Datum]>,
-    /// What all statements share.
+    /// The node's shared runtime.
     pub runtime: Arc<Runtime>,
     /// Whether compiled key access may be used.
     pub fast_path: bool,
-    /// Whether other nodes do parts of a query.
+    /// Whether plan fragments may run on other nodes.
     pub distribute: bool,
-    /// Bytes of a side of a join that are sent to every node that does a part of it, at most.
+    /// Maximum size of a broadcast join input, in bytes.
     pub broadcast_max: usize,
-    /// Keeps account of those parts, where somebody wants to see what becomes of them.
+    /// Collects fragment statistics for EXPLAIN (DIST).
     pub account: Option<Arc<Account>>,
-    /// The checks that wait for the end of the transaction.
+    /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
-    /// What is checked at the end of the statement; `None` where nothing is.
+    /// Events to check at the end of the statement; `None` if there are no such checks.
     pub events: Option<Arc<Events>>,
 }
 
@@ -60,7 +60,7 @@ impl ExecContext {
         self.events = is_checked.then(Arc::default);
     }
 
-    /// What the expressions of descriptors are bound with.
+    /// The context for binding expressions stored in descriptors.
     pub(crate) fn for_stored_expressions(&self) -> BindContext<'_> {
         BindContext {
             catalog: &self.catalog,
@@ -77,8 +77,7 @@ impl ExecContext {
     }
 }
 
-/// A CHECK constraint with its condition bound to the table's columns, which have their position
-/// as number.
+/// A CHECK constraint bound to the table's columns, with their positions as column ids.
 #[derive(Debug)]
 pub struct BoundCheck {
     /// Its name.
@@ -87,7 +86,7 @@ pub struct BoundCheck {
     pub condition: Expr,
 }
 
-/// What is derived from one version of a table.
+/// Cached state derived from one version of a table.
 #[derive(Clone)]
 struct Derived {
     version: u32,
@@ -96,7 +95,7 @@ struct Derived {
     checks: Option<Arc<[BoundCheck]>>,
 }
 
-/// Whether rows are stored alike.
+/// Whether both column lists have the same row layout.
 fn same_slots(a: &[ColumnDesc], b: &[ColumnDesc]) -> bool {
     let same = |(a, b): (&ColumnDesc, &ColumnDesc)| {
         a.attnum == b.attnum && a.ty == b.ty && a.missing == b.missing
@@ -104,31 +103,30 @@ fn same_slots(a: &[ColumnDesc], b: &[ColumnDesc]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(same)
 }
 
-/// Entries kept of tables before all are thrown out.
+/// Number of tables at which a cache is cleared.
 const CACHED_MAX: usize = 4_096;
-/// Columns of derived tables kept: a table may have 1,600, and be long gone.
+/// Total columns at which the table cache is cleared: a long-dropped table may account for 1,600.
 const CACHED_COLUMNS_MAX: usize = 1 << 17;
 
-/// What all statements of a node share: DataFusion's memory and disk, caches.
+/// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
 pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
-    /// By storage: the copies of a template have the same numbers in pg_class.
+    /// Keyed by storage id, because databases copied from one template share table OIDs.
     tables: Mutex<HashMap<u32, Derived>>,
-    /// Rows of each table, by storage, when it was last read whole, and what was inserted since.
+    /// Row count estimates by storage id: the last full scan plus later inserts.
     sizes: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
     columns: ColumnCache,
     fellows: OnceLock<Fellows>,
     store: OnceLock<Db>,
-    /// Drawn by chance at the start: names parts of queries together with their count.
+    /// Random incarnation id. With the `parts` counter it identifies plan fragments.
     life: u64,
     parts: AtomicU64,
 }
 
 impl Runtime {
-    /// A runtime for a node whose queries may hold so many bytes and put what exceeds them into
-    /// files.
+    /// Creates a runtime whose queries may use `memory_max` bytes and spill the excess to `files`.
     pub fn new(
         memory_max: usize,
         files: SpillFiles,
@@ -144,7 +142,7 @@ impl Runtime {
             .with_target_partitions(1)
             .with_batch_size(BATCH_ROWS)
             .with_collect_statistics(false)
-            // What a sort needs to merge its files is kept for it by `QueryMemory`.
+            // `QueryMemory` reserves the memory that a sort needs to merge its spill files.
             .with_sort_spill_reservation_bytes(0);
         Ok(Self {
             environment,
@@ -165,7 +163,7 @@ impl Runtime {
         self.task_context_for(BATCH_ROWS)
     }
 
-    /// The same, with so many rows in a batch.
+    /// A DataFusion context with a batch size of `batch_rows`.
     pub fn task_context_for(&self, batch_rows: usize) -> Arc<TaskContext> {
         let mut config = self.config.clone();
         // A change copies all options.
@@ -179,7 +177,7 @@ impl Runtime {
         )
     }
 
-    /// Makes the other nodes known, once.
+    /// Registers the peers; set once.
     pub fn meet(&self, fellows: Fellows) {
         // They do not change.
         let _ = self.fellows.set(fellows);
@@ -190,7 +188,7 @@ impl Runtime {
         self.fellows.get().cloned()
     }
 
-    /// Makes the store known whose cluster is shown, once.
+    /// Registers the store that backs the cluster views; set once.
     pub fn belong_to(&self, store: Db) {
         // It does not change.
         let _ = self.store.set(store);
@@ -201,12 +199,12 @@ impl Runtime {
         self.store.get()
     }
 
-    /// A name for a part of a query that another node runs.
+    /// Allocates an id for a remote plan fragment.
     pub fn next_part(&self) -> Number {
         (self.life, self.parts.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Rows of tables, kept by columns.
+    /// The column cache.
     pub fn columns(&self) -> &ColumnCache {
         &self.columns
     }
@@ -216,7 +214,7 @@ impl Runtime {
         self.memory_max
     }
 
-    /// About how many rows a table has, if it was read whole before.
+    /// A table's estimated row count, available after a full scan.
     pub fn rows_of(&self, storage: u32) -> Option<f64> {
         self.sizes
             .read()
@@ -224,7 +222,7 @@ impl Runtime {
             .map(|n| n.load(Ordering::Relaxed) as f64)
     }
 
-    /// A table was read whole.
+    /// Records the row count from a full scan.
     pub fn set_rows_of(&self, storage: u32, rows: usize) {
         let rows = rows as u64;
         if let Some(known) = self.sizes.read().get(&storage) {
@@ -238,7 +236,7 @@ impl Runtime {
         sizes.insert(storage, AtomicU64::new(rows));
     }
 
-    /// Rows were inserted.
+    /// Adds inserted rows to the estimate.
     pub fn add_rows_of(&self, storage: u32, rows: usize) {
         if let Some(known) = self.sizes.read().get(&storage) {
             known.fetch_add(rows as u64, Ordering::Relaxed);
@@ -255,14 +253,14 @@ impl Runtime {
     }
 
     fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<Derived, SqlError> {
-        // Of two transactions that both alter the table each makes a descriptor of the same
-        // version, and one is rolled back: the number alone does not tell them apart.
+        // Two transactions that alter the table produce descriptors with the same version, and one rolls
+        // back. The version alone does not distinguish them.
         let fits = |d: &Derived| d.version == table.version && *d.columns == *table.columns;
         if let Some(found) = self.tables.lock().get(&table.storage).filter(|d| fits(d)) {
             return Ok(found.clone());
         }
-        // The layout of a new version with the same slots (an index was added) stays the same
-        // allocation, by which the column cache knows it.
+        // A new version with the same slots (say, after adding an index) reuses the layout, because the
+        // column cache compares layouts by pointer.
         let known = self.tables.lock().get(&table.storage).cloned();
         let layout = match known.filter(|d| same_slots(&d.columns, &table.columns)) {
             Some(known) => known.layout,

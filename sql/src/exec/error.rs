@@ -1,4 +1,4 @@
-//! Errors of DataFusion and Arrow with SQLSTATEs, and the signal that a statement must run again.
+//! Maps DataFusion and Arrow errors to SQLSTATEs, and defines the statement retry signal.
 
 use std::error::Error;
 use std::io;
@@ -23,12 +23,12 @@ pub fn is_rerun(error: &SqlError) -> bool {
     error.state == SqlState::SERIALIZATION_FAILURE && error.message == RERUN
 }
 
-/// Carries an error of ours through DataFusion.
+/// Wraps an SQL error to pass it through DataFusion.
 pub fn into_datafusion(error: SqlError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// An error that comes out of DataFusion.
+/// Converts a DataFusion error.
 pub fn from_datafusion(error: DataFusionError) -> SqlError {
     match error {
         DataFusionError::External(inner) => match inner.downcast::<SqlError>() {
@@ -39,7 +39,7 @@ pub fn from_datafusion(error: DataFusionError) -> SqlError {
     }
 }
 
-/// An error of an Arrow kernel.
+/// Converts an Arrow error.
 pub fn from_arrow(error: ArrowError) -> SqlError {
     match error {
         ArrowError::ExternalError(inner) => match inner.downcast::<SqlError>() {
@@ -50,10 +50,10 @@ pub fn from_arrow(error: ArrowError) -> SqlError {
     }
 }
 
-/// The error with an SQLSTATE that others are wrapped around.
+/// Finds the first error in a source chain that maps to an SQLSTATE.
 ///
-/// DataFusion wraps an error once or more for each operator that it passes: what several operators
-/// wait for is shared, contexts are added, kernels and files have error types of their own.
+/// DataFusion wraps an error at least once per operator: it shares errors between waiting operators and adds
+/// context, and kernels and files have separate error types.
 fn from_chain(outermost: &(dyn Error + 'static)) -> SqlError {
     let mut next = Some(outermost);
     while let Some(error) = next {
@@ -61,7 +61,7 @@ fn from_chain(outermost: &(dyn Error + 'static)) -> SqlError {
             return found;
         }
         next = match error.downcast_ref::<io::Error>() {
-            // Its `source` is that of the error within, not the error itself.
+            // `io::Error::source` skips the wrapped error and returns that error's source.
             Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
             None => error.source(),
         };
@@ -69,7 +69,7 @@ fn from_chain(outermost: &(dyn Error + 'static)) -> SqlError {
     SqlError::internal(outermost)
 }
 
-/// The SQLSTATE of one link of a chain of errors, whatever it is wrapped around.
+/// Maps one error of a chain to an SQLSTATE, ignoring its sources.
 fn with_state(error: &(dyn Error + 'static)) -> Option<SqlError> {
     if let Some(ours) = error.downcast_ref::<SqlError>() {
         return Some(ours.clone());

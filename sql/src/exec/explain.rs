@@ -1,7 +1,7 @@
-//! EXPLAIN: a plan in PostgreSQL's words.
+//! EXPLAIN: formats a plan in PostgreSQL's terms.
 //!
-//! ANALYZE runs the statement and adds its rows and time to the first line; the numbers of rows of
-//! the lines are guesses of the planner. What DIST adds is in [`super::explain_dist`].
+//! ANALYZE runs the statement and adds the actual rows and time to the first line; per-operator row counts
+//! are planner estimates. [`super::explain_dist`] formats the DIST section.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -31,9 +31,9 @@ pub struct ExplainOptions {
     pub analyze: bool,
     /// Show columns.
     pub verbose: bool,
-    /// Leave out guesses of rows.
+    /// Omit row estimates.
     pub no_costs: bool,
-    /// Show which nodes do which parts.
+    /// Show which node runs each plan fragment.
     pub dist: bool,
     /// Show the measured time in the first line.
     pub timing: bool,
@@ -41,9 +41,9 @@ pub struct ExplainOptions {
     pub summary: bool,
     /// Show the planner's settings that were changed.
     pub settings: bool,
-    /// Counts of buffers are asked for. There are none, which the session says in a notice.
+    /// BUFFERS. Pontoon has no such counters, which the session reports in a notice.
     pub buffers: bool,
-    /// Counts of WAL records are asked for, likewise.
+    /// WAL, handled like BUFFERS.
     pub wal: bool,
 }
 
@@ -103,7 +103,7 @@ pub async fn explain(
     Ok(lines)
 }
 
-/// Runs a statement, and enters how that went.
+/// Runs a statement and adds the measurements to `lines`.
 async fn analyze(
     executable: &Executable,
     cx: &ExecContext,
@@ -160,7 +160,7 @@ impl Printer<'_> {
         }
     }
 
-    /// Who runs it, where that is not the row engine.
+    /// Names the execution engine, unless it is the row engine.
     fn engine(&mut self, point: Option<&PointPlan>, plan: &Plan) {
         let engine = match point {
             Some(PointPlan::Insert { .. }) => "Compiled: insert of values",

@@ -1,7 +1,7 @@
-//! EXPLAIN (DIST): which nodes do which parts of a statement, in plain words.
+//! EXPLAIN (DIST): shows which node runs each plan fragment.
 //!
-//! With ANALYZE also what was measured, and which ranges were asked for keys and rows by this node
-//! itself. Parts come in the order in which they are begun.
+//! ANALYZE adds measurements and the ranges to which the gateway sent KV requests directly. Fragments are
+//! listed in start order.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -12,24 +12,24 @@ use pontoon_kv::{Asked, NodeId};
 use super::context::ExecContext;
 use super::remote::{Account, Measured, SpreadAccount};
 
-/// Numbers of ranges that are written out for one part.
+/// Maximum range ids listed per fragment.
 const RANGES_MAX: usize = 8;
-/// Parts of a scan, or ranges that were asked, that get a line each.
+/// Maximum lines in a list of fragments or of requested ranges.
 const LINES_MAX: usize = 40;
 
-/// What there is to tell.
+/// The data for the DIST section.
 pub(super) struct Told {
     /// This node, where it is one of several.
     me: Option<NodeId>,
-    /// Something was run.
+    /// The statement was executed.
     analyzed: bool,
     spreads: Vec<Spread>,
     asked: Vec<Asked>,
-    /// Why no other node does a part.
+    /// Why the statement is not distributed.
     alone: Option<&'static str>,
 }
 
-/// A scan or an aggregate in parts.
+/// A distributed scan or aggregate.
 struct Spread {
     what: String,
     me: NodeId,
@@ -45,7 +45,7 @@ struct Part {
 }
 
 impl Told {
-    /// What an account holds, and which ranges the transaction has asked meanwhile.
+    /// Collects the fragment statistics and the ranges that the transaction sent requests to.
     pub(super) fn of(cx: &ExecContext, account: &Account, alone: Option<&'static str>) -> Self {
         Self {
             me: cx.runtime.fellows().map(|fellows| fellows.me),
@@ -57,7 +57,7 @@ impl Told {
     }
 }
 
-/// Why no other node can do a part of a statement that is about to run.
+/// Why a statement that is about to run cannot be distributed, if so.
 pub(super) fn alone(cx: &ExecContext) -> Option<&'static str> {
     if cx.runtime.fellows().is_none() {
         Some("there is no other node")
@@ -87,7 +87,7 @@ impl Spread {
     }
 }
 
-/// The section.
+/// Formats the DIST section.
 pub(super) fn lines(told: &Told) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
     for spread in &told.spreads {
@@ -169,7 +169,7 @@ fn part_line(part: &Part, analyzed: bool) -> String {
     line
 }
 
-/// What this node has asked by itself, other than what it leads of a scan in parts.
+/// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
 fn asked_lines(told: &Told) -> Vec<String> {
     let own = |asked: &Asked| {
         let mut spreads = told.spreads.iter();

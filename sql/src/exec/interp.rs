@@ -1,9 +1,9 @@
 //! Evaluates a bound expression on one row.
 //!
-//! Three-valued logic, laziness of CASE, COALESCE, AND and OR, and everything else follow
-//! PostgreSQL; functions and casts come from the registry, so that this and the column-wise
-//! evaluation share their bodies. Subqueries are not run here: whoever owns the row has run them
-//! and answers [`Row::subquery`].
+//! Semantics follow PostgreSQL, including three-valued logic and lazy CASE, COALESCE, AND and OR. Functions
+//! and casts come from the registry, so the vectorized evaluator shares their implementations. The
+//! interpreter does not run subqueries: the caller runs them first and supplies the results through
+//! [`Row::subquery`].
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -40,10 +40,10 @@ impl Row for NoRow {
     }
 }
 
-/// What a subquery gave.
+/// The result of a subquery.
 #[derive(Debug, Default)]
 pub struct SubqueryRows {
-    /// The columns that count, of each row.
+    /// The output columns of each row.
     pub rows: Vec<Vec<Datum>>,
     /// Sort keys of the rows without NULL, where equality with the left side can use them.
     pub keys: Option<HashSet<Vec<u8>>>,
@@ -81,7 +81,7 @@ pub fn cast(
     cx: &dyn EvalContext,
 ) -> Result<Datum, SqlError> {
     if value.is_null() {
-        // A cast function that is not strict does not exist.
+        // All cast functions are strict.
         return Ok(Datum::Null);
     }
     match kind {
@@ -137,7 +137,7 @@ fn is_array(oid: Oid) -> bool {
         .is_some_and(|t| t.element != Oid::INVALID)
 }
 
-/// A value under a type of the same bytes.
+/// Relabels a value as a binary-compatible type.
 pub fn relabel(value: Datum, oid: Oid) -> Datum {
     use arrow::datatypes::DataType;
     match (&value, crate::types::arrow::arrow_type(oid)) {
@@ -185,7 +185,7 @@ pub fn compare_by(
     cx: &dyn EvalContext,
 ) -> Result<Datum, SqlError> {
     if let Some(c) = comparison {
-        // The usual types without a call.
+        // Fast path for common types.
         let ordering = match (left, right) {
             (Datum::Int4(a), Datum::Int4(b)) => Some(a.cmp(b)),
             (Datum::Int8(a), Datum::Int8(b)) => Some(a.cmp(b)),
@@ -339,7 +339,7 @@ impl Interpreter<'_> {
                     .iter()
                     .map(|e| {
                         let (ty, value) = (e.ty(), self.eval(e)?);
-                        // A field has no modifier, so the value holds its blanks.
+                        // A record field has no typmod, so the value carries its blank padding.
                         let value = match ty.blanks() {
                             Some(width) => with_blanks(&value, width),
                             None => value,

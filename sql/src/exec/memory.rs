@@ -1,16 +1,15 @@
-//! [`QueryMemory`]: the memory that DataFusion's operators of all queries of a node share.
+//! [`QueryMemory`]: the memory pool shared by the DataFusion operators of all queries on a node.
 //!
-//! Operators that can spill (sorts, aggregates) write their rows to files when they are refused
-//! memory; the others (hash tables of joins, first rows of a sort) fail with `53200`. So that one
-//! large query does not make small ones fail:
+//! When a reservation is refused, spillable operators (sorts, aggregates) spill to disk; the others (join
+//! hash tables, top-N sorts) fail with `53200`. These rules keep a large query from starving small ones:
 //!
-//! * every operator gets its first rows, which are in memory already, and [`OPERATOR_BYTES_MIN`],
-//!   whatever the others hold, as PostgreSQL gives each its `work_mem`;
-//! * operators that can spill share evenly what the others leave, and never take the whole;
-//! * operators that cannot spill get at least half of the whole, even while sorts hold more than the
-//!   other half: these spill as soon as they ask for more.
+//! * every operator is always granted its first batch, which is already in memory, and
+//!   [`OPERATOR_BYTES_MIN`], like PostgreSQL's `work_mem`;
+//! * spillable operators share the remainder evenly, and never take the whole pool;
+//! * unspillable operators can use at least half of the pool, even while sorts hold more than the other half:
+//!   the sorts spill at their next request.
 //!
-//! The whole is therefore exceeded by at most a quarter, and by what each operator gets in any case.
+//! Usage therefore exceeds the pool by at most a quarter, plus the per-operator guarantees.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -26,33 +25,33 @@ use crate::error::{SqlError, SqlState};
 
 use super::error::into_datafusion;
 
-/// Bytes that each operator may hold whatever the others do.
+/// Bytes guaranteed to each operator.
 pub const OPERATOR_BYTES_MIN: usize = 1 << 20;
 
-/// The error of a query that cannot go on with the memory that it may have.
+/// The error for a query that exceeds its memory limit.
 pub fn out_of_memory(detail: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
         .with_detail(detail)
         .with_hint("Join fewer rows at once, or start the node with more --query-memory-bytes.")
 }
 
-/// Memory for queries, counted. It hands out permissions, not bytes.
+/// The query memory pool. It accounts for reservations and allocates nothing.
 #[derive(Debug)]
 pub struct QueryMemory {
     bytes_max: usize,
     held: Mutex<Held>,
 }
 
-/// What operators hold.
+/// Current reservations.
 #[derive(Debug, Default)]
 struct Held {
-    /// By the number of the operator. An operator has several reservations.
+    /// Bytes by operator id. An operator can have several reservations.
     operators: HashMap<usize, usize>,
     /// Number of operators that can spill.
     spilling: usize,
-    /// Bytes of those.
+    /// Bytes reserved by spillable operators.
     spillable: usize,
-    /// Bytes of the others.
+    /// Bytes reserved by unspillable operators.
     fixed: usize,
 }
 
@@ -68,7 +67,7 @@ impl Held {
 }
 
 impl QueryMemory {
-    /// Memory of so many bytes.
+    /// Creates a pool of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -76,7 +75,7 @@ impl QueryMemory {
         }
     }
 
-    /// What an operator may hold besides the minimum, given what the others hold.
+    /// An operator's limit given the other reservations, ignoring the guaranteed minimum.
     fn limit(&self, held: &Held, operator: &MemoryConsumer, own: usize) -> usize {
         if operator.can_spill() {
             let others = held.fixed.max(self.bytes_max / 4);
@@ -97,9 +96,9 @@ impl QueryMemory {
         if operator.can_spill() {
             return DataFusionError::ResourcesExhausted(detail);
         }
-        // Invariant: what cannot spill ends its query. A nested-loop join that met DataFusion's own
-        // error would go on with files: it runs its build side a second time, which operators below
-        // do not allow, and loses rows of outer joins (apache/datafusion #24676, #24745).
+        // Invariant: refusing an unspillable operator fails its query. On DataFusion's native error a
+        // nested-loop join would fall back to spilling: it executes its build side a second time, which its
+        // inputs do not support, and loses outer join rows (apache/datafusion #24676, #24745).
         into_datafusion(out_of_memory(detail))
     }
 }

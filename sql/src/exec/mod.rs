@@ -64,8 +64,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
     Ok(outcome)
 }
 
-/// The rows that a statement will read by their keys and perhaps lock; `None` when that cannot be told without
-/// running it.
+/// The rows that a statement will read by key and possibly lock; `None` if unknown before execution.
 pub fn rows_ahead(executable: &Executable, cx: &ExecContext) -> Option<Vec<RowWanted>> {
     let point = executable.point().filter(|_| cx.fast_path)?;
     point.rows_ahead(cx)

@@ -1,4 +1,4 @@
-//! What is worked out of a bound statement once and used by every execution of it.
+//! Caches the compiled key access and the plan of a bound statement across executions.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,8 +14,8 @@ use crate::types::Datum;
 use super::context::ExecContext;
 use super::interp::{NoRow, eval};
 
-/// From so many elements on, a plan is made for the values of parameters: it costs less than to compare
-/// them with each row.
+/// List length from which a custom plan for the parameter values is cheaper than comparing each row with
+/// every element.
 const LONG_LIST: usize = 100;
 
 /// A bound statement with its compiled key access, if it has one, and its plan, each made when first
@@ -25,7 +25,7 @@ pub struct Executable {
     pub statement: BoundStatement,
     point: OnceLock<Option<PointPlan>>,
     plan: OnceLock<Arc<Plan>>,
-    /// Parameters make arrays that values are looked for in ([`made_by_params`]).
+    /// Whether the statement searches arrays built from parameters ([`made_by_params`]).
     has_arrays: OnceLock<bool>,
 }
 
@@ -57,7 +57,7 @@ impl Executable {
         self.point.get_or_init(compiled).as_ref()
     }
 
-    /// The plan of what the statement reads, for the parameters of an execution.
+    /// The plan for the statement's source relation, given this execution's parameters.
     pub fn plan(
         &self,
         source: &StatementSource<'_>,
@@ -78,8 +78,8 @@ impl Executable {
     }
 }
 
-/// Arrays that parameters make alone, as in `x IN ($1, $2, ...)` and `x = ANY ($1::int[])`; a lone
-/// parameter needs no help.
+/// Whether an array is built from parameters alone, as in `x IN ($1, $2, ...)` and `x = ANY ($1::int[])`. A
+/// bare parameter needs no folding.
 fn made_by_params(array: &Expr) -> bool {
     fn depends_on_rows(expr: &Expr) -> bool {
         let mut found = matches!(expr, Expr::Column(..) | Expr::Subquery(_));
@@ -94,9 +94,8 @@ fn made_by_params(array: &Expr) -> bool {
     is_long && !depends_on_rows(array) && !is_volatile(array)
 }
 
-/// The relation with the values of such arrays in their place: constants are looked up
-/// ([`crate::types::elements`]), while what parameters make may differ each time. `None` when they are
-/// short, or there are none.
+/// Folds arrays built from parameters into constants, which support set lookup ([`crate::types::elements`]);
+/// an unfolded array may differ at each evaluation. `None` if there is no long array to fold.
 fn with_constant_arrays(rel: &Rel, cx: &ExecContext) -> Option<Rel> {
     let (mut rel, mut found) = (rel.clone(), false);
     every_expr_mut(&mut rel, &mut |expr| {
@@ -106,7 +105,7 @@ fn with_constant_arrays(rel: &Rel, cx: &ExecContext) -> Option<Rel> {
         if !made_by_params(array) {
             return;
         }
-        // Where it fails, it fails again for the first row, if there is one.
+        // An error ignored here recurs on the first row, if there is one.
         if let Ok(Datum::Array(value)) = eval(array, &NoRow, cx.eval.as_ref(), &cx.params)
             && value.items.len() >= LONG_LIST
         {
@@ -129,6 +128,6 @@ fn has_arrays(rel: &Rel) -> bool {
 pub struct StatementSource<'a> {
     /// The relation.
     pub rel: &'a Rel,
-    /// The columns that are used of it.
+    /// The columns that the statement needs.
     pub wanted: Vec<Column>,
 }

@@ -1,4 +1,4 @@
-//! Queries: which engine runs them, and the stream that the client reads.
+//! Chooses the engine for a query and returns its result stream.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ const SMALL_LIMIT: i64 = 1_000;
 /// Whether a plan only scans, so that the row engine stops when it has enough rows.
 pub fn is_scan(plan: &Plan) -> bool {
     match &plan.op {
-        // Of a part it is counted how much is read.
+        // A fragment's scan must count the rows it reads.
         Op::Scan(scan) => !matches!(scan.access, Access::Part(_)),
         Op::Project { input, .. } => is_scan(input),
         _ => false,
@@ -96,11 +96,11 @@ pub fn is_scan(plan: &Plan) -> bool {
 /// Rows that the operators of a plan may touch together for the plan to count as short.
 const LIGHT: f64 = 1_000.0;
 
-/// A guess of the rows that the operators of a plan touch together.
+/// Estimates the total rows that a plan's operators process.
 fn work_of(plan: &Plan) -> f64 {
     let below: f64 = children(plan).into_iter().map(work_of).sum();
     let own = match &plan.op {
-        // Nobody knows how many.
+        // No estimate is available.
         Op::Virtual { .. } | Op::Function { .. } | Op::ProjectSet { .. } | Op::With { .. } => {
             f64::INFINITY
         }
@@ -128,7 +128,7 @@ pub async fn run(
     )?;
     let tag = RowsTag::Counted("SELECT");
     let columns = query.output.clone();
-    // A lock may ask for the statement to run again, so no row leaves before all are locked.
+    // A lock may force a statement retry, so no row is sent before all are locked.
     if is_large(&plan, &cx.runtime) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
@@ -158,7 +158,7 @@ pub async fn collect(
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await
 }
 
-/// The same by DataFusion. It stops after the batch that brings `enough` rows.
+/// Collects rows through DataFusion. Stops after the batch that reaches `enough` rows.
 pub async fn collect_by_batches(
     executor: &Arc<Executor>,
     plan: &Arc<Plan>,
@@ -187,7 +187,7 @@ pub async fn collect_by_batches(
     Ok(out)
 }
 
-/// The same by the row engine.
+/// Collects rows through the row engine.
 pub async fn collect_by_rows(
     plan: &Plan,
     wanted: &[Column],
@@ -201,7 +201,7 @@ pub async fn collect_by_rows(
     project(rows, &plan.columns, wanted)
 }
 
-/// Brings rows into the order of the wanted columns.
+/// Projects rows onto the wanted columns.
 fn project(
     rows: Vec<Vec<Datum>>,
     columns: &[Column],
@@ -223,7 +223,7 @@ fn project(
         .collect())
 }
 
-/// Where the wanted columns lie.
+/// The positions of the wanted columns.
 pub fn order_of(slots: &Slots, wanted: &[Column]) -> Result<Vec<usize>, SqlError> {
     wanted
         .iter()

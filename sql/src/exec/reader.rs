@@ -11,12 +11,12 @@ use crate::table::key;
 
 /// Keys of one batched read.
 const GET_BATCH: usize = 1_024;
-/// Rows of the first read by keys, before their length is known.
+/// Rows in the first batched get, before the row size is known.
 const FIRST_GET_ROWS: usize = 128;
-/// Bytes of the rows of later ones.
+/// Target bytes of each later batched get.
 const GET_BYTES: usize = 16 << 20;
 
-/// Some rows.
+/// A block of rows.
 pub enum Block {
     /// From a scan.
     Batch(KvBatch),
@@ -47,11 +47,11 @@ impl Block {
     }
 }
 
-/// A running read. Sees the transaction as of its creation for each span, not later.
+/// A read in progress. Each span's scan sees the transaction's state as of the creation of that scan.
 pub struct RowReader {
     txn: Txn,
     storage: u32,
-    /// The keys name entries of an index, whose values name rows.
+    /// The keys are index entries, whose values point to rows.
     through_index: bool,
     /// Keys of index entries that are still to be read.
     entries: VecDeque<Key>,
@@ -100,7 +100,7 @@ impl RowReader {
         }
     }
 
-    /// Whether a key that was passed so far has a version newer than the transaction reads.
+    /// Whether any key scanned so far has a version newer than the read timestamp.
     pub fn met_newer(&self) -> bool {
         self.met_newer
     }
@@ -156,7 +156,7 @@ impl RowReader {
             .collect())
     }
 
-    /// The first rows that index entries name; the others are read next.
+    /// Queues the rows that index entries point to, and reads the first batch.
     async fn rows_of<'a>(
         &mut self,
         entries: impl Iterator<Item = &'a [u8]>,

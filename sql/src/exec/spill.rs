@@ -1,8 +1,8 @@
-//! [`SpillFiles`]: files of rows that do not fit into the memory for queries.
+//! [`SpillFiles`]: temporary files for rows that exceed query memory.
 //!
-//! They lie in the store's scratch directory, which is part of the data directory. A file has no name
-//! and is gone with the query or the process. The files of a node are limited in sum, and leave so
-//! much of the disk free that commits go on.
+//! They are in the store's scratch directory, inside the data directory. Files are anonymous and disappear
+//! with the query or the process. Their total size per node is limited, and they leave enough free space for
+//! commits.
 
 use std::io::{self, Write};
 use std::pin::Pin;
@@ -21,15 +21,15 @@ use pontoon_kv::{Db, RoomStats};
 
 use crate::error::{SqlError, SqlState};
 
-/// Bytes that are collected before they are written.
+/// Write buffer size.
 const WRITE_BYTES: usize = 1 << 20;
 /// Bytes that are read at once.
 const READ_BYTES: usize = 256 << 10;
 
-/// Tells how full the disk is.
+/// Callback that reports free disk space.
 type Room = dyn Fn() -> RoomStats + Send + Sync;
 
-/// Makes the files. Cheap to clone.
+/// Creates spill files. Cheap to clone.
 #[derive(Clone)]
 pub struct SpillFiles(Arc<Shared>);
 
@@ -42,7 +42,7 @@ struct Shared {
 }
 
 impl SpillFiles {
-    /// Files of at most so many bytes together, beside a store.
+    /// Spills to the store's scratch directory, up to `bytes_max` in total.
     pub fn beside(store: &Db, bytes_max: u64) -> Self {
         let (scratch, store) = (store.scratch(), store.clone());
         Self::new(scratch, Box::new(move || store.room()), bytes_max)
@@ -70,10 +70,10 @@ impl SpillFiles {
 }
 
 impl Shared {
-    /// Takes room for bytes that are about to be written.
+    /// Reserves disk space for a write.
     fn take(&self, bytes: u64) -> Result<(), SqlError> {
         let room = (self.room)();
-        // Commits are refused below the floor; what queries leave free is twice that.
+        // Commits are refused below the free-space floor; spilling stops at twice the floor.
         let least = room.floor_bytes.saturating_mul(2).saturating_add(bytes);
         if room.free_bytes.is_some_and(|free| free < least) {
             return Err(full());
@@ -103,7 +103,7 @@ fn full() -> SqlError {
     .with_hint("Make room on the disk of the data directory.")
 }
 
-/// An error of the disk as clients know it.
+/// Converts an IO error to an SQL error.
 fn failed(action: &str, error: &io::Error) -> SqlError {
     if error.kind() == io::ErrorKind::StorageFull {
         return full();
@@ -143,7 +143,7 @@ impl Contents {
     fn append(&self, bytes: &[u8]) -> Result<(), SqlError> {
         let length = bytes.len() as u64;
         self.files.take(length)?;
-        // Given back with the file, written or not.
+        // The reservation is released with the file, even if the write fails.
         self.length.fetch_add(length, Ordering::Relaxed);
         let written = self.file.write().append(bytes);
         written.map_err(|error| failed("write to", &error))
@@ -190,7 +190,7 @@ impl SpillFile for Spilled {
     }
 }
 
-/// Appends to a file in large pieces.
+/// A buffered writer for a spill file.
 struct Writer {
     contents: Arc<Contents>,
     collected: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The column cache under writes: what is read through it is what the transaction sees.
+//! The column cache under writes: cached reads match the transaction's view.
 
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ impl Bench {
         self.read(cx, Keys::Spans(vec![span])).await
     }
 
-    /// Reads a span through the cache and past it.
+    /// Compares a cached and an uncached read of a span.
     async fn check(&mut self, cx: &ExecContext) {
         let span = self.span();
         let layout = cx.layout(&self.scan.table).expect("layout");
@@ -185,7 +185,7 @@ async fn a_read_of_kept_columns_is_validated() {
     let writer = bench.db.context(Vec::new()).await;
     bench.write(&writer);
     writer.txn.commit().await.expect("commit");
-    // Writes somewhere else, having read all that the other has changed.
+    // The reader writes an unrelated key after reading the rows that the other transaction changed.
     let elsewhere = pontoon_kv::Key::from(key::prefix(16_999, key::PRIMARY));
     reader.txn.put(elsewhere, "x".into()).expect("put");
     let refused = reader.txn.commit().await;

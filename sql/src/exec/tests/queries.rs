@@ -24,7 +24,7 @@ async fn both(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
     let mut by_rows: Vec<String> = rows.iter().map(|r| row_text(r)).collect();
     by_rows.sort();
     assert_eq!(by_rows, expected, "row engine: {plan:#?}");
-    // A runtime that does not know how small the tables are.
+    // A fresh runtime has no table size estimates.
     let mut cx = cx.clone();
     cx.runtime = Database::new().runtime;
     let executor = Executor::new(cx);
@@ -224,7 +224,7 @@ async fn key_access_equals_full_scan() {
     db.run(BoundStatement::Insert(insert(&t, rows)))
         .await
         .expect("insert");
-    // The same condition on a column, and on an expression that no index knows.
+    // The same condition on a column, and on an expression that cannot use an index.
     for (position, value) in [(0, 150), (2, 3), (2, 10)] {
         for name in ["=", "<", "<=", ">", ">="] {
             let make = |hidden: bool| {

@@ -279,7 +279,7 @@ pub(crate) fn call_agg(name: &str, args: Vec<Expr>) -> AggCall {
     }
 }
 
-/// Gives out column numbers.
+/// Allocates column ids.
 pub(crate) struct Ids(u32);
 
 impl Ids {

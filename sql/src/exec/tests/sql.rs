@@ -1,6 +1,6 @@
-//! SQL texts through parser and binder, each by both engines and by the compiled path: all must
-//! agree. What PostgreSQL would answer is the business of the sqllogictest cases; here the paths
-//! are held against each other, and against a few known answers.
+//! Differential tests: parses and binds SQL, runs it on both engines and the point path, and compares the
+//! results with each other and with a few known answers. The sqllogictest cases cover PostgreSQL
+//! compatibility.
 
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
     let texts = |rows: Vec<Vec<crate::types::Datum>>| rows.iter().map(|r| row_text(r)).collect();
     out.push(rows.map(texts).map_err(|e| e.to_string()));
     let by_vector = async {
-        // A runtime that does not know how small the tables are.
+        // A fresh runtime has no table size estimates.
         let mut cx = cx.clone();
         cx.runtime = Database::new().runtime;
         let executor = Executor::new(cx);
