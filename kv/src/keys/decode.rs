@@ -1,11 +1,11 @@
-//! The way back from an order-preserving encoding to values.
+//! Decoding of order-preserving keys.
 //!
-//! Every function reads from the front of a slice and moves it behind what it has read. Keys come
-//! from disk and from the network, so each refuses what no encoder writes.
+//! Every function reads from the front of a slice and advances it. Keys come from disk and from the network,
+//! so each function rejects malformed input.
 
 use crate::keys::encode::{ESCAPE, ESCAPED_ZERO, NOT_NULL, NULL_FIRST, NULL_LAST, TERMINATOR};
 
-/// Bytes that no encoder of this crate has written.
+/// The bytes are not a valid encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed encoding")]
 pub struct Malformed;
@@ -107,7 +107,7 @@ pub fn decode_bytes(from: &mut &[u8], desc: bool, to: &mut Vec<u8>) -> Result<()
     Ok(())
 }
 
-/// Moves `from` behind a string of bytes.
+/// Advances `from` past a byte string.
 pub fn skip_bytes(from: &mut &[u8], desc: bool) -> Result<(), Malformed> {
     walk(from, desc, |_| ())
 }

@@ -1,11 +1,11 @@
-//! Order-preserving encoding: byte order of what is written is the order of the values.
+//! Order-preserving encoding: encoded values compare bytewise in the order of the values.
 //!
 //! Every function appends to a buffer. `desc` reverses the order by inverting every byte written.
 //! No encoding is a prefix of another one of the same type, so columns may follow each other.
 
 /// Sorts before every value.
 pub(super) const NULL_FIRST: u8 = 0x00;
-/// Stands before a value that is not NULL.
+/// Precedes a value that is not NULL.
 pub(super) const NOT_NULL: u8 = 0x01;
 /// Sorts after every value.
 pub(super) const NULL_LAST: u8 = 0x02;

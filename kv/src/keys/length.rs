@@ -1,24 +1,23 @@
-//! How long keys may be.
+//! Key length limits.
 //!
-//! The engine takes keys of [`ENGINE_KEY_BYTES_MAX`] bytes. The store makes longer ones of a key: that of
-//! its versions in `history`, of an intent, of the record of a transaction, and of the address of a range
-//! that begins there. Most of them escape the zeros in it ([`super::encode_bytes`]), which makes each a
-//! byte longer.
+//! The engine accepts keys of up to [`ENGINE_KEY_BYTES_MAX`] bytes. The store derives longer keys from a user
+//! key: for its versions in `history`, an intent, a transaction record, and the address of a range that
+//! starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte per zero.
 //!
-//! Invariant: no key is written for which [`has_room`] does not hold. Stores of earlier versions may have
-//! such rows: their versions are not kept in `history`, and they can only be deleted.
+//! Invariant: every written key satisfies [`has_room`]. Stores written by older releases may contain longer
+//! keys: these have no versions in `history` and can only be deleted.
 
 use crate::keys::space::USER_MIN;
 
-/// Bytes of a key that the engine takes.
+/// Maximum key length of the engine, in bytes.
 pub const ENGINE_KEY_BYTES_MAX: usize = 65_535;
-/// Bytes that are added to a key, at most: the longest form is the fate of an absorbed range, with a kind,
-/// an end and two numbers.
+/// Maximum bytes that a derived key adds. The longest is a merge record: a kind, a terminator and two
+/// numbers.
 const SYSTEM_ROOM: usize = 32;
-/// The same for what lies above the system range, whose keys name some of those, each in a row of its own.
+/// The same for user keys, which can also be embedded in keys of the system range.
 const USER_ROOM: usize = 64;
 
-/// Bytes that a key takes where its zeros are escaped.
+/// Length of a key with its zeros escaped.
 fn escaped_bytes(key: &[u8]) -> usize {
     key.len() + key.iter().filter(|byte| **byte == 0).count()
 }
@@ -32,17 +31,17 @@ fn limit(key: &[u8]) -> usize {
     ENGINE_KEY_BYTES_MAX - room
 }
 
-/// Whether the engine takes all that the store makes of a key.
+/// Whether every key derived from `key` fits the engine's limit.
 pub fn has_room(key: &[u8]) -> bool {
     let limit = limit(key);
     // Most keys are so short that their zeros need not be counted.
     key.len() <= limit / 2 || escaped_bytes(key) <= limit
 }
 
-/// A key that may not be written.
+/// A key exceeds the length limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooLong {
-    /// Its bytes, those that escape its zeros included.
+    /// Its length, including escape bytes.
     pub bytes: usize,
     /// Bytes allowed.
     pub limit: usize,
@@ -59,7 +58,7 @@ pub fn check_room(key: &[u8]) -> Result<(), TooLong> {
     })
 }
 
-/// Whether the engine takes a key and that of an intent on it.
+/// Whether a key and its intent key fit the engine's limit.
 pub(crate) fn fits_engine(key: &[u8]) -> bool {
     key.len() < ENGINE_KEY_BYTES_MAX
 }

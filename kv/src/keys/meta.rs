@@ -1,23 +1,24 @@
-//! Keys of the `meta` keyspace: what one store remembers for itself, and what is undecided of
-//! transactions over several ranges. They carry no versions.
+//! Keys of the unversioned `meta` keyspace: store-local state, and the intents and records of multi-range
+//! transactions.
 //!
 //! ```text
 //! i ‖ key               intent of a transaction on a key
 //! t ‖ encoded key ‖ start (8)   record of a transaction at its primary key
-//! m ‖ encoded key ‖ range (8) ‖ generation (8)   whether a range that was frozen became a part of
-//!                       the one that began with the key
+//! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the frozen range was merged
+//!                       into the range that starts at the key
 //! s                     identity of the store
-//! n                     the cluster as the node knew it last
+//! n                     cached cluster view
 //! o                     the node's own row at its last start
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
-//! r ‖ range id (8) ‖ f  members that the range was founded with, if it was split off here
-//! r ‖ range id (8) ‖ i  number of the replica, and the bounds it waits for, if it has joined
-//! r ‖ range id (8) ‖ p  the snapshot that the replica is being replaced by
-//! r ‖ range id (8) ‖ z  the highest number of a replica that was closed here for good
+//! r ‖ range id (8) ‖ f  initial members of the range, if it was split off here
+//! r ‖ range id (8) ‖ i  id and expected bounds of a replica added to an existing range
+//! r ‖ range id (8) ‖ p  snapshot being installed
+//! r ‖ range id (8) ‖ z  highest replica id permanently removed from this store
 //! r ‖ range id (8) ‖ g  safe point of garbage collection
-//! r ‖ range id (8) ‖ w  bound of the timestamps that may be handed out
+//! r ‖ range id (8) ‖ n  timestamp of the last catalog change
+//! r ‖ range id (8) ‖ w  upper bound of the oracle's timestamp window
 //! ```
 
 use bytes::Bytes;
@@ -29,10 +30,10 @@ const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
 const FATE: u8 = b'm';
 
-/// A key that never has a value: to remove it is a write without effect.
+/// A key that never has a value, so removing it is a no-op write.
 pub const UNUSED: &[u8] = b"x";
 
-/// What [`intent`] puts before a key.
+/// Length of the prefix that [`intent`] adds.
 pub const INTENT_PREFIX_LEN: usize = 1;
 
 /// The intent on a key; also a bound of the intents on a span.
@@ -43,7 +44,7 @@ pub fn intent(key: &[u8]) -> Vec<u8> {
     to
 }
 
-/// The key of an intent.
+/// The user key of an intent.
 pub fn intent_key(meta: &Bytes) -> Bytes {
     meta.slice(meta.len().min(1)..)
 }
@@ -57,8 +58,8 @@ pub fn record(primary: &[u8], start: Timestamp) -> Vec<u8> {
     to
 }
 
-/// What became of the attempt to absorb a range, which was frozen as of a generation, into the one
-/// that began with the key `start`.
+/// The record of the attempt to merge range `right`, frozen at `generation`, into the range that starts at
+/// `start`.
 pub fn fate(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
     let mut to = Vec::with_capacity(20 + start.len());
     to.push(FATE);
@@ -68,22 +69,22 @@ pub fn fate(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
     to
 }
 
-/// A bound of what became of attempts that were decided at the keys of a span.
+/// Maps a span bound to a bound for scanning merge records.
 pub fn fate_bound(key: &[u8]) -> Vec<u8> {
     at_key(FATE, key)
 }
 
-/// A bound of the records at the keys of a span.
+/// Maps a span bound to a bound for scanning transaction records.
 pub fn record_bound(key: &[u8]) -> Vec<u8> {
     at_key(RECORD, key)
 }
 
-/// The beginning of what lies at an encoded key.
+/// The common prefix of all `kind` entries at `key`.
 fn at_key(kind: u8, key: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(4 + key.len());
     to.push(kind);
     encode_bytes(&mut to, key, false);
-    // Without the end: "a" and "a\0" begin alike.
+    // Drop the terminator, so that "a" is a prefix of "a\0".
     to.truncate(to.len().saturating_sub(2));
     to
 }
@@ -102,7 +103,7 @@ pub fn decode_record(meta: &[u8]) -> Result<(Bytes, Timestamp), Malformed> {
 /// Identity of the store.
 pub const STORE: &[u8] = b"s";
 
-/// The cluster as the node knew it last.
+/// The node's cached cluster view.
 pub const BOOK: &[u8] = b"n";
 
 /// The node's own row at its last start. Directories of format 1 may lack it.
@@ -135,32 +136,32 @@ pub fn descriptor(range_id: u64) -> Vec<u8> {
     range(range_id, b'd')
 }
 
-/// Members that a range was founded with.
+/// Initial members of a range.
 pub fn founders(range_id: u64) -> Vec<u8> {
     range(range_id, b'f')
 }
 
-/// Number of a replica that has joined its range, and what it waits for.
+/// Id and expected bounds of a replica added to an existing range.
 pub fn joined(range_id: u64) -> Vec<u8> {
     range(range_id, b'i')
 }
 
-/// The snapshot that a replica is being replaced by.
+/// The snapshot that a replica is installing.
 pub fn installing(range_id: u64) -> Vec<u8> {
     range(range_id, INSTALLING)
 }
 
-/// The highest number of a replica that was closed here for good.
+/// The highest replica id permanently removed from this store.
 pub fn closed(range_id: u64) -> Vec<u8> {
     range(range_id, b'z')
 }
 
-/// All that is remembered of a replica and its range, but that it was closed.
+/// The metadata keys that are deleted with a replica. The record of its removal is not among them.
 pub fn of_replica(range_id: u64) -> [Vec<u8>; 7] {
     [b'a', DESCRIPTOR, b'f', JOINED, b'g', INSTALLING, b'w'].map(|what| range(range_id, what))
 }
 
-/// What kind of key of a range it is, and of which range.
+/// Parses a per-range key into range id and kind.
 pub fn of_range(meta: &[u8]) -> Option<(u64, u8)> {
     let (b'r', rest) = meta.split_first()? else {
         return None;
@@ -172,7 +173,7 @@ pub fn of_range(meta: &[u8]) -> Option<(u64, u8)> {
     }
 }
 
-/// The span of what is remembered of all ranges.
+/// The span of all per-range keys.
 pub fn ranges() -> (&'static [u8], &'static [u8]) {
     (b"r", b"s")
 }
@@ -182,12 +183,12 @@ pub fn safe_point(range_id: u64) -> Vec<u8> {
     range(range_id, b'g')
 }
 
-/// Timestamp of the last announced commit (range 1).
+/// Timestamp of the last catalog change announced by the oracle (range 1).
 pub fn announced(range_id: u64) -> Vec<u8> {
     range(range_id, b'n')
 }
 
-/// Bound of the timestamps that may be handed out (range 1).
+/// Upper bound of the oracle's timestamp window (range 1).
 pub fn window(range_id: u64) -> Vec<u8> {
     range(range_id, b'w')
 }

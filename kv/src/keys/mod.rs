@@ -2,33 +2,33 @@
 //! column values.
 //!
 //! ```text
-//! byte 0   what follows                              range   what
+//! byte 0   what follows                              range   value
 //! ------   -----------------------------------------  -----  --------------------------------
-//!  0x01    which (8)                                  1      counters
+//!  0x01    counter id (8)                             1      counter
 //!  0x02    node id (8)                                1      node
 //!  0x03    name                                       1      cluster setting
-//!  0x05    first key of a range                       1      where that range is
-//!  0x06    node id (8)                                1      what a node writes to see whether it can
+//!  0x05    first key of a range                       1      range address: bounds and members
+//!  0x06    node id (8)                                1      write probe
 //!  0x07                                               1      certificate authority of the cluster
-//!  0x08    hash of a join token (32)                  1      until when it may be used
-//!  0x09    birth of a node (8)                        1      the join token that let it in
-//!  0x0a    key                                        1      that a range shall begin there
-//!  0x0b    table id (4)                               1      what somebody wants of its replicas
+//!  0x08    hash of a join token (32)                  1      expiry of the token
+//!  0x09    random id of a node's store (8)            1      join token that the node used
+//!  0x0a    key                                        1      requested split point
+//!  0x0b    table id (4)                               1      placement rule
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
 //!  0x11    chosen by the SQL layer                    2..    jobs
 //!  0x12    chosen by the SQL layer                    2..    other state of the SQL layer
-//!  0x13    name                                       2..    who has that lasting lock
+//!  0x13    name                                       2..    holders of a session lock
 //!  0x20    table id (4) ‖ index id (4) ‖ columns      2..    rows and index entries
-//!  0x21    first key after everything
+//!  0x21    end of the keyspace
 //! ```
 //!
-//! Everything that one SQL transaction may write lies at or above [`USER_MIN`], so that a new
-//! cluster keeps it in one range; but for the placement rules of tables. What a replica remembers for itself (applied position,
-//! membership) is no key of this space: it lies in the store's `meta` keyspace ([`meta`]).
+//! Except for placement rules, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
+//! touch one range. Replica-local state (applied position, membership) is stored separately, in the `meta`
+//! keyspace ([`meta`]).
 //!
-//! This module is pure: bytes in, bytes out. It knows neither versions nor
-//! SQL types: a numeric or an interval comes here as bytes that the SQL layer has made comparable.
+//! This module is pure and knows neither versions nor SQL types: the SQL layer encodes numerics and intervals
+//! as comparable bytes first.
 
 mod decode;
 mod encode;

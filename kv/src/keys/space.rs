@@ -3,25 +3,25 @@
 use crate::keys::Malformed;
 use crate::txn::Span;
 
-/// Counters, under names of their own.
+/// Id counters.
 pub const COUNTER: u8 = 0x01;
 /// Nodes of the cluster.
 pub const NODE: u8 = 0x02;
 /// Cluster settings.
 pub const SETTING: u8 = 0x03;
-/// Where ranges are, by their first keys.
+/// Range addresses (bounds and members), by start key.
 pub const ADDRESS: u8 = 0x05;
-/// What nodes write to see whether they can.
+/// Probe rows, which nodes write to check that writes succeed.
 pub const PROBE: u8 = 0x06;
 /// The certificate authority of the cluster.
 pub const AUTHORITY: u8 = 0x07;
 /// Join tokens that may be used, by their hashes.
 pub const JOIN_TOKEN: u8 = 0x08;
-/// Join tokens that were used, by the births of the nodes that they have let in.
+/// Used join tokens, by the random store id of the node that joined.
 pub const LET_IN: u8 = 0x09;
-/// Where ranges shall begin because somebody wants it so.
+/// Manually requested split points.
 pub const WANTED_SPLIT: u8 = 0x0a;
-/// What somebody wants of the replicas of tables.
+/// Placement rules of tables.
 pub const PLACEMENT_RULE: u8 = 0x0b;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
@@ -29,16 +29,16 @@ pub const CATALOG: u8 = 0x10;
 pub const JOBS: u8 = 0x11;
 /// Other state of the SQL layer (roles, comments, statistics).
 pub const SQL_STATE: u8 = 0x12;
-/// Who has the locks that last beyond transactions.
+/// Holders of session locks, which outlive transactions.
 pub const LASTING_LOCK: u8 = 0x13;
 /// Rows and index entries.
 pub const TABLE: u8 = 0x20;
 
-/// First key of all.
+/// Start of the keyspace.
 pub const SYSTEM_MIN: &[u8] = &[];
 /// First key that SQL transactions write: everything below belongs to the system range.
 pub const USER_MIN: &[u8] = &[CATALOG];
-/// First key after everything.
+/// Exclusive end of the keyspace.
 pub const END: &[u8] = &[TABLE + 1];
 /// Length of what [`table_prefix`] writes.
 pub const INDEX_PREFIX_LEN: usize = 9;
@@ -50,7 +50,7 @@ fn with_id(prefix: u8, id: u64) -> Vec<u8> {
     key
 }
 
-/// Where the range is that begins with `start`.
+/// The address of the range that starts at `start`.
 pub fn address_key(start: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + start.len());
     key.push(ADDRESS);
@@ -58,12 +58,12 @@ pub fn address_key(start: &[u8]) -> Vec<u8> {
     key
 }
 
-/// Where all ranges are.
+/// All range addresses.
 pub fn address_span() -> Span {
     Span::prefix(&[ADDRESS])
 }
 
-/// That a range shall begin with `start`, however small it is.
+/// A request for a range boundary at `start`, regardless of range size.
 pub fn wanted_split_key(start: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + start.len());
     key.push(WANTED_SPLIT);
@@ -71,12 +71,12 @@ pub fn wanted_split_key(start: &[u8]) -> Vec<u8> {
     key
 }
 
-/// All that [`wanted_split_key`] gives.
+/// The span of every [`wanted_split_key`].
 pub fn wanted_split_span() -> Span {
     Span::prefix(&[WANTED_SPLIT])
 }
 
-/// What somebody wants of the replicas of a table.
+/// The placement rule of a table.
 pub fn placement_rule_key(table: u32) -> Vec<u8> {
     let mut key = Vec::with_capacity(5);
     key.push(PLACEMENT_RULE);
@@ -84,12 +84,12 @@ pub fn placement_rule_key(table: u32) -> Vec<u8> {
     key
 }
 
-/// All that [`placement_rule_key`] gives.
+/// The span of every [`placement_rule_key`].
 pub fn placement_rule_span() -> Span {
     Span::prefix(&[PLACEMENT_RULE])
 }
 
-/// Who has the lock of that name.
+/// The holders of the session lock `name`.
 pub fn lasting_lock_key(name: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + name.len());
     key.push(LASTING_LOCK);
@@ -97,12 +97,12 @@ pub fn lasting_lock_key(name: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The name of a lock whose key [`lasting_lock_key`] gave.
+/// Extracts the name from a [`lasting_lock_key`].
 pub fn lasting_lock_name(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[LASTING_LOCK])
 }
 
-/// All that [`lasting_lock_key`] gives.
+/// The span of every [`lasting_lock_key`].
 pub fn lasting_lock_span() -> Span {
     Span::prefix(&[LASTING_LOCK])
 }
@@ -112,24 +112,24 @@ pub fn node_span() -> Span {
     Span::prefix(&[NODE])
 }
 
-/// Whether a key is of metadata whose changes may be watched.
+/// Whether a key belongs to cluster metadata that can be watched.
 pub(crate) fn is_watched(key: &[u8]) -> bool {
     let watched = [NODE, SETTING, ADDRESS, WANTED_SPLIT, PLACEMENT_RULE];
     key.first().is_some_and(|first| watched.contains(first))
 }
 
-/// The number of the next range.
+/// The next range id.
 pub fn next_range_key() -> Vec<u8> {
-    // Where descriptors were kept by their numbers once.
+    // Counter ids start at the top: older stores have descriptors under this prefix, by range id.
     with_id(COUNTER, u64::MAX)
 }
 
-/// The number of the next replica, of whatever range.
+/// The next replica id, shared by all ranges.
 pub fn next_replica_key() -> Vec<u8> {
     with_id(COUNTER, u64::MAX - 1)
 }
 
-/// The number of the next node.
+/// The next node id.
 pub fn next_node_key() -> Vec<u8> {
     with_id(COUNTER, u64::MAX - 2)
 }
@@ -139,7 +139,7 @@ pub fn node_key(node: u64) -> Vec<u8> {
     with_id(NODE, node)
 }
 
-/// What a node writes to see whether it can.
+/// The row that a node writes to check that writes succeed.
 pub fn probe_key(node: u64) -> Vec<u8> {
     with_id(PROBE, node)
 }
@@ -162,12 +162,12 @@ pub fn join_token_span() -> Span {
     Span::prefix(&[JOIN_TOKEN])
 }
 
-/// The join token that let a node in.
+/// The join token that a node used; `birth` is the random id of its store.
 pub fn let_in_key(birth: u64) -> Vec<u8> {
     with_id(LET_IN, birth)
 }
 
-/// The join tokens that have let nodes in.
+/// All used join tokens.
 pub fn let_in_span() -> Span {
     Span::prefix(&[LET_IN])
 }
@@ -185,24 +185,24 @@ pub fn setting_span() -> Span {
     Span::prefix(&[SETTING])
 }
 
-/// Begins a key of the catalog; the SQL layer appends what it likes.
+/// Prefix of catalog keys; the SQL layer defines the rest.
 pub fn catalog_prefix() -> Vec<u8> {
     vec![CATALOG]
 }
 
-/// The key that everybody writes who changes the catalog. Such commits are announced: see
+/// Every transaction that changes the catalog writes this key. The oracle announces such commits: see
 /// [`crate::oracle`].
 pub const CATALOG_VERSION: &[u8] = &[CATALOG, b'v'];
 
-/// Begins the key of the position of a sequence, which is written with rows.
+/// Prefix of sequence positions, which are written along with rows.
 pub const SEQUENCE_POSITION: &[u8] = &[SQL_STATE, b's'];
 
-/// Begins the key of a job; the SQL layer appends what it likes.
+/// Prefix of job keys; the SQL layer defines the rest.
 pub fn jobs_prefix() -> Vec<u8> {
     vec![JOBS]
 }
 
-/// Begins a key of other state of the SQL layer, which appends what it likes.
+/// Prefix of other SQL state; the SQL layer defines the rest.
 pub fn sql_state_prefix() -> Vec<u8> {
     vec![SQL_STATE]
 }
@@ -217,7 +217,7 @@ pub fn table_prefix(table: u32, index: u32) -> Vec<u8> {
     key
 }
 
-/// Reads what [`table_prefix`] wrote and moves `from` behind it.
+/// Decodes a [`table_prefix`] and advances `from` past it.
 pub fn decode_table_prefix(from: &mut &[u8]) -> Result<(u32, u32), Malformed> {
     let Some((&[TABLE, a, b, c, d, e, f, g, h], rest)) = from.split_first_chunk() else {
         return Err(Malformed);
@@ -242,7 +242,7 @@ pub fn index_span(table: u32, index: u32) -> Span {
     Span::prefix(&table_prefix(table, index))
 }
 
-/// What the system range of a new cluster holds.
+/// The span of the system range in a new cluster.
 pub fn system_span() -> Span {
     Span {
         start: SYSTEM_MIN.into(),
@@ -250,7 +250,7 @@ pub fn system_span() -> Span {
     }
 }
 
-/// What the user range of a new cluster holds.
+/// The span of the user range in a new cluster.
 pub fn user_span() -> Span {
     Span {
         start: USER_MIN.into(),
