@@ -1,9 +1,7 @@
-//! [`Changes`]: what was written to spans after one timestamp and up to another, in the order of
-//! commits.
+//! [`Changes`]: the writes to spans between two timestamps, in commit order.
 //!
-//! The keys that have changed are found by their newest versions, the rest in `history`. So a walk
-//! over a span costs a header for each of its keys, and a look into `history` for each that has
-//! changed.
+//! The newest version shows whether a key has changed; earlier changes are in `history`. A span therefore
+//! costs one header per key, and one `history` seek per changed key.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +26,9 @@ pub struct Change {
     pub old: Option<Bytes>,
 }
 
-/// Gathers changes, and keeps those of the first commits when there are too many.
+/// Collects changes, keeping only the earliest commits when there are too many.
 ///
-/// Invariant: of each commit at or below [`Self::upto`] all changes are kept, and none of others.
+/// Invariant: it holds all changes of the commits at or below [`Self::upto`], and no others.
 #[derive(Debug)]
 pub struct Changes {
     found: BTreeMap<(Timestamp, Bytes), Change>,
@@ -41,8 +39,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Gathers what was written after `since` and at or below `at`: about `most` changes, or all
-    /// of the first commit if that has more.
+    /// Collects writes after `since` and at or below `at`: about `most` changes, or the whole first commit if
+    /// that is larger.
     pub fn new(since: Timestamp, at: Timestamp, most: usize) -> Self {
         Self {
             found: BTreeMap::new(),
@@ -53,10 +51,9 @@ impl Changes {
         }
     }
 
-    /// Gathers what was written to the keys from `start` to `end`.
+    /// Collects the changes to the keys from `start` to `end`.
     ///
-    /// Complete if nothing was removed from the snapshot that was visible at `since` or written
-    /// later.
+    /// Complete if the snapshot still has every version visible at `since` or written later.
     pub fn gather(
         &mut self,
         snapshot: &dyn EngineSnapshot,
@@ -92,7 +89,7 @@ impl Changes {
                 match versions.next()? {
                     Some((_, stored)) => {
                         let version = Version::decode(stored)?;
-                        // The mark of the newest is no other version.
+                        // Skip the tombstone mark that duplicates the newest version.
                         if version.header.commit != marked {
                             break Some(version);
                         }
@@ -113,7 +110,7 @@ impl Changes {
     }
 
     fn add(&mut self, key: &[u8], commit: Timestamp, value: Option<Bytes>, old: Option<Bytes>) {
-        // The deletion of what was not there changes nothing.
+        // Deleting an absent key is not a change.
         if commit > self.upto || (value.is_none() && old.is_none()) {
             return;
         }
@@ -136,7 +133,7 @@ impl Changes {
         }
     }
 
-    /// Up to when they are all there.
+    /// The timestamp up to which the changes are complete.
     pub fn upto(&self) -> Timestamp {
         self.upto
     }
@@ -153,7 +150,7 @@ impl Changes {
     }
 }
 
-/// The rows from `start` to `end` as of `at`, each as the change that made it what it is.
+/// The rows from `start` to `end` as of `at`, each as the change that last wrote it.
 pub fn rows_at(
     snapshot: &dyn EngineSnapshot,
     (start, end): (&[u8], &[u8]),

@@ -1,8 +1,8 @@
-//! Garbage collection: removal of versions that nobody can read any more.
+//! Garbage collection: removes versions that are no longer readable.
 //!
-//! A version may go when a newer one of its key is at or below the safe point; a tombstone at or
-//! below the safe point may go when it is the newest. Both are found in `history` alone. A replica
-//! does it when it likes; the others may have what it has removed.
+//! A version is garbage when a newer one of its key is at or below the safe point, or when it is the newest
+//! version and a tombstone at or below the safe point. A scan of `history` finds both. Replicas collect
+//! independently, so one may still have versions that another has removed.
 
 use bytes::Bytes;
 
@@ -12,27 +12,27 @@ use crate::mvcc::version::{Header, decode_history_key, history_bound};
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
-/// An entry counts once more towards the limit for so many of its bytes.
+/// An entry counts once more towards the limit for each multiple of this size.
 const ENTRY_BYTES: usize = 8 << 10;
 
-/// How far a pass of garbage collection has come.
+/// Progress of a garbage collection pass.
 #[derive(Clone, Debug, Default)]
 pub struct GcProgress {
-    /// What to remove.
+    /// The deletions to write.
     pub batch: WriteBatch,
-    /// Where to go on; `None` when the span is done.
+    /// Resume key; `None` when the span is done.
     pub next: Option<Bytes>,
-    /// Entries looked at; a long one counts as several.
+    /// Entries examined; a large one counts as several.
     pub seen: usize,
 }
 
-/// Looks at about `limit` entries of `history` for user keys from `start` to `end`, beginning at
-/// `from` (what the last call returned as `next`), and says what to remove.
+/// Examines about `limit` entries of `history` for user keys from `start` to `end`, resuming at `from` (the
+/// previous call's `next`), and returns the deletions.
 ///
 /// The caller must keep writes to the span out between this call and writing the batch: the batch
 /// may remove a key that is deleted now and must not remove it once it has been written again.
 ///
-/// Invariant: what is visible at or above `safe_point` stays.
+/// Invariant: versions visible at or above `safe_point` are kept.
 pub fn collect(
     engine: &dyn Engine,
     (start, end): (&[u8], &[u8]),
@@ -45,7 +45,7 @@ pub fn collect(
     let mut rows = engine
         .snapshot()
         .scan(Space::History, &begin, &history_bound(end), false);
-    // The key at hand, and whether a version of it at or below the safe point has been passed.
+    // The current key, and whether a version of it at or below the safe point has been seen.
     let mut current: Option<(Vec<u8>, bool)> = None;
     while let Some((history, stored)) = rows.next()? {
         let (key, commit) = decode_history_key(&history)?;
@@ -62,7 +62,7 @@ pub fn collect(
             continue;
         };
         let header = Header::decode(&stored)?;
-        // Where the key was written again without looking, the mark is the tombstone.
+        // If the key has been overwritten as new, the mark counts as an ordinary old tombstone.
         if header.mark && newest(engine, &key)?.is_some_and(|newest| newest.commit == commit) {
             if commit <= safe_point {
                 progress.batch.remove(Space::Kv, key.clone());

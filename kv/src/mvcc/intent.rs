@@ -1,4 +1,4 @@
-//! What is undecided of a transaction over several ranges, as it is stored.
+//! Storage format of the intents and records of multi-range transactions.
 //!
 //! ```text
 //! intent = version (1) ‖ start (8) ‖ flags (1) ‖ length (4) ‖ primary key ‖ [mark] ‖ value
@@ -6,10 +6,10 @@
 //! record = version (1) ‖ outcome (1) ‖ commit (8) ‖ count (4) ‖ { length (4) ‖ start ‖ length (4) ‖ end }
 //! ```
 //!
-//! An intent lies beside the versions of its key and names the primary key of its transaction. The
-//! record lies at the primary key: it says how the transaction ended and where intents of it may be
-//! left. It is there from the decision until no intent is left; the record of a rollback also
-//! refuses an intent at the primary key that comes late.
+//! An intent is stored beside the versions of its key and names the primary key of its transaction. The
+//! record, stored at the primary key, holds the outcome and the spans that may still contain intents. It
+//! exists from the decision until all intents are resolved. A rollback record also blocks a late intent at
+//! the primary key.
 
 use std::sync::Arc;
 
@@ -32,26 +32,25 @@ const ROLLED_BACK: u8 = 2;
 pub struct Intent {
     /// The transaction.
     pub start: Timestamp,
-    /// The key at which it is decided.
+    /// The transaction's primary key, where its outcome is recorded.
     pub primary: Bytes,
     /// The new value, `None` to delete.
     pub value: Option<Bytes>,
-    /// What its transaction is bound to.
+    /// The commit protocol of its transaction.
     pub mark: Mark,
 }
 
-/// What the transaction of an intent is bound to, beyond the plain protocol.
+/// The variant of two-phase commit that an intent's transaction uses.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Mark {
-    /// Nothing: it may have its commit timestamp already.
+    /// Plain two-phase commit: the transaction may already have its commit timestamp.
     #[default]
     None,
-    /// It takes its commit timestamp only when this mark is gone from the intent at its primary key.
+    /// The transaction takes its commit timestamp only after clearing this mark from its primary intent.
     Open,
-    /// An async commit: it has committed as soon as all of its intents are there, at the largest of
-    /// their timestamps.
+    /// Async commit: committed once all intents are written, at the largest of their timestamps.
     Async {
-        /// That of this intent: above everything that was read there before.
+        /// This intent's timestamp, above all earlier reads of its key.
         from: Timestamp,
         /// At the primary key: all other keys that it writes.
         others: Arc<[Bytes]>,
@@ -59,7 +58,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    /// The mark that an intent has beside the one at the primary key.
+    /// The mark for the transaction's secondary intents.
     pub(crate) fn elsewhere(&self) -> Self {
         match self {
             Self::None | Self::Open => Self::None,
@@ -78,7 +77,7 @@ impl Mark {
         }
     }
 
-    /// Appends the flag and what belongs to it.
+    /// Appends the flag and its payload.
     pub(crate) fn put(&self, to: &mut Vec<u8>) {
         to.push(self.flag());
         self.put_rest(to);
@@ -125,16 +124,16 @@ impl Mark {
 pub enum Outcome {
     /// Its writes are visible from this timestamp on.
     Committed(Timestamp),
-    /// It never wrote anything.
+    /// None of its writes take effect.
     RolledBack,
 }
 
-/// The record of a transaction over several ranges.
+/// The record of a multi-range transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
     /// How it ended.
     pub outcome: Outcome,
-    /// Where intents of it may be left.
+    /// Spans that may still contain its intents.
     pub spans: Vec<Span>,
 }
 

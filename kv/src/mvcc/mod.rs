@@ -1,8 +1,8 @@
 //! Versions of keys on top of an [`crate::storage::Engine`].
 //!
-//! The newest version of a key lies under the key itself, so that a read of the present is one
-//! exact lookup and a scan of the present meets one row a key. A version that is replaced moves to
-//! the keyspace `history`, ordered by key and then from new to old:
+//! The newest version of a key is stored under the key itself, so a current read is one point lookup and a
+//! current scan visits one row per key. A replaced version moves to the keyspace `history`, ordered by key
+//! and then from new to old:
 //!
 //! ```text
 //! kv       key                                 -> header ‖ value     newest version
@@ -12,16 +12,16 @@
 //! header   flags (1) ‖ commit timestamp (8) ‖ start timestamp (8)
 //! ```
 //!
-//! The start timestamp names the transaction that wrote: it answers "did transaction T commit
-//! here?". Marks let garbage collection find tombstones without reading `kv`: everything that can
-//! ever be removed has an entry in `history`. Reasons: `docs/design/0002-version-layout.md`.
+//! The start timestamp identifies the writer, which answers "did transaction T commit here?". Tombstone marks
+//! let garbage collection find tombstones without scanning `kv`: everything collectable has an entry in
+//! `history`. Reasons: `docs/design/0002-version-layout.md`.
 //!
-//! Replicas collect garbage by themselves. A leader that has removed a tombstone writes the key as
-//! one without versions; where the tombstone still was, only its mark is left. So a mark is the
-//! tombstone itself for whoever reads `history`.
+//! Replicas collect garbage independently. A leader that has collected a tombstone writes the key as new; a
+//! replica that still has the tombstone overwrites it and keeps only its mark. Readers of `history` therefore
+//! treat a mark as a tombstone.
 //!
 //! Invariant: the versions of a key in `history` are older than the one in `kv`.
-//! Invariant: in a batch, the copy of a replaced version stands before its replacement.
+//! Invariant: in a batch, the copy of a replaced version precedes its replacement.
 //!
 //! This module knows nothing of ranges, latches or replication.
 

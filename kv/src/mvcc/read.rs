@@ -1,4 +1,4 @@
-//! Reads of single keys, and the questions that validation asks.
+//! Point reads, and the lookups that validation needs.
 
 use std::ops::ControlFlow;
 
@@ -74,7 +74,7 @@ pub fn newest_stored(
     stored.map(read).transpose()
 }
 
-/// Shows `visit` the header of the newest version of every key from `start` to `end`, deleted keys
+/// Calls `visit` with the header of the newest version of every key from `start` to `end`, deleted keys
 /// included, until it breaks.
 pub fn newest_in_span(
     engine: &dyn Engine,

@@ -34,13 +34,12 @@ impl VersionScan {
         }
     }
 
-    /// Whether a key that was passed so far has a version newer than the scan reads, be it a
-    /// deletion.
+    /// Whether a key scanned so far has a version or tombstone above the read timestamp.
     pub fn met_newer(&self) -> bool {
         self.met_newer
     }
 
-    /// Hands visible rows to `visit` until it says false; returns whether there may be more.
+    /// Calls `visit` with each visible row until it returns false; returns whether there may be more.
     pub fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
         let mut failed = None;
         let (snapshot, at, met_newer) = (&*self.snapshot, self.at, &mut self.met_newer);

@@ -37,7 +37,7 @@ fn commit(engine: &dyn Engine, writes: &[(Vec<u8>, Option<u8>)], at: u64, start:
     commit_as(engine, engine, writes, at, start);
 }
 
-/// The same, as the replica that leads has evaluated it.
+/// Like `commit`, but evaluated against `leader`.
 fn commit_as(
     leader: &dyn Engine,
     engine: &dyn Engine,
@@ -96,7 +96,7 @@ fn scan(
     rows
 }
 
-/// Keys that are prefixes of each other and hold the bytes that escaping knows.
+/// Keys that are prefixes of each other and contain the escape bytes.
 fn a_key() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(
         prop_oneof![Just(0u8), Just(1), Just(0xff), Just(b'a')],
@@ -162,8 +162,7 @@ proptest! {
         prop_assert_eq!(rows(&engine, Space::Kv).len(), model.scan(all.0, all.1, u64::MAX).len());
     }
 
-    /// Each replica collects garbage when it likes; what the leader no longer has is still there for
-    /// others, and all read the same.
+    /// Replicas return the same reads even if followers keep versions that the leader has collected.
     #[test]
     fn replicas_that_collect_at_different_times_agree(
         commits in prop::collection::vec(
@@ -181,7 +180,7 @@ proptest! {
         };
         for (n, (writes, collects)) in (1..).zip(&commits) {
             let writes: Vec<_> = writes.clone().into_iter().collect();
-            // Applied by the leader last: the other one has what it had.
+            // The leader applies last, so that both evaluations see the same state.
             commit_as(&engines[0], &engines[1], &writes, n * 10, n * 10 - 5);
             commit(&engines[0], &writes, n * 10, n * 10 - 5);
             for (key, value) in writes {
@@ -200,7 +199,7 @@ proptest! {
                 let (start, end) = (start.min(end), start.max(end));
                 let rows = model.scan(start, end, at);
                 prop_assert_eq!(&scan(engine, start, end, false, at), &rows);
-                // Changes from the safe point on lead there.
+                // Replaying the changes since the safe point yields the same rows.
                 let mut known: BTreeMap<_, _> = model.scan(start, end, safe).into_iter().collect();
                 let mut changes = Changes::new(Timestamp(safe), Timestamp(at), usize::MAX);
                 changes.gather(&*engine.snapshot(), (start, end)).unwrap();
@@ -220,8 +219,8 @@ proptest! {
         }
     }
 
-    /// Whoever applies the changes page by page to what he has seen has what a scan finds, with
-    /// what was collected as garbage below where he began.
+    /// Applying the changes page by page to an earlier scan yields the later scan, even after garbage
+    /// collection below the starting timestamp.
     #[test]
     fn changes_lead_from_what_was_seen_to_what_is(
         commits in prop::collection::vec(

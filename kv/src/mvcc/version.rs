@@ -1,4 +1,4 @@
-//! How a version is written.
+//! Storage format of versions.
 
 use bytes::{Buf, Bytes};
 
@@ -12,7 +12,7 @@ pub const HEADER_LEN: usize = 17;
 const TOMBSTONE: u8 = 1;
 const MARK: u8 = 2;
 
-/// What is known of a version beside its value.
+/// Metadata of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     /// The version says that the key was deleted.
@@ -76,7 +76,7 @@ impl Header {
         })
     }
 
-    /// The value behind the header of a stored version.
+    /// The value that follows the header of a stored version.
     pub(crate) fn value_of(stored: &[u8]) -> &[u8] {
         stored.get(HEADER_LEN..).unwrap_or_default()
     }
@@ -125,10 +125,9 @@ pub fn history_key(key: &[u8], commit: Timestamp) -> Vec<u8> {
     to
 }
 
-/// Whether `history` keeps versions of `key`. Not those of a key that is too long for it, which earlier versions
-/// of this software have written.
+/// Whether `history` keeps versions of `key`. False for overlong keys written by older releases.
 pub(crate) fn has_history(key: &[u8]) -> bool {
-    // Each byte is escaped by one more, at most.
+    // Escaping at most doubles the length.
     key.len() < ENGINE_KEY_BYTES_MAX / 2 - 16
         || history_key(key, Timestamp::ZERO).len() <= ENGINE_KEY_BYTES_MAX
 }
@@ -145,7 +144,7 @@ pub(crate) fn history_end(key: &[u8]) -> Vec<u8> {
 pub(crate) fn history_bound(key: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(key.len() + 8);
     keys::encode_bytes(&mut to, key, false);
-    // "a" ends with 00 01, "a\0" goes on with 00 ff: without the end both begin alike.
+    // "a" ends with 00 01 and "a\0" continues with 00 ff: without the terminator they share a prefix.
     to.truncate(to.len().saturating_sub(2));
     to
 }

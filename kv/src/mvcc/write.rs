@@ -18,29 +18,29 @@ pub struct Write {
     pub key: Bytes,
     /// Header and value, as stored.
     pub stored: Bytes,
-    /// What it replaces.
+    /// The version that it replaces.
     pub replaces: Replaced,
 }
 
-/// The newest version of a key when another one is written, as the leader has found it.
+/// The version that a write replaces, as found by the leader during evaluation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Replaced {
     /// The key has no version.
     Nothing,
-    /// This one, as stored. So no replica needs to look it up.
+    /// The stored version, included so that replicas need not look it up.
     Version(Bytes),
-    /// Whoever applies the write looks.
+    /// Each replica looks it up when it applies the write.
     Unknown,
 }
 
 impl Replaced {
     /// Longer versions are looked up: that costs less than to replicate them.
     const BYTES_MAX: usize = 1_024;
-    /// Those of more rows are, too: few passes over the store find them ([`Lookup`]).
+    /// So are those of commands with more rows: a batched [`Lookup`] finds them in a few passes.
     const ROWS_MAX: usize = 64;
 
-    /// What is said of `stored`, the newest version, in a command that writes `rows` rows. A tombstone may
-    /// be gone from one replica and be there on another, so that one is looked up.
+    /// Describes `stored`, the newest version, for a command that writes `rows` rows. A tombstone is always
+    /// looked up, because only some replicas may have collected it.
     pub fn new(stored: Option<(Header, Bytes)>, rows: usize) -> Self {
         match stored {
             None => Self::Nothing,
@@ -62,8 +62,8 @@ impl Replaced {
 /// `staged` holds the keys written by `batch` before, whose newest version is not in the engine
 /// yet; `None` when no key is written twice.
 ///
-/// Of a key that is too long for `history` ([`has_history`]) the replaced version is not kept, and a tombstone
-/// is never collected.
+/// If a key is too long for `history` ([`has_history`]), the replaced version is dropped and a tombstone is
+/// never collected.
 ///
 /// Invariant: versions of a key are written in the order of their timestamps.
 pub fn stage(
@@ -86,7 +86,7 @@ pub fn stage(
                 );
                 Some(old.clone())
             }
-            // Copied: a value from the engine is a part of its block, which would stay in memory with it.
+            // Copy the value: a slice would pin the engine's whole block in memory.
             Replaced::Unknown => (versions.get(&write.key)?).map(|old| match old.len() {
                 ..COPIED_BYTES_MAX => Bytes::copy_from_slice(&old),
                 _ => old,
