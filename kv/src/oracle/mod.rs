@@ -2,24 +2,23 @@
 //! replicated before use.
 //!
 //! ```text
-//!         handed out        window: ours to hand out      replicated bound
+//!           issued            window: may be issued       replicated bound
 //!  -----|xxxxxxxxxxxxxxxxx|------------------------------|----------------->
 //!                       next                           limit
 //! ```
 //!
-//! The leader of range 1 hands them out. It asks a replica for its leadership on each call, after
-//! the request has arrived, and takes the next number from an atomic: no task switch, no lock. A
-//! new leader first applies everything its predecessors have replicated, so it knows the highest
-//! bound, and begins above it.
+//! The leader of range 1 issues timestamps. It checks its leadership after each request arrives and takes the
+//! next value from an atomic, without a task switch or lock. A new leader first applies all entries of
+//! earlier terms, so it knows the highest bound and starts above it.
 //!
 //! Invariant: a timestamp is handed out only below a replicated bound.
 //! Invariant: a leader begins at or above every bound of earlier leaders.
 //!
-//! Beside each timestamp it tells which commit was *announced* last: some commits, those that change
-//! the catalog, take their timestamps by [`TimestampSource::announce`]. So whoever has read the catalog
-//! once knows with the next timestamp, without a message more, whether it has changed since.
+//! Commits that change the catalog take their timestamps from [`TimestampSource::announce`], and every
+//! timestamp comes with that of the last such *announced* commit. A node thus learns from its next timestamp
+//! whether its cached catalog is current, without an extra request.
 //!
-//! Invariant: every timestamp above that of an announced commit comes with one that is not below it.
+//! Invariant: every timestamp above an announced commit reports that commit or a later one.
 
 mod window;
 
@@ -32,23 +31,23 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::timestamp::Timestamp;
 
-/// A timestamp, and what was known of announcements when it was handed out.
+/// A timestamp, with the last announced commit (catalog change) at the time it was issued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Moment {
     /// The timestamp.
     pub at: Timestamp,
-    /// No announced commit has a timestamp above this one and not above [`Self::at`].
+    /// No announced commit lies after this timestamp and at or below [`Self::at`].
     pub announced: Timestamp,
 }
 
 impl Moment {
-    /// A timestamp of which nothing more is known.
+    /// A timestamp without information about announced commits.
     pub fn alone(at: Timestamp) -> Self {
         let announced = Timestamp::MAX;
         Self { at, announced }
     }
 
-    /// Whether it is known that no announced commit lies above `since` and not above this.
+    /// Whether it is certain that no announced commit lies after `since` and at or below this timestamp.
     pub fn is_quiet_since(&self, since: Timestamp) -> bool {
         self.announced <= since
     }
@@ -56,24 +55,24 @@ impl Moment {
 
 /// Where a node gets its timestamps from.
 pub trait TimestampSource: Send + Sync + 'static {
-    /// A timestamp at once, if that needs neither waiting nor a message.
+    /// A timestamp, if one is available without waiting or a remote request.
     fn try_moment(&self) -> Option<Moment>;
 
     /// A timestamp above every one handed out before the call.
     fn moment(&self) -> BoxFuture<'_, Result<Moment, Error>>;
 
-    /// So many timestamps at once, like [`Self::try_moment`]: the one returned and those behind it.
+    /// Like [`Self::try_moment`], but reserves `count` consecutive timestamps and returns the first.
     fn try_block(&self, count: u32) -> Option<Timestamp>;
 
-    /// So many timestamps, all above every one handed out before the call: the one returned and those behind
-    /// it. All are the caller's alone.
+    /// Reserves `count` consecutive timestamps for the caller, above all issued before the call, and returns
+    /// the first.
     fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>>;
 
-    /// Like [`Self::now`], for a commit that is to be announced: every timestamp above this one tells
-    /// of it, whether the commit takes effect or not.
+    /// Like [`Self::now`], for a catalog change: every later timestamp reports it, whether or not the commit
+    /// takes effect.
     fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
 
-    /// [`Self::try_moment`], for those who do not care what was announced.
+    /// [`Self::try_moment`], returning only the timestamp.
     fn try_now(&self) -> Option<Timestamp> {
         self.try_moment().map(|moment| moment.at)
     }
@@ -88,7 +87,7 @@ impl dyn TimestampSource {
         }
     }
 
-    /// [`Self::next`], for those who do not care what was announced.
+    /// [`Self::next`], returning only the timestamp.
     pub async fn now(&self) -> Result<Timestamp, Error> {
         self.next().map(|moment| Ok(moment?.at)).await
     }

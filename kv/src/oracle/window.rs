@@ -1,4 +1,4 @@
-//! [`Window`]: the numbers that this leader may hand out.
+//! [`Window`]: the timestamps that this leader may issue.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,21 +10,20 @@ use crate::timestamp::Timestamp;
 /// How far ahead of the wall clock a window reaches.
 pub const WINDOW_MS: u64 = 3_000;
 
-/// The window of the current leadership. All methods may be called at once.
+/// The timestamp window of the current term. All methods may be called concurrently.
 #[derive(Debug, Default)]
 pub struct Window {
     /// The last timestamp handed out.
     last: AtomicU64,
     /// The replicated bound: everything handed out lies below.
     limit: AtomicU64,
-    /// The leadership to which the window belongs; 0 for none.
+    /// The term that owns the window; 0 for none.
     term: AtomicU64,
-    /// The last timestamp that was announced, here or by an earlier leader; the largest number while one
-    /// is being announced.
+    /// The last timestamp announced by this or an earlier leader; `u64::MAX` during an announcement.
     announced: AtomicU64,
-    /// Held by whoever changes `announced`.
+    /// Serializes updates of `announced`.
     announcing: Mutex<()>,
-    /// A fault that the simulator must find: what earlier leaders have announced is not reckoned with.
+    /// Injected bug for the simulator: announcements of earlier leaders are ignored.
     #[cfg(test)]
     pub(crate) forgets: std::sync::atomic::AtomicBool,
 }
@@ -32,26 +31,26 @@ pub struct Window {
 impl Window {
     /// The next timestamp, at or above the wall clock, if `term` has a window with room.
     ///
-    /// Ordering: sequentially consistent, so that who sees no latch after it has got a timestamp
-    /// knows that later latches get later ones.
+    /// Ordering: sequentially consistent. If a reader sees no latch after taking its timestamp, any later
+    /// latch holder gets a later timestamp.
     pub fn take(&self, term: u64, wall_ms: u64) -> Option<Moment> {
         self.take_block(term, wall_ms, 1)
     }
 
-    /// Like [`Self::take`], as many timestamps as `count` says: the one returned and those behind it.
+    /// Like [`Self::take`], but reserves `count` consecutive timestamps and returns the first.
     pub fn take_block(&self, term: u64, wall_ms: u64, count: u32) -> Option<Moment> {
         let at = self.take_bare(term, wall_ms, count)?;
-        // Invariant: looked at after the timestamp was taken. Of an announced commit with a smaller
-        // one it was said before that was taken.
+        // Invariant: loaded after the timestamp is taken. An announced commit with a smaller timestamp
+        // updates `announced` before taking its own.
         let announced = Timestamp(self.announced.load(Ordering::SeqCst));
         Some(Moment { at, announced })
     }
 
-    /// Like [`Self::take`], for a commit of which everybody is to hear. Later leaders hear of it when it
-    /// has been replicated, which must be before it is used.
+    /// Like [`Self::take`], for an announced commit. The timestamp must be replicated before use, so that
+    /// later leaders report it too.
     pub fn announce(&self, term: u64, wall_ms: u64) -> Option<Timestamp> {
         let _one = self.announcing.lock();
-        // Invariant: before the timestamp is taken, so that whoever takes a larger one sees it.
+        // Invariant: set before the timestamp is taken, so that callers with a larger one see it.
         let before = self.announced.swap(u64::MAX, Ordering::SeqCst);
         let taken = self.take_bare(term, wall_ms, 1);
         let announced = taken.map_or(before, |taken| taken.0);
@@ -80,8 +79,8 @@ impl Window {
         Some(Timestamp(taken))
     }
 
-    /// The bound that a refill should replicate: a window's length above what is handed out, above
-    /// the wall clock and above every bound of earlier leaders.
+    /// The bound that a refill should replicate: one window above the last timestamp and the wall clock, and
+    /// above every bound of earlier leaders.
     pub fn next_bound(&self, wall_ms: u64, replicated: u64) -> u64 {
         let wall = Timestamp::from_millis(wall_ms).0;
         let base = self.last.load(Ordering::SeqCst).max(wall);
@@ -90,9 +89,8 @@ impl Window {
         bound.max(replicated.saturating_add(Timestamp::from_millis(WINDOW_MS / 2).0))
     }
 
-    /// Opens the window up to `bound`, which has been replicated by the leadership `term`, while
-    /// the highest bound before it was `before`, and no announced commit of earlier leaders lies above
-    /// `announced`.
+    /// Extends the window to `bound`, which was replicated in `term`. `before` is the previous highest bound;
+    /// no commit announced by earlier leaders lies above `announced`.
     pub fn open(&self, term: u64, before: u64, announced: u64, bound: u64) {
         if self.term.load(Ordering::SeqCst) != term {
             let _one = self.announcing.lock();
