@@ -1,9 +1,9 @@
-//! [`Crowds`]: many row locks of one transaction, in a few bytes each.
+//! [`Crowds`]: compressed row locks, at a few bytes per row.
 //!
-//! A statement that changes millions of rows locks them all. Where nobody else has anything to do with a
-//! row, only a hash of its key is kept, row by row in the order of the keys. Whoever asks for such a row
-//! makes a lock of its own out of it, which can be waited for ([`Crowds::meet`]). Two keys with the same
-//! hash, one pair in four thousand millions, are taken for one: somebody waits in vain, no more.
+//! A statement that changes millions of rows locks them all. Uncontended rows are locked in batches
+//! (*crowds*) that store only a hash per key. A request for such a row converts it into a regular lock with a
+//! wait queue ([`Crowds::meet`]). A hash collision, one pair of keys in four billion, causes only an
+//! unnecessary wait.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,7 +15,7 @@ use crate::concurrency::locks::Owner;
 use crate::timestamp::Timestamp;
 use crate::txn::LockStrength;
 
-/// So many rows are a crowd.
+/// Minimum number of rows in a compressed batch.
 pub(crate) const CROWD_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
 
 /// Rows of one transaction that were locked at once.
@@ -24,7 +24,7 @@ struct Crowd {
     strength: LockStrength,
     first: Bytes,
     last: Bytes,
-    /// Of the keys, sorted.
+    /// Hashes of the keys, sorted.
     hashes: Vec<u32>,
 }
 
@@ -40,12 +40,12 @@ impl Crowd {
     }
 }
 
-/// The crowds of one transaction.
+/// The compressed locks of one transaction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Own {
     owner: Owner,
     crowds: Vec<Crowd>,
-    /// Rows among them that have a lock of their own by now.
+    /// Rows that have been converted to regular locks.
     met: Vec<Bytes>,
 }
 
@@ -56,27 +56,27 @@ impl Own {
     }
 }
 
-/// The crowds of a range.
+/// The compressed locks of a range.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Crowds(BTreeMap<Timestamp, Own>);
 
 impl Crowds {
-    /// Whether there is none.
+    /// Whether there are no compressed locks.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whose they are.
+    /// The owning transactions.
     pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
         self.0.values().map(|own| own.owner)
     }
 
-    /// How strongly a transaction holds a row here.
+    /// The strength of a transaction's compressed lock on a row.
     pub(super) fn held_by(&self, txn: Timestamp, key: &Bytes) -> Option<LockStrength> {
         self.0.get(&txn)?.strength(key)
     }
 
-    /// How many of the first of `keys` no other transaction than `txn` holds.
+    /// Length of the prefix of `keys` that no transaction other than `txn` holds.
     pub(super) fn free(&self, txn: Timestamp, keys: &[Bytes]) -> usize {
         let others = || self.0.iter().filter(|(other, _)| **other != txn);
         if others().next().is_none() {
@@ -86,7 +86,7 @@ impl Crowds {
         keys.iter().take_while(|key| !taken(key)).count()
     }
 
-    /// Adds a crowd, unless the transaction has it already; `keys` are in order.
+    /// Adds a batch of sorted `keys`, unless the transaction already holds them all.
     pub(super) fn add(&mut self, owner: Owner, strength: LockStrength, keys: &[Bytes]) {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return;
@@ -109,7 +109,7 @@ impl Crowds {
         });
     }
 
-    /// Who holds a row here. From now on it has a lock of its own.
+    /// Returns the holders of a row and records its conversion to a regular lock.
     pub(super) fn meet(&mut self, key: &Bytes) -> Vec<(Owner, LockStrength)> {
         let mut holders = Vec::new();
         for own in self.0.values_mut() {
@@ -121,12 +121,12 @@ impl Crowds {
         holders
     }
 
-    /// Forgets those of a transaction; returns the rows among them that have locks of their own.
+    /// Removes a transaction's batches; returns the rows that were converted to regular locks.
     pub(super) fn remove(&mut self, txn: Timestamp) -> Vec<Bytes> {
         self.0.remove(&txn).map_or_else(Vec::new, |own| own.met)
     }
 
-    /// Those that may have rows from `key` on.
+    /// The batches that may contain rows at or above `key`.
     pub(super) fn from(&self, key: &[u8]) -> Self {
         let mut found = self.clone();
         for own in found.0.values_mut() {

@@ -1,19 +1,17 @@
 //! Latches: all spans of a request at once, first come first served.
 //!
-//! A request waits for every earlier request, holding or waiting, that it conflicts with. Waiting
-//! always points to an earlier request, so there is no deadlock, and nobody is overtaken by those
-//! it conflicts with.
+//! A request waits for every conflicting earlier request, whether that holds its latches or is waiting. So
+//! there is no deadlock, and conflicting requests never overtake each other.
 //!
 //! ```text
 //!            acquire            set_commit        in_flight            complete
 //!  waiting ----------> holding ------------> c known --------> proposed --------> gone
-//!                         \___ read spans are given back after validation
+//!                         \___ read spans are released after validation
 //! ```
 //!
-//! A request that has been proposed is completed by whoever applies its entry, not by the task
-//! that proposed it: that task may be gone, and the entry may still be applied; or the client has
-//! heard already that it is committed, and only these latches keep others from reading what it has
-//! not written yet. What an earlier term has left behind is dropped when an entry of a later term is
+//! Once a request is proposed, the state machine releases its latches on apply. The proposing task cannot: it
+//! may be cancelled while the entry still applies, or it may acknowledge the commit before apply, when only
+//! the latches prevent stale reads. Latches of earlier terms are released when an entry of a later term is
 //! applied.
 
 use std::collections::BTreeMap;
@@ -29,12 +27,12 @@ use tokio::sync::oneshot;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// What a request reads.
+/// A key or span that a request reads.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ReadSpan {
     /// One key.
     Point(Bytes),
-    /// Keys from a first one to before a last one.
+    /// A half-open span of keys.
     Range(Span),
 }
 
@@ -76,13 +74,13 @@ impl ReadSpan {
     }
 }
 
-/// Requests with more keys are kept aside instead of in the index by key.
+/// Requests that write more keys go into a separate list instead of the per-key index.
 const INDEXED_KEYS_MAX: usize = 64;
 
 type Id = u64;
 type Ids = SmallVec<[Id; 2]>;
 
-/// What a request latches.
+/// The keys that a request latches.
 #[derive(Clone, Debug)]
 pub struct LatchRequest {
     /// Keys to write, sorted.
@@ -96,15 +94,15 @@ struct Request {
     reads: Vec<ReadSpan>,
     /// Earlier requests that have to finish first.
     blockers: usize,
-    /// Later requests that wait for this one, and whether for one of its writes.
+    /// Later requests that wait for this one, and whether each conflicts with its writes.
     dependents: Vec<(Id, bool)>,
-    /// Readers that wait to see what becomes of this one.
+    /// Readers waiting for its commit timestamp or completion.
     readers: Vec<oneshot::Sender<()>>,
     wake: Option<oneshot::Sender<()>>,
     commit: Option<Timestamp>,
     /// The term in which it was proposed.
     term: Option<u64>,
-    /// Its client has been told that it took effect.
+    /// Success has been acknowledged to the client.
     acknowledged: bool,
 }
 
@@ -124,7 +122,7 @@ pub struct Latches {
     table: Mutex<Table>,
     /// Number of requests, to spare readers the lock when there is none.
     count: AtomicUsize,
-    /// A fault that the simulator must find: readers wait for nobody.
+    /// Injected bug for the simulator: readers ignore latches.
     #[cfg(test)]
     pub(crate) skip_waits: std::sync::atomic::AtomicBool,
 }
@@ -140,7 +138,7 @@ fn overlaps(sorted: &[Bytes], span: &Span) -> bool {
     sorted.get(first).is_some_and(|key| *key < span.end)
 }
 
-/// The part of sorted keys that lies between the first and the last of others.
+/// The part of `sorted` between the first and the last of `others`, inclusive.
 fn between<'a>(sorted: &'a [Bytes], others: &[Bytes]) -> &'a [Bytes] {
     let (Some(first), Some(last)) = (others.first(), others.last()) else {
         return &[];
@@ -152,8 +150,7 @@ fn between<'a>(sorted: &'a [Bytes], others: &[Bytes]) -> &'a [Bytes] {
     sorted.get(from..to).unwrap_or_default()
 }
 
-/// Whether a key is among both of two sorted lists. Many lists are of neighbouring keys: two of those
-/// are told apart by their ends.
+/// Whether two sorted lists share a key. Lists often cover disjoint spans, which their bounds show cheaply.
 pub(super) fn have_common(one: &[Bytes], other: &[Bytes]) -> bool {
     let one = between(one, other);
     let other = between(other, one);
@@ -165,7 +162,7 @@ pub(super) fn have_common(one: &[Bytes], other: &[Bytes]) -> bool {
     few.iter().any(|key| contains(many, key))
 }
 
-/// The conflicts of a new request: with whom, and whether with one of its writes.
+/// The requests that a new request conflicts with, and whether the conflict is with their writes.
 #[derive(Default)]
 struct Conflicts(BTreeMap<Id, bool>);
 
@@ -223,7 +220,7 @@ impl Table {
         found
     }
 
-    /// Shows the writers of a span to `visit`.
+    /// Calls `visit` for the requests that write to a span.
     fn writers_in(&self, read: &ReadSpan, mut visit: impl FnMut(Id, &Request)) {
         let mut show = |id: &Id| {
             if let Some(request) = self.requests.get(id) {
@@ -290,7 +287,7 @@ impl Table {
         if request.blockers == 0
             && let Some(wake) = request.wake.take()
         {
-            // A receiver that is gone completes the request by its guard.
+            // If the receiver was dropped, its guard completes the request.
             let _ = wake.send(());
         }
     }
@@ -387,7 +384,7 @@ impl Latches {
         )
     }
 
-    /// Ends the request `id` that was proposed in `term`, which has been applied or never will be.
+    /// Releases request `id`, proposed in `term`, once its entry is applied or can never be.
     pub fn complete(&self, term: u64, id: u64) {
         let mut table = self.table.lock();
         if table
@@ -405,16 +402,15 @@ impl Latches {
         }
     }
 
-    /// Whether the client of a request that was proposed in `term` has been told that it took
-    /// effect.
+    /// Whether request `id`, proposed in `term`, was acknowledged to its client.
     pub fn is_acknowledged(&self, term: u64, id: u64) -> bool {
         let table = self.table.lock();
         let request = table.requests.get(&id);
         request.is_some_and(|request| request.term == Some(term) && request.acknowledged)
     }
 
-    /// Ends every request that was proposed before `term`: an entry of `term` is applied, so what
-    /// earlier leaders proposed is applied or lost.
+    /// Releases every request proposed before `term`. Once an entry of `term` is applied, earlier proposals
+    /// are either applied or lost.
     pub fn complete_before(&self, term: u64) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
@@ -442,8 +438,8 @@ impl Latches {
         self.len() == 0
     }
 
-    /// What a reader at `at` has to wait for: `None` when every commit at or below `at` that writes
-    /// to the span is applied; otherwise a signal after which to ask again.
+    /// Returns `None` if every commit at or below `at` that writes to the span is applied; otherwise a signal
+    /// after which the reader checks again.
     pub fn blocks_read(&self, read: &ReadSpan, at: Timestamp) -> Option<oneshot::Receiver<()>> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return None;
@@ -455,7 +451,7 @@ impl Latches {
         let mut table = self.table.lock();
         let mut blocker = None;
         table.writers_in(read, |id, request| {
-            // One that still waits will get its commit timestamp later, above `at`.
+            // A request that is still queued gets its commit timestamp later, above `at`.
             if request.blockers == 0 && request.commit.is_none_or(|commit| commit <= at) {
                 blocker = Some(id);
             }
@@ -475,12 +471,12 @@ pub struct LatchGuard {
 }
 
 impl LatchGuard {
-    /// The number of the request.
+    /// The request id.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Says at which timestamp the request commits: readers below it need not wait any more.
+    /// Publishes the commit timestamp, which unblocks readers below it.
     pub fn set_commit(&self, commit: Timestamp) {
         let mut table = self.latches.table.lock();
         if let Some(request) = table.requests.get_mut(&self.id) {
@@ -491,8 +487,7 @@ impl LatchGuard {
         }
     }
 
-    /// Gives back the latches on what was read: validation is done, and who writes there from now
-    /// on commits at a later timestamp.
+    /// Releases the read latches after validation: subsequent writers commit at a later timestamp.
     pub fn release_reads(&self) {
         let mut table = self.latches.table.lock();
         let Some(request) = table.requests.get_mut(&self.id) else {
@@ -522,7 +517,7 @@ impl LatchGuard {
         self.armed = false;
     }
 
-    /// The client is about to be told that the request, which was proposed, took effect.
+    /// Records that the proposed request is about to be acknowledged to the client.
     pub fn acknowledged(&self) {
         let mut table = self.latches.table.lock();
         if let Some(request) = table.requests.get_mut(&self.id) {

@@ -1,14 +1,13 @@
 //! Row locks: four strengths, fair queues.
 //!
-//! A request is granted when it conflicts with no holder and with nobody who waits before it. A
-//! transaction never conflicts with itself; one that already holds the row in a weaker strength
-//! goes to the front of the queue. Who keeps whom waiting is told ([`LockTable::blockers`]); whether
-//! they wait in a circle is found by the nodes whose transactions wait, since a circle may go over
-//! several ranges ([`crate::db::Node::look_for_deadlock`]).
+//! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
+//! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
+//! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
+//! ([`crate::db::Node::look_for_deadlock`]).
 //!
-//! A transaction of another node is a *guest*: it asks by messages, which may be lost, so its place in
-//! a queue stays while nobody listens ([`LockTicket::park`]), and all that it has here is known, to be
-//! given back at once, or when its node says that it is over.
+//! A remote transaction (a *guest*) sends requests that may be lost, so it keeps its queue position between
+//! requests ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or
+//! when its node reports that it has ended.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -29,32 +28,32 @@ use crate::txn::LockStrength;
 /// A transaction, named by its start timestamp.
 type TxnId = Timestamp;
 
-/// Whose a lock is.
+/// The owner of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Owner {
     /// The transaction, by its start timestamp.
     pub txn: Timestamp,
-    /// The node that holds the transaction.
+    /// The transaction's gateway node.
     pub node: NodeId,
-    /// The session, as the layer above counts them; 0 for none.
+    /// The session id assigned by the layer above; 0 for none.
     pub session: i32,
 }
 
-/// A lock, or the wish for one, on a row for which somebody waits.
+/// A granted or requested row lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LockInfo {
     /// The row.
     pub key: Bytes,
-    /// Whose it is.
+    /// The holder or waiter.
     pub owner: Owner,
-    /// How strong.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// Whether it is held. Those who wait follow in the order of the queue.
+    /// Whether it is held. Waiters are listed after holders, in queue order.
     pub granted: bool,
 }
 
-/// The sessions that keep one waiting: those that hold a row in its way, and those that wait for it
-/// before it. `locks` are as [`LockTable::contended`] gives them.
+/// The sessions that block `session`: conflicting holders and conflicting earlier waiters. `locks` comes from
+/// [`LockTable::contended`].
 pub fn blocking_sessions(locks: &[LockInfo], session: i32) -> Vec<i32> {
     let waits = |lock: &&LockInfo| lock.owner.session == session && !lock.granted;
     let mut found = BTreeSet::new();
@@ -68,19 +67,19 @@ pub fn blocking_sessions(locks: &[LockInfo], session: i32) -> Vec<i32> {
     found.into_iter().collect()
 }
 
-/// What became of a request for a lock.
+/// The result of a lock request.
 #[derive(Debug)]
 pub enum LockOutcome {
     /// The row was not locked by this transaction before.
     Granted,
-    /// The transaction holds the row already, strong enough, or has been granted more of it.
+    /// The transaction already held the row; its lock was upgraded if necessary.
     Held,
-    /// Somebody is in the way; the transaction waits in the queue.
+    /// The request conflicts and waits in the queue.
     Queued(LockTicket),
 }
 
-/// A place in the queue for a row. Dropping it leaves the queue, and gives back what was granted
-/// without having been heard of.
+/// A position in a row's wait queue. Dropping it leaves the queue and releases a new lock whose grant has not
+/// been observed.
 #[derive(Debug)]
 pub struct LockTicket {
     table: Arc<LockTable>,
@@ -94,16 +93,16 @@ pub struct LockTicket {
 }
 
 impl LockTicket {
-    /// Waits for the lock; false when all locks of the range were forgotten: whoever asks where it is
-    /// led now may get it. Cancellation: the place in the queue stays.
+    /// Waits for the lock. Returns false if the range dropped its locks: the caller retries at the current
+    /// leader. Cancellation: the queue position is kept.
     pub async fn granted(&mut self) -> bool {
         let granted = (&mut self.granted).await;
         self.done = true;
         granted.is_ok()
     }
 
-    /// Keeps the place though nobody waits here any more. What is granted is held; whoever asks again
-    /// finds that, or takes up the place.
+    /// Keeps the queue position without a waiting task. A repeated request finds the lock granted or resumes
+    /// waiting.
     pub fn park(mut self) {
         self.done = true;
         let mut rows = self.table.rows.lock();
@@ -129,7 +128,7 @@ impl Drop for LockTicket {
 struct Waiter {
     owner: Owner,
     strength: LockStrength,
-    /// Who is told; nobody yet, where the place was parked.
+    /// Wakes the waiting task; `None` while parked.
     wake: Option<oneshot::Sender<()>>,
 }
 
@@ -142,24 +141,24 @@ struct Row {
 #[derive(Default)]
 struct Rows {
     rows: BTreeMap<Bytes, Row>,
-    /// Rows for which somebody waits.
+    /// Rows with waiters.
     contended: BTreeSet<Bytes>,
-    /// What transactions of other nodes have asked for.
+    /// The keys requested by each remote transaction.
     guests: BTreeMap<Owner, BTreeSet<Bytes>>,
     /// Locks of statements that lock many rows.
     crowds: Crowds,
 }
 
-/// The locks of a range on their way to another leader, or to the range that has some of its rows now.
+/// Locks in transfer to a new leader, or to the new range of a split.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MovedLocks {
-    /// Row by row, holders before those who wait.
+    /// By row, holders before waiters.
     rows: Vec<LockInfo>,
     crowds: Crowds,
 }
 
 impl MovedLocks {
-    /// Whether there is none.
+    /// Whether there are no locks.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty() && self.crowds.is_empty()
     }
@@ -197,7 +196,7 @@ fn conflict(a: LockStrength, b: LockStrength) -> bool {
     }
 }
 
-/// Those of `locks` that keep a request of `txn` waiting.
+/// The owners of the `locks` that block a request of `txn`.
 fn blocking(
     locks: impl Iterator<Item = (Owner, LockStrength)>,
     txn: TxnId,
@@ -209,7 +208,7 @@ fn blocking(
 }
 
 impl Row {
-    /// Whether `txn` may have the row next to its holders and the first `ahead` waiters.
+    /// Whether the request of `txn` is compatible with the holders and the first `ahead` waiters.
     fn admits(&self, txn: TxnId, strength: LockStrength, ahead: usize) -> bool {
         let all = self.held().chain(self.waiting(ahead));
         blocking(all, txn, strength).next().is_none()
@@ -219,7 +218,7 @@ impl Row {
         self.holders.iter().copied()
     }
 
-    /// The first `ahead` of those who wait.
+    /// The first `ahead` waiters.
     fn waiting(&self, ahead: usize) -> impl Iterator<Item = (Owner, LockStrength)> {
         let queue = self.queue.iter().take(ahead);
         queue.map(|waiter| (waiter.owner, waiter.strength))
@@ -237,8 +236,7 @@ impl Row {
     fn hold(&mut self, owner: Owner, strength: LockStrength) {
         let mut holders = self.holders.iter_mut();
         match holders.find(|(holder, _)| holder.txn == owner.txn) {
-            // Share and NoKeyUpdate together are as strong as NoKeyUpdate for our purposes only
-            // if the stronger one is kept.
+            // Keep the stronger mode: its conflicts include those of the weaker one.
             Some((_, held)) => *held = (*held).max(strength),
             None => self.holders.push((owner, strength)),
         }
@@ -246,8 +244,8 @@ impl Row {
 }
 
 impl Rows {
-    /// Grants what can be granted from the front of the queue of a row; whether the row is free of
-    /// everybody then, and forgotten.
+    /// Grants the lock to compatible waiters in queue order. Returns true if the row has neither holders nor
+    /// waiters and was removed.
     fn promote(&mut self, key: &Bytes) -> bool {
         let Some(row) = self.rows.get_mut(key) else {
             return false;
@@ -262,7 +260,7 @@ impl Rows {
             let Some(waiter) = row.queue.remove(at) else {
                 break;
             };
-            // One who was dropped in this moment wants nothing any more.
+            // Skip a waiter whose ticket was just dropped.
             if waiter.wake.is_none_or(|wake| wake.send(()).is_ok()) {
                 row.hold(owner, strength);
             }
@@ -293,8 +291,8 @@ impl LockTable {
 
     /// The same for a transaction of another node.
     ///
-    /// Invariant: whatever a guest has here is known as its own from the same moment on: the table may
-    /// be cleared at any time before.
+    /// Invariant: a remote transaction's lock is acquired and registered in `guests` atomically, because the
+    /// table may be cleared at any time.
     pub fn acquire_as_guest(
         self: &Arc<Self>,
         owner: Owner,
@@ -384,9 +382,8 @@ impl LockTable {
         }))
     }
 
-    /// Locks many rows at once, given in the order of their keys: as many of the first as nobody else has
-    /// anything to do with, or none if those are few. They are given back all together
-    /// ([`Self::disperse`]).
+    /// Takes compressed locks on an uncontended prefix of the sorted `keys` and returns its length, or 0 if
+    /// it is too short. The locks are released together ([`Self::disperse`]).
     pub fn acquire_many(
         &self,
         owner: Owner,
@@ -417,7 +414,7 @@ impl LockTable {
         free.len()
     }
 
-    /// Gives back what a transaction has locked by [`Self::acquire_many`].
+    /// Releases the locks that a transaction took with [`Self::acquire_many`].
     pub fn disperse(&self, txn: TxnId) {
         let mut rows = self.rows.lock();
         for key in rows.crowds.remove(txn) {
@@ -459,7 +456,7 @@ impl LockTable {
                 }));
         }
         if take {
-            // Whoever waits is told, and asks where the row is now.
+            // Dropping the rows wakes their waiters, which retry at the new range.
             let gone = rows.rows.split_off(&from).len();
             rows.contended.split_off(&from);
             self.count.fetch_sub(gone, Ordering::Relaxed);
@@ -467,8 +464,8 @@ impl LockTable {
         moved
     }
 
-    /// Takes over the locks of an earlier leader, or of the range that had the rows before. Their
-    /// transactions count as guests: they may be anywhere.
+    /// Takes over the locks of the previous leader, or of the parent range after a split. All owners are
+    /// treated as remote, since they may be on any node.
     pub fn adopt(&self, moved: MovedLocks) {
         let mut rows = self.rows.lock();
         let rows = &mut *rows;
@@ -518,7 +515,7 @@ impl LockTable {
         }
     }
 
-    /// Gives back the locks of `txn` on `keys`.
+    /// Releases the locks of `txn` on `keys`.
     pub fn release<'a>(&self, txn: TxnId, keys: impl IntoIterator<Item = &'a Bytes>) {
         let mut rows = self.rows.lock();
         for key in keys {
@@ -529,7 +526,7 @@ impl LockTable {
         }
     }
 
-    /// Gives back all that a transaction of another node has here, its places in queues too.
+    /// Releases all locks and queue positions of a remote transaction.
     pub fn dismiss(&self, txn: TxnId) {
         self.disperse(txn);
         let mut rows = self.rows.lock();
@@ -551,16 +548,16 @@ impl LockTable {
         }
     }
 
-    /// The transactions of other nodes that have asked for locks here and not given them back.
+    /// The remote transactions that have requested locks here and not released them.
     pub fn guests(&self) -> Vec<Owner> {
         self.rows.lock().guests.keys().copied().collect()
     }
 
-    /// Who keeps `txn` waiting for a row: those who hold it, and, should it wait only for fairness,
-    /// those before it in the queue.
+    /// The transactions that block `txn` on a row: the conflicting holders or, if there are none, the
+    /// conflicting earlier waiters.
     ///
-    /// Whoever waits before it waits for the same holders, or for somebody who does: a circle through
-    /// one of those goes through a holder too, and is found when that is in nobody else's way.
+    /// Earlier waiters wait for the same holders, directly or transitively. A cycle through such a waiter
+    /// also passes through a holder, and is detected once the direct conflicts are gone.
     pub fn blockers(&self, txn: TxnId, key: &Bytes) -> Vec<Owner> {
         let rows = self.rows.lock();
         let Some(row) = rows.rows.get(key) else {
@@ -579,7 +576,7 @@ impl LockTable {
         owners
     }
 
-    /// The locks on rows for which somebody waits, row by row, up to `most` rows.
+    /// The locks on rows that have waiters, by row, for up to `most` rows.
     pub fn contended(&self, most: usize) -> Vec<LockInfo> {
         let rows = self.rows.lock();
         let mut found = Vec::new();
@@ -600,7 +597,7 @@ impl LockTable {
         found
     }
 
-    /// Forgets every lock: the replica does not lead any more, or leads anew. Who waits is told.
+    /// Drops all locks and wakes the waiters, when the replica loses leadership or starts a new term.
     pub fn clear(&self) {
         *self.rows.lock() = Rows::default();
         self.count.store(0, Ordering::Relaxed);

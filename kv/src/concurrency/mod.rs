@@ -1,13 +1,13 @@
-//! What keeps requests and transactions out of each other's way on the leader of a range.
+//! Concurrency control on the leader of a range.
 //!
-//! * [`Latches`] belong to a request and last from its evaluation until its entry is applied. They
-//!   are what correctness rests on: a commit is evaluated against applied state, and a reader waits
-//!   for a commit whose timestamp may lie below its own.
-//! * [`LockTable`] holds row locks. They belong to a transaction and last until it ends. They are a
-//!   courtesy that makes writers queue instead of abort; a leader change loses them.
+//! * [`Latches`] belong to a request and last from its evaluation until its entry is applied. Correctness
+//!   depends on them: a commit is evaluated against applied state, and a reader waits for a commit whose
+//!   timestamp may be below its own.
+//! * [`LockTable`] holds row locks, which last until their transaction ends. They are an optimization that
+//!   makes writers queue instead of abort; a leader change can lose them.
 //!
-//! Both live in memory. Neither knows versions, timestamps' origin or replication. [`Waits`] is of a
-//! node, not of a range: for which locks its transactions wait.
+//! Both are in memory and independent of MVCC, the oracle and replication. [`Waits`] is per node: it tracks
+//! the locks that the node's transactions are waiting for.
 
 mod crowds;
 mod latches;

@@ -162,8 +162,8 @@ fn a_later_term_ends_what_earlier_ones_proposed() {
 }
 
 proptest! {
-    /// Whatever is asked for and given back: no two conflicting requests hold at once, and
-    /// somebody always holds while there are requests.
+    /// In any order of acquisition and release, conflicting requests never hold latches together, and some
+    /// request always makes progress.
     #[test]
     fn latches_exclude_and_progress(
         requests in prop::collection::vec(
@@ -177,7 +177,7 @@ proptest! {
         for (i, (writes, reads, big)) in requests.iter().enumerate() {
             let mut writes: Vec<Bytes> = writes.iter().map(|k| key(*k)).collect();
             if *big {
-                // Many keys elsewhere, so that the request is kept aside.
+                // Add enough unrelated keys for the request to bypass the per-key index.
                 writes.extend((0..70u8).map(|n| Bytes::from(vec![200, i as u8, n])));
             }
             let reads = reads.iter().map(|(a, b)| if a == b {
@@ -292,7 +292,7 @@ fn one_that_gives_up_leaves_the_queue() {
     let mut reader = granted(ask(3, LockStrength::Share));
     drop(writer);
     assert_eq!(ready(&mut reader), Some(true));
-    // One that is granted what it does not want any more gives it back.
+    // Dropping a ticket releases an unobserved grant.
     let unheard = ask(4, LockStrength::Update);
     table.release(Timestamp(1), [&key]);
     table.release(Timestamp(3), [&key]);
@@ -310,7 +310,7 @@ fn it_is_told_who_is_in_the_way() {
     ask(2, LockStrength::Share);
     let _writer = ask(3, LockStrength::Update);
     assert_eq!(blockers(3), [owner(1), owner(2)]);
-    // It could be had beside the holders, and waits for fairness alone.
+    // Compatible with the holders, so it waits only for fairness.
     let _reader = ask(4, LockStrength::Share);
     assert_eq!(blockers(4), [owner(3)]);
     assert_eq!(blockers(1), []);
@@ -348,7 +348,7 @@ fn a_guest_keeps_its_place_while_nobody_listens() {
     };
     ticket.park();
     let mut last = granted(ask(owner(3)));
-    // It takes its place up again, in front of the other.
+    // The repeated request resumes its position ahead of the later waiter.
     let mut again = granted(ask(guest));
     table.release(Timestamp(1), [&key]);
     assert_eq!(ready(&mut again), Some(true));
@@ -357,7 +357,7 @@ fn a_guest_keeps_its_place_while_nobody_listens() {
     table.dismiss(Timestamp(2));
     assert_eq!(ready(&mut last), Some(true));
     assert!(table.guests().is_empty());
-    // What is granted while nobody listens is held until the guest is gone.
+    // A lock granted to a parked waiter is held until its transaction is dismissed.
     let LockOutcome::Queued(ticket) = ask(guest) else {
         panic!("queued")
     };
@@ -412,7 +412,7 @@ fn many_rows_are_locked_at_once_and_each_can_be_waited_for() {
         panic!("it is not free");
     };
     assert_eq!(locks.blockers(owner(2).txn, &"b".into()), [owner(1)]);
-    // They go to another leader, all or some.
+    // Transfer all locks, as in a leader change, or some, as in a split.
     for (from, held) in [("", ["a", "b", "c"].as_slice()), ("b", &["b", "c"])] {
         let other = Arc::new(LockTable::default());
         let moved = match from {

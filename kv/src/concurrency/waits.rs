@@ -1,4 +1,4 @@
-//! [`Waits`]: for which locks the sessions of a node wait, wherever those are.
+//! [`Waits`]: the local or remote locks that a node's sessions are waiting for.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use super::Owner;
 use crate::timestamp::Timestamp;
 
-/// Who waits: a session, which may hold locks by several transactions and waits with one at a time;
-/// or a transaction that is of no session.
+/// Identifies a session, or a transaction without one. A session may hold locks through several transactions
+/// but waits in one at a time.
 type Waiter = (i32, Timestamp);
 
 fn waiter(owner: &Owner) -> Waiter {
@@ -20,28 +20,28 @@ fn waiter(owner: &Owner) -> Waiter {
 }
 
 impl Owner {
-    /// Whether one of the two cannot go on while the other waits: they are of one session.
+    /// Whether both belong to one session, so that neither proceeds while the other waits.
     pub fn is_one_with(&self, other: &Self) -> bool {
         self.node == other.node && waiter(self) == waiter(other)
     }
 }
 
-/// What is waited for.
+/// The target of a wait.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitsFor {
     /// The lock of a row.
     Row(Bytes),
-    /// Those who have a lasting lock, of which the leader of its row does not know.
+    /// The holders of a session lock, which are not in the leader's lock table.
     Holders(Vec<Owner>),
 }
 
-/// Who waits, and for what.
+/// The current lock waits of a node.
 #[derive(Debug, Default)]
 pub struct Waits {
     waiting: Mutex<BTreeMap<Waiter, (Owner, WaitsFor)>>,
 }
 
-/// Somebody waits as long as this lives.
+/// Keeps a wait registered until dropped.
 #[derive(Debug)]
 pub struct Waiting<'a> {
     waits: &'a Waits,
@@ -49,12 +49,12 @@ pub struct Waiting<'a> {
 }
 
 impl Waits {
-    /// A transaction begins to wait for the lock of a row.
+    /// Registers a wait for a row lock.
     pub fn begin(&self, owner: Owner, key: Bytes) -> Waiting<'_> {
         self.begin_for(owner, WaitsFor::Row(key))
     }
 
-    /// It begins to wait for those who have a lasting lock.
+    /// Registers a wait for the holders of a session lock.
     pub fn begin_behind(&self, owner: Owner, holders: Vec<Owner>) -> Waiting<'_> {
         self.begin_for(owner, WaitsFor::Holders(holders))
     }
@@ -68,7 +68,7 @@ impl Waits {
         }
     }
 
-    /// What the session of a transaction waits for, and the transaction with which it does so.
+    /// The waiting transaction of `owner`'s session, and the target of its wait.
     pub fn of(&self, owner: &Owner) -> Option<(Owner, WaitsFor)> {
         self.waiting.lock().get(&waiter(owner)).cloned()
     }
