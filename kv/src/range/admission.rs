@@ -1,4 +1,4 @@
-//! Admission of commits by the room on the disk: those that make room are taken from the reserve.
+//! Admission control by free disk space. Commits that free space may use the disk reserve.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use crate::range::replica::Replica;
 use crate::storage::{Lookup, Relief, Space};
 
 impl Replica {
-    /// Admits writes that ask for `bytes` bytes to be stored.
+    /// Admits writes that need `bytes` bytes of storage.
     ///
     /// # Errors
     /// [`Error::NoRoom`], [`Error::ReplicaFull`].
@@ -29,10 +29,10 @@ impl Replica {
         }
     }
 
-    /// How the writes make room; `None` when they do not.
+    /// How the writes free space; `None` if they do not.
     fn relief(&self, writes: &Writes) -> Result<Option<Relief>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
-        // Applications that try their inserts again and again must not use up what a DROP needs.
+        // Applications that keep retrying inserts must not use up the reserve that a DROP needs.
         let is_of_applications = |key: &[u8]| {
             matches!(
                 key.first(),

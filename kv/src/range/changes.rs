@@ -1,4 +1,4 @@
-//! What was written to a range after a timestamp, for whoever watches it.
+//! Change feed: the writes to a range after a timestamp.
 
 use crate::concurrency::ReadSpan;
 use crate::mvcc::{Change, Changes, rows_at};
@@ -6,22 +6,21 @@ use crate::range::replica::{NOBODY, Refusal, Replica};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// What a range tells of its spans.
+/// The response to a request for changes.
 #[derive(Debug)]
 pub(crate) enum Told {
-    /// The first changes, in the order of their commits, and up to when they are all there.
+    /// The earliest changes in commit order, and the timestamp up to which they are complete.
     Changes(Vec<Change>, Timestamp),
-    /// The changes are not known (any more); these are the rows, span by span.
+    /// The changes are unavailable; these are the full rows, span by span.
     Rows(Vec<Change>),
 }
 
 impl Replica {
-    /// What was written to `spans` after `since` and at or below `at`: about `most` changes, or all
-    /// of the first commit. The rows as of `at` where `since` is zero, lies below the history that
-    /// is kept, or behind `at`.
+    /// The writes to `spans` after `since` and at or below `at`: about `most` changes, or the whole first
+    /// commit. Returns the rows as of `at` instead if `since` is zero, below the safe point or above `at`.
     ///
-    /// Invariant: every commit at or below what is told is told whole, and is applied. (It is
-    /// waited for, as by a reader; whoever commits later does so above `at`.)
+    /// Invariant: every commit up to the returned timestamp is applied and reported in full. Like a read,
+    /// this waits for commits in flight; later ones commit above `at`.
     pub(crate) async fn changes(
         &self,
         spans: &[Span],
@@ -43,7 +42,7 @@ impl Replica {
         }
         let snapshot = self.state().engine.snapshot();
         self.not_replaced(replaced)?;
-        // After the snapshot: what is removed for a later safe point is in it.
+        // Checked after taking the snapshot, which a later safe point cannot affect.
         let kept = self.state().safe_point() <= since && since <= at;
         if since == Timestamp::ZERO || !kept {
             let mut rows = Vec::new();

@@ -1,12 +1,11 @@
-//! Reads of the past from replicas that do not lead.
+//! Follower reads at closed timestamps.
 //!
-//! A timestamp is *closed* at a replica when all that was committed up to then is applied there. The
-//! leader says up to when that is so at which entry; a replica asks it for that when somebody wants to
-//! read the past there, and not before, so that ranges at rest stay so. What is closed once serves all
-//! earlier reads, also while nobody leads.
+//! A timestamp is *closed* at a replica once all commits up to it are applied there. The leader supplies a
+//! timestamp and the log position that closes it. Followers request these only when a historical read needs
+//! them, so idle ranges stay quiescent. A closed timestamp serves all earlier reads, even without a leader.
 //!
-//! Invariant: whatever commits behind the entry that the leader names has a timestamp above the closed
-//! one, or is there as an intent. (It is the invariant of a leader that reads at that timestamp.)
+//! Invariant: every commit after that log position has a timestamp above the closed one, or already has an
+//! intent. Reads on the leader rely on the same invariant.
 
 use std::time::Duration;
 
@@ -23,13 +22,13 @@ use crate::range::replica::{NOBODY, Refusal, Replica};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// How often it is looked whether an entry is applied.
+/// Polling interval while waiting for an entry to be applied.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// How long it is waited for.
+/// Timeout of that wait.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// Up to when everything is applied that was committed in this range, and with which entry.
+    /// Returns a closed timestamp and the log position at which all commits up to it are applied.
     pub async fn close_upto(
         &self,
         timestamps: &dyn TimestampSource,
@@ -53,7 +52,7 @@ impl Replica {
         }
     }
 
-    /// Takes over what the leader has said, once that is applied here; whether it is, in time.
+    /// Adopts the leader's closed timestamp once `at` is applied here. False on timeout or changed bounds.
     pub(crate) async fn close(&self, upto: Timestamp, at: Option<LogPosition>) -> bool {
         let bounds = self.state().descriptor().generation;
         let until = self.runtime.monotonic() + PATIENCE;
@@ -69,7 +68,7 @@ impl Replica {
         }
     }
 
-    /// Reads as of `at` what was committed up to then, if that is known to be all there.
+    /// Runs `read` if `at` is closed and no intent blocks the span.
     fn read_closed<T>(
         &self,
         span: &ReadSpan,
@@ -89,7 +88,7 @@ impl Replica {
         (replaced == self.replaced() && at <= self.state().closed()).then_some(value)
     }
 
-    /// [`Self::get`], whoever leads.
+    /// [`Self::get`] as a follower read.
     pub(crate) fn get_closed(
         &self,
         key: &[u8],
@@ -102,7 +101,7 @@ impl Replica {
         self.read_closed(&point, at, || mvcc::get(&*self.state().engine, key, at))
     }
 
-    /// [`Self::scan`], whoever leads.
+    /// [`Self::scan`] as a follower read.
     pub(crate) fn scan_closed(
         &self,
         span: &Span,

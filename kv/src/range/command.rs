@@ -1,4 +1,4 @@
-//! What a range replicates, and its encoding.
+//! The replicated commands of a range, and their encoding.
 //!
 //! ```text
 //! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ request (8) ‖ body
@@ -28,10 +28,10 @@ use crate::mvcc::{Mark, Replaced, Write};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::timestamp::Timestamp;
 
-/// Bytes of a command, at most: one message between nodes, of 256 MiB, has to hold it and the small entries
-/// that go with it.
+/// Maximum command size in bytes. A 256 MiB message between nodes must hold the command and the small entries
+/// batched with it.
 pub const COMMAND_BYTES_MAX: usize = 248 << 20;
-/// Bytes of a value, at most: a command with it has room for keys and for other rows beside it.
+/// Maximum value size in bytes; leaves room in a command for keys and other rows.
 pub const VALUE_BYTES_MAX: usize = 224 << 20;
 
 const VERSION: u8 = 1;
@@ -58,71 +58,71 @@ const RECORD_PUT: u8 = 2;
 /// A replicated command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Command {
-    /// The term in which it was evaluated. In another term it is void.
+    /// The term in which it was evaluated. It is rejected if logged in another term.
     pub term: u64,
     /// The generation of the range's descriptor for which it was evaluated.
     pub generation: u64,
-    /// The request whose latches end when it is applied; 0 for none.
+    /// The request whose latches are released on apply; 0 for none.
     pub request: u64,
-    /// What to do.
+    /// The operation.
     pub body: Body,
 }
 
-/// What a command does.
+/// The operation of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
     /// Writes new versions.
     Commit(Vec<Write>),
-    /// Raises the bound of the timestamps that may be handed out.
+    /// Raises the upper bound of the oracle's timestamp window.
     Window(u64),
-    /// Raises the timestamp of the last announced commit.
+    /// Raises the timestamp of the last catalog change announced by the oracle.
     Announced(Timestamp),
     /// Raises the timestamp below which history may be removed.
     SafePoint(Timestamp),
     /// Writes intents.
     Prewrite(Prewrite),
-    /// Takes the mark off the intent at a primary key: its transaction takes a commit timestamp now.
+    /// Clears the open mark of a primary intent, before its transaction takes a commit timestamp.
     Close(Close),
-    /// Ends intents, and notes how their transaction ended.
+    /// Resolves intents and updates their transaction's record.
     Resolve(Resolve),
-    /// Gives the keys from one on to a new range.
+    /// Splits the range at a key.
     Split(Split),
-    /// Nothing is done in the range any more: another is about to absorb it.
+    /// Stops serving requests, in preparation for a merge into the left neighbour.
     Freeze(Frozen),
-    /// That other one never will.
+    /// Resumes serving after an aborted merge.
     Thaw,
-    /// Takes the range behind this one in.
+    /// Merges the right neighbour into this range.
     Absorb(Absorb),
-    /// Notes that a range is not and will not be absorbed.
+    /// Records that a merge is aborted.
     Renounce(Renounce),
 }
 
-/// The end of a range as one of its own.
+/// A merge with the right neighbour.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Absorb {
-    /// The other range, frozen.
+    /// The frozen right range.
     pub right: Descriptor,
     /// Its safe point.
     pub safe_point: Timestamp,
     /// Bytes of its rows, roughly.
     pub bytes: u64,
-    /// The entry that made the members of this range its members. On their nodes the other one is
-    /// frozen and durable.
+    /// Log position of this range's membership. The right range is durably frozen on the nodes of all these
+    /// members.
     pub membership: LogPosition,
 }
 
-/// A range is not absorbed. Which attempt that was is named by the generation it was frozen as.
+/// Aborts a merge attempt, which is identified by the generation of the frozen range.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Renounce {
-    /// The first key of the range that was to absorb it.
+    /// Start key of the left range.
     pub start: Bytes,
-    /// The range.
+    /// Id of the right range.
     pub right: u64,
-    /// Its generation since it is frozen.
+    /// Its generation while frozen.
     pub generation: u64,
 }
 
-/// A new range out of the end of another.
+/// A split, which moves the upper part of a range to a new range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Split {
     /// The new range.
@@ -131,12 +131,12 @@ pub struct Split {
     pub key: Bytes,
 }
 
-/// Intents of a transaction over several ranges.
+/// Intents of a multi-range transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Prewrite {
     /// The transaction.
     pub start: Timestamp,
-    /// The key at which it is decided.
+    /// Its primary key, where the outcome is recorded.
     pub primary: Bytes,
     /// Each key with its new value, `None` to delete, in the order of the keys.
     pub intents: Vec<(Bytes, Option<Bytes>)>,
@@ -144,23 +144,23 @@ pub struct Prewrite {
     pub mark: Mark,
 }
 
-/// A transaction whose intents are all there, and that takes its commit timestamp now.
+/// Ends the prewrite phase of a large transaction, which then takes its commit timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Close {
-    /// The key at which it is decided, where it has an intent.
+    /// The key of its primary intent.
     pub primary: Bytes,
     /// That intent without its mark, as stored.
     pub intent: Bytes,
 }
 
-/// The end of intents of one transaction.
+/// Resolves intents of one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Resolve {
     /// The transaction.
     pub start: Timestamp,
-    /// The key at which it is decided.
+    /// Its primary key, where the outcome is recorded.
     pub primary: Bytes,
-    /// What becomes of its record, which lies in this range if something does.
+    /// The change to its record. A changed record must be in this range.
     pub record: RecordChange,
     /// Intents that become versions.
     pub writes: Vec<Write>,
@@ -168,18 +168,18 @@ pub struct Resolve {
     pub removed: Vec<Bytes>,
 }
 
-/// What becomes of the record of a transaction.
+/// A change to a transaction record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RecordChange {
-    /// Nothing.
+    /// No change.
     Stays,
-    /// It is written, as stored.
+    /// Writes this encoded record.
     Put(Bytes),
-    /// It is removed: nobody needs it any more.
+    /// Removes the record, which is no longer needed.
     Removed,
 }
 
-/// What applying a command achieved.
+/// The result of applying a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// It took effect.
@@ -188,8 +188,7 @@ pub enum Outcome {
     OtherTerm,
     /// Nothing happened: the bounds of the range have changed since it was evaluated.
     OtherBounds,
-    /// Nothing happened: the engine does not take a key that it writes. Versions that did not look at that
-    /// have proposed such commands.
+    /// Nothing happened: a key exceeds the engine's limit. Only older releases propose such commands.
     KeyTooLong,
 }
 
@@ -198,11 +197,11 @@ pub enum Outcome {
 pub struct Unreadable;
 
 impl Body {
-    /// The length of a key that the command writes and the engine does not take, if there is one.
+    /// The length of a written key that exceeds the engine's limit, if any.
     ///
-    /// Invariant: all replicas find the same, those of earlier versions included, which panic. So the limit is
-    /// that of the engine, and not the lower one of what is written now. A version needs no more room than its
-    /// key: where there is none in `history` it is not kept there.
+    /// Invariant: all replicas agree, including older releases, which panic on such keys. So this uses the
+    /// engine's limit, not the lower one for new writes. For a version only the key itself must fit:
+    /// `history` is skipped if its key there is too long.
     pub(super) fn too_long(&self) -> Option<usize> {
         let long = |bytes: &usize| *bytes > ENGINE_KEY_BYTES_MAX;
         let intent = |key: &Bytes| Some(meta::INTENT_PREFIX_LEN + key.len()).filter(long);
@@ -223,7 +222,7 @@ impl Body {
                 right,
                 generation,
             }) => Some(meta::fate(start, *right, *generation).len()).filter(long),
-            // Ranges begin where there is room for more.
+            // Range boundaries are short enough for their derived keys.
             Self::Absorb(_)
             | Self::Split(_)
             | Self::Window(_)
@@ -449,7 +448,7 @@ impl Absorb {
 }
 
 impl Resolve {
-    /// The keys whose intents end.
+    /// The keys whose intents are resolved.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let written = self.writes.iter().map(|write| &write.key);
         written.chain(&self.removed)

@@ -1,4 +1,4 @@
-//! What a range is: its bounds and the generation of them.
+//! Range descriptors: the bounds of a range and their generation.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,28 +7,27 @@ use crate::error::Error;
 use crate::keys::Malformed;
 use crate::txn::Span;
 
-/// The bounds of a range. Stored beside the applied position on every replica, and as a row of the
-/// system range for those who look for a range.
+/// The bounds of a range. Stored beside the applied position on every replica, and as a row of the system
+/// range for routing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Descriptor {
     /// The range, which is also its Raft group.
     pub range: u64,
-    /// Grows with every change of the bounds; 0 where nothing is known of them.
+    /// Increases with every change of the bounds; 0 if they are unknown.
     pub generation: u64,
     /// Its keys.
     pub span: Span,
-    /// It is about to become a part of another range, and serves nobody. Not told to others with
-    /// the bounds: they could do nothing with it.
+    /// Set while the range awaits a merge and serves no requests. Not serialized: routing does not need it.
     #[serde(skip)]
     pub frozen: Option<Frozen>,
 }
 
-/// What a range is frozen for.
+/// The pending merge of a frozen range.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Frozen {
-    /// The range before it, which is to absorb it.
+    /// The left neighbour that it merges into.
     pub into: u64,
-    /// The first key of that range: whether it did is decided there.
+    /// Start key of that range, where the outcome of the merge is recorded.
     pub start: Bytes,
 }
 
@@ -37,7 +36,7 @@ const FORMAT: u8 = 1;
 const FROZEN: u8 = 2;
 
 impl Descriptor {
-    /// That of a replica which has nothing yet.
+    /// The descriptor of an uninitialized replica.
     pub fn nothing(range: u64) -> Self {
         Self {
             range,

@@ -10,7 +10,7 @@ use crate::storage::{Engine, Space};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// Where the versions of a span lie. Intents and records end with their transactions.
+/// The engine spans that hold the versions of `span`. Transactions clean up their own intents and records.
 pub(super) fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
     let spaces = spaces(span).into_iter();
     let spaces = spaces.filter(|(space, ..)| *space != Space::Meta);
@@ -33,7 +33,7 @@ pub(crate) fn holds_bytes(engine: &dyn Engine, span: &Span, least: usize) -> Res
 /// Removes the versions of a replica that lies within `span` and serves no read before `at`. Returns whether
 /// there were any. Blocks on the disk.
 ///
-/// Invariant: the safe point is durable before a version is missing, so a read fails or finds all.
+/// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
     let _gate = state.writes.lock();
     let (engine, own) = (&*state.engine, state.descriptor());
@@ -42,7 +42,7 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
         return Ok(false);
     }
     engine.persist()?;
-    // A read that passed the former safe point begins again.
+    // Reads that passed the check against the old safe point must retry.
     state.replaced.fetch_add(1, Ordering::SeqCst);
     for (space, from, to) in versions(&own.span) {
         engine.drop_tables(space, &from, &to)?;
@@ -53,16 +53,16 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
     Ok(true)
 }
 
-/// [`remove_rows`] for a disk that is short of room: it does not leave the files to later merges.
+/// [`remove_rows`] for a nearly full disk: drops the files instead of waiting for compaction.
 ///
-/// Invariant: every row has a tombstone before its file goes. The engine's journal may bring the row back
-/// after a crash, when another replica holds these keys.
+/// Invariant: every row has a tombstone before its file is dropped. Otherwise journal replay after a crash
+/// could restore the row when another replica holds these keys.
 pub(crate) fn remove_with_files(engine: &dyn Engine, span: &Span) -> Result<(), Error> {
     remove_rows(engine, span)?;
     for (space, from, to) in versions(span) {
         engine.drop_tables(space, &from, &to)?;
     }
-    // Files of tombstones may have gone too.
+    // The dropped files may have contained tombstones too.
     remove_rows(engine, span)
 }
 

@@ -23,10 +23,9 @@ use crate::timestamp::Timestamp;
 pub struct WriteEntry {
     /// The new value, `None` to delete.
     pub value: Option<Bytes>,
-    /// What the transaction read at when it wrote: a version newer than that is a conflict.
+    /// The transaction's read timestamp at the time of the write; a newer version is a conflict.
     pub base: Timestamp,
-    /// The transaction has seen, at or after the base, that the key had no version at all, not even
-    /// a deleted one.
+    /// The transaction saw, at or after `base`, that the key had neither a version nor a tombstone.
     pub unwritten: bool,
 }
 
@@ -38,7 +37,7 @@ pub type Writes = BTreeMap<Bytes, WriteEntry>;
 pub struct ReadEntry {
     /// The span.
     pub span: ReadSpan,
-    /// As of when.
+    /// The read timestamp.
     pub at: Timestamp,
 }
 
@@ -47,16 +46,16 @@ pub struct ReadEntry {
 pub struct CommitRequest {
     /// Its start timestamp, which is its identity.
     pub start: Timestamp,
-    /// What it writes.
+    /// The write set.
     pub writes: Arc<Writes>,
-    /// What it has read and wants validated.
+    /// The read set to validate.
     pub reads: Vec<ReadEntry>,
-    /// It rests on the catalog as of then. Where the oracle says that there may have been a change
-    /// since, it is refused with [`super::Refusal::Announced`].
+    /// Timestamp of the catalog that it depends on. If the oracle reports a possible change since, the commit
+    /// fails with [`super::Refusal::Announced`].
     pub catalog_at: Option<Timestamp>,
 }
 
-/// A timestamp for a commit, which changes the catalog or does not.
+/// Takes a commit timestamp.
 ///
 /// Invariant: a commit that writes the version of the catalog is announced.
 pub(crate) async fn commit_moment(
@@ -70,7 +69,7 @@ pub(crate) async fn commit_moment(
 }
 
 impl CommitRequest {
-    /// Bytes that it asks to be stored.
+    /// Bytes of storage that it needs.
     pub(crate) fn bytes(&self) -> u64 {
         let length = |(key, write): (&Bytes, &WriteEntry)| {
             let value = write.value.as_ref().map_or(0, Bytes::len);
@@ -80,19 +79,18 @@ impl CommitRequest {
     }
 }
 
-/// What the check of the writes found.
+/// The result of the write conflict check.
 pub(super) enum Checked {
-    /// No conflict. For each key in order, what is replaced.
+    /// No conflict. Holds the replaced version of each key, in order.
     Free(Vec<Replaced>),
     /// The transaction has committed already, at this timestamp.
     Committed(Timestamp),
 }
 
-/// Looks for write conflicts. The caller holds latches on what is written.
+/// Checks for write conflicts. The caller holds latches on the written keys.
 ///
-/// A key of which the transaction knows that it had no version needs no look into the store while
-/// nothing was written to the range after that: its latch keeps away what is under way. A commit
-/// of this transaction itself would have been written after that.
+/// A key that the transaction saw without a version needs no lookup if the range has had no write since: its
+/// latch excludes writes in flight. An earlier commit of this same transaction would count as such a write.
 pub(super) fn check_writes(
     state: &RangeState,
     request: &CommitRequest,
@@ -142,7 +140,7 @@ pub(super) fn check_writes(
     Ok(Checked::Free(replaced))
 }
 
-/// From when on nothing was written to the range, if that is known and anybody wants to know.
+/// A timestamp after which the range has had no write, if known and useful to `request`.
 fn quiet_from(
     state: &RangeState,
     request: &CommitRequest,
@@ -161,7 +159,7 @@ fn quiet_from(
     recent.quiet_from()
 }
 
-/// Looks for versions that are newer than what was read.
+/// Validates reads: fails if a span has a version newer than its read timestamp.
 ///
 /// The caller holds latches on the spans, or has waited for the commits that touch them.
 pub(super) fn validate(
@@ -182,8 +180,7 @@ pub(super) fn validate(
                 None => unknown.push(read),
             }
         }
-        // Under the lock: every commit that was applied without being noted has a smaller
-        // timestamp than this one.
+        // Under the lock, so that every applied but untracked commit is below this timestamp.
         if !unknown.is_empty()
             && let Some(now) = timestamps.try_now()
         {

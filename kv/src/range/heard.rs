@@ -1,7 +1,7 @@
-//! [`Heard`]: which transactions have shown that they live, so that the others can be given up.
+//! [`Heard`]: transaction heartbeats, used to detect abandoned transactions.
 //!
-//! A matter of liveness only: rolling back a transaction that lives costs it its work and nothing
-//! else. It is in memory of the leader and begins anew with the next one.
+//! This affects liveness only: rolling back a live transaction loses its work but is safe. The state is in
+//! the leader's memory and is not passed to the next leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,28 +11,28 @@ use parking_lot::Mutex;
 
 use crate::timestamp::Timestamp;
 
-/// A transaction that has not been heard of for so long is given up.
+/// A transaction counts as abandoned after this long without a heartbeat.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
-/// How often one that lives says so.
+/// The heartbeat interval.
 pub(crate) const SAYS_SO: Duration = Duration::from_secs(1);
 const _: () = assert!(SAYS_SO.as_millis() * 2 < PATIENCE.as_millis());
 
-/// Transactions remembered; beyond it those not heard of for long are forgotten.
+/// Number of tracked transactions at which long-expired ones are evicted.
 const REMEMBERED: usize = 4_096;
 
-/// When transactions were heard of, by primary key and start.
+/// The last heartbeat of each transaction, by primary key and start timestamp.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
     last: Mutex<BTreeMap<(Bytes, Timestamp), Duration>>,
 }
 
 impl Heard {
-    /// The transaction says at `now` that it lives.
+    /// Records a heartbeat at `now`.
     pub(crate) fn note(&self, primary: &Bytes, start: Timestamp, now: Duration) {
         self.last.lock().insert((primary.clone(), start), now);
     }
 
-    /// Whether it has not been heard of for too long. The first question counts as hearing of it.
+    /// Whether the heartbeat has expired. The first check of an unknown transaction starts its timeout.
     pub(crate) fn is_lost(&self, primary: &Bytes, start: Timestamp, now: Duration) -> bool {
         let mut last = self.last.lock();
         if last.len() >= REMEMBERED {
@@ -42,7 +42,7 @@ impl Heard {
         now.saturating_sub(at) >= PATIENCE
     }
 
-    /// It is decided.
+    /// Stops tracking a decided transaction.
     pub(crate) fn forget(&self, primary: &Bytes, start: Timestamp) {
         self.last.lock().remove(&(primary.clone(), start));
     }

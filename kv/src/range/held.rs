@@ -11,15 +11,14 @@ use crate::range::descriptor::Descriptor;
 use crate::range::replica::Replica;
 use crate::txn::Span;
 
-/// Ranges in a row that were absorbed and are not closed yet: whoever looks past more of them looks
-/// again.
+/// Replicas that a lookup examines, to skip merged ranges that are not closed yet. If there are more, the
+/// lookup misses and the caller retries.
 const LEFT_MAX: usize = 4;
 
 /// The replicas on a node.
 ///
-/// Invariant: their spans do not overlap, those included that wait for the snapshot they begin with.
-/// Where a range has just been split, its last keys are without a replica until the new range is
-/// open; whoever looks for them looks again.
+/// Invariant: their spans do not overlap, including those of replicas that await their initial snapshot.
+/// After a split, the upper keys have no replica until the new range is open; callers retry.
 #[derive(Default)]
 pub struct HeldRanges {
     held: RwLock<Held>,
@@ -28,12 +27,12 @@ pub struct HeldRanges {
 #[derive(Default)]
 struct Held {
     by_range: BTreeMap<u64, Arc<Replica>>,
-    /// Those whose keys are here, by the first one.
+    /// Initialized replicas, by start key.
     by_start: BTreeMap<Bytes, Arc<Replica>>,
 }
 
 impl HeldRanges {
-    /// Adds a replica, or notes that the keys of one have come.
+    /// Adds a replica, or reindexes it after a snapshot.
     pub fn insert(&self, replica: Arc<Replica>) {
         let range = replica.state().range;
         let Descriptor {
@@ -60,7 +59,7 @@ impl HeldRanges {
     pub fn at(&self, key: &[u8]) -> Option<Arc<Replica>> {
         let held = self.held.read();
         let bounds = (Bound::Unbounded, Bound::Included(key));
-        // One that was absorbed by the range before it may be there yet.
+        // A range that was merged into its left neighbour may still be listed.
         let mut near = held.by_start.range::<[u8], _>(bounds).rev().take(LEFT_MAX);
         let found = near.find(|(_, replica)| replica.state().contains(key));
         found.map(|(_, replica)| Arc::clone(replica))
@@ -94,7 +93,7 @@ impl HeldRanges {
         found.map(|replica| replica.state().range)
     }
 
-    /// All of them, in the order of their numbers.
+    /// All replicas, by range id.
     pub fn all(&self) -> Vec<Arc<Replica>> {
         self.held.read().by_range.values().cloned().collect()
     }

@@ -1,18 +1,17 @@
 //! Replacing the state of a replica by a snapshot from a peer.
 //!
-//! A range is larger than what should be written in one batch, so its rows are written in parts, and
-//! what a crash leaves half done is done again from the pieces, which are on disk by then:
+//! A range is too large for one write batch, so installation takes several steps. After a crash it is redone
+//! from the chunks spooled on disk:
 //!
-//! 1. the pieces are sealed, and a mark that names them is durable in the engine;
-//! 2. rows from before are removed and those of the snapshot are written, in parts;
-//! 3. one last batch says whose the rows are: bounds, applied position, what was absorbed. It takes
-//!    the mark away.
+//! 1. The spooled chunks are sealed, and a marker that names them is made durable in the engine.
+//! 2. The old rows are removed and the snapshot's rows are written, in batches.
+//! 3. A final batch writes the metadata (bounds, applied position, merged ranges) and removes the marker.
 //!
-//! Invariant: nobody opens a replica that has a mark; [`finish`] does 2 and 3 first. Until 3 the
-//! engine says of all ranges what it said before 1, so that 2 is the same when it is done again.
+//! Invariant: a replica with a marker is never opened; [`finish`] runs steps 2 and 3 first. No range's
+//! metadata changes before step 3, so step 2 is idempotent.
 //!
-//! Invariant: nobody reads rows between 1 and 3: a replica that is given a snapshot does not lead,
-//! and whoever began to read while it led finds that its [`RangeState::replaced`] has changed.
+//! Invariant: no read returns rows from between steps 1 and 3. A replica that receives a snapshot is not the
+//! leader, and a read that started earlier finds [`RangeState::replaced`] changed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,11 +31,11 @@ use crate::txn::Span;
 /// Rows that are removed in one batch.
 const REMOVED_AT_ONCE: usize = 4_096;
 
-/// No replica of this number or a lower one is opened again: none of a range that was absorbed.
+/// Stored as the highest removed replica id of a merged range, so that no replica of it is opened again.
 pub(crate) const NONE_EVER: u64 = u64::MAX;
 
-/// Has the store forget a range that has become a part of another, and remember that it has. Its
-/// rows are those of the other now, and stay.
+/// Stages the removal of a merged range's metadata and records the removal. Its rows stay, as part of the
+/// surviving range.
 pub(super) fn stage_absorbed(range: u64, batch: &mut WriteBatch) {
     for key in meta::of_replica(range) {
         batch.remove(Space::Meta, key);
@@ -45,8 +44,8 @@ pub(super) fn stage_absorbed(range: u64, batch: &mut WriteBatch) {
     batch.put(Space::Meta, meta::closed(range), none);
 }
 
-/// The ranges in the store that a snapshot of `range` with these bounds shows to have become a part
-/// of it: they are frozen for that, and begin within the bounds.
+/// The local ranges that a snapshot with descriptor `of` shows to be merged: they are frozen for a merge into
+/// that range and start within its bounds.
 ///
 /// # Errors
 /// When another range has keys within the bounds.
@@ -77,13 +76,13 @@ fn absorbed_by(
     Ok(found)
 }
 
-/// Removes all keys of a span with everything that hangs on them, in parts.
+/// Removes all keys of a span with their history, intents and records, in batches.
 pub(crate) fn remove_rows(engine: &dyn Engine, span: &Span) -> Result<(), Error> {
     let mut spaces = spaces(span).into_iter();
     spaces.try_for_each(|(space, _, from, to)| remove_keys(engine, space, &from, &to))
 }
 
-/// Removes the keys from `from` to `to` of one keyspace, in parts.
+/// Removes the keys from `from` to `to` of one keyspace, in batches.
 pub(super) fn remove_keys(
     engine: &dyn Engine,
     space: Space,
@@ -104,17 +103,17 @@ pub(super) fn remove_keys(
     }
 }
 
-/// Whether a replica was being replaced when something went wrong.
+/// Whether the replica has an interrupted snapshot installation.
 pub(super) fn is_half_done(engine: &dyn Engine, range: u64) -> Result<bool, Error> {
     let mark = engine.get(Space::Meta, &meta::installing(range))?;
     Ok(mark.is_some())
 }
 
-/// Does what was left half done when the node stopped, and removes the snapshots that nobody will
-/// ask for. Before any replica is opened; blocks on the disk.
+/// Completes interrupted installations and deletes unneeded spooled snapshots. Runs before any replica is
+/// opened; blocks on the disk.
 ///
 /// # Errors
-/// [`Error::Storage`] when a snapshot is missing or damaged that a replica was being replaced by.
+/// [`Error::Storage`] when the snapshot of an interrupted installation is missing or damaged.
 pub(crate) fn finish(engine: &dyn Engine, spool: &dyn SnapshotSpool) -> Result<(), Error> {
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
@@ -151,7 +150,7 @@ fn finish_one(
     Ok(())
 }
 
-/// What a snapshot says of the range.
+/// The range metadata in a snapshot's first chunk.
 struct Head {
     descriptor: Descriptor,
     window: u64,
@@ -177,8 +176,7 @@ impl Head {
     }
 }
 
-/// Writes a snapshot over what the engine has of the range, and of those that became parts of it, and
-/// makes it durable.
+/// Durably overwrites the data of the range, and of the ranges merged into it, with a snapshot.
 fn replace(
     engine: &dyn Engine,
     head: &Head,
@@ -188,7 +186,7 @@ fn replace(
 ) -> Result<(), StorageError> {
     let Head { descriptor, .. } = head;
     let range = descriptor.range;
-    // What a replica before this one may have left is cleared away too, and what it had before.
+    // Also clear leftovers of an earlier replica, and the rows within this replica's old bounds.
     let mut cleared = vec![descriptor.span.clone()];
     let stored = engine.get(Space::Meta, &meta::descriptor(range));
     if let Some(stored) = stored.map_err(storage_error)? {
@@ -235,11 +233,11 @@ pub(super) fn install(
     let _gate = state.writes.lock();
     let current = state.descriptor();
     if current.frozen.is_some() && current == head.descriptor {
-        // Nothing was written to it since, and its rows may be another range's by now.
+        // A frozen range has no new writes, and its rows may already belong to another range.
         pieces.discard();
         return install_position(state, applied);
     }
-    // Before it is marked: what cannot be installed leaves everything as it was.
+    // Before writing the marker, so that a rejected snapshot changes nothing.
     let absorbed = absorbed_by(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, number, &applied)?;
     // Before the first row changes.
@@ -254,7 +252,7 @@ pub(super) fn install(
     Ok(())
 }
 
-/// Notes durably by what the replica is being replaced.
+/// Durably records which snapshot is being installed.
 fn mark(state: &RangeState, number: u64, applied: &AppliedState) -> Result<(), StorageError> {
     let mut mark = Vec::with_capacity(64);
     mark.put_u64(number);
@@ -265,7 +263,7 @@ fn mark(state: &RangeState, number: u64, applied: &AppliedState) -> Result<(), S
     state.engine.persist().map_err(storage_error)
 }
 
-/// Has the state in memory follow what the engine has now.
+/// Updates the in-memory state to match the installed snapshot.
 fn take_over(state: &RangeState, head: Head, applied: AppliedState) -> Result<(), StorageError> {
     let Head {
         descriptor,
@@ -293,7 +291,7 @@ fn take_over(state: &RangeState, head: Head, applied: AppliedState) -> Result<()
     Ok(())
 }
 
-/// Notes that more is applied, where that has changed nothing else.
+/// Advances the applied position for a snapshot that changes nothing else.
 fn install_position(state: &RangeState, applied: AppliedState) -> Result<(), StorageError> {
     let mut batch = WriteBatch::default();
     let key = meta::applied(state.range);

@@ -1,4 +1,4 @@
-//! A snapshot that is cut off at any of its writes.
+//! Snapshot installation, interrupted at each of its writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use super::{Beginning, RangeMachine, RangeState};
 use crate::error::Error;
 use crate::storage::{Engine, EngineSnapshot, MemoryEngine, Space, WriteBatch};
 
-/// An engine that fails after so many writes and syncs.
+/// An engine that fails after a given number of writes and syncs.
 struct Failing {
     engine: Arc<MemoryEngine>,
     left: AtomicUsize,
@@ -52,7 +52,7 @@ impl Engine for Failing {
     }
 }
 
-/// All that an engine has.
+/// The full contents of an engine.
 fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
     let rows = |space| {
         let mut rows = engine.snapshot().scan(space, b"", b"\xff", false);
@@ -63,7 +63,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
     spaces.into_iter().flat_map(rows).collect()
 }
 
-/// The pieces of a range that has absorbed another, and its state.
+/// The applied state and snapshot chunks of a range after a merge.
 fn sent() -> (AppliedState, Vec<Bytes>) {
     let ahead = Arc::new(MemoryEngine::new());
     let (mut left, right) = two(&ahead);
@@ -76,8 +76,8 @@ fn sent() -> (AppliedState, Vec<Bytes>) {
     (applied.unwrap(), sent)
 }
 
-/// Gives a store that lags behind the snapshot; its disk fails after so many writes. Whether it was
-/// installed, what the next process finds, and what the store had.
+/// Installs the snapshot on a lagging store whose disk fails after `writes` writes. Returns whether that
+/// succeeded, the engine after a restart, and its contents before the installation.
 fn installed(
     writes: usize,
     loses_power: bool,
@@ -110,7 +110,7 @@ fn installed(
         );
     }
     if !loses_power {
-        // What a killed process wrote is there.
+        // Writes survive a process kill.
         behind.persist().unwrap();
     }
     (done, behind.after_crash(), before)
@@ -143,7 +143,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
             }
             writes += 1;
         }
-        // Removals, rows and the end are writes of their own.
+        // Removals, rows and metadata are separate writes.
         assert!(half_done > 5, "{half_done}");
     }
 }

@@ -1,14 +1,14 @@
-//! [`Intents`]: the intents of a range in memory, so that readers never look for them in the store.
+//! [`Intents`]: an in-memory index of a range's intents, which saves readers a lookup in the store.
 //!
-//! Every replica has it: rebuilt when the replica is opened or a snapshot is installed, and kept
-//! while entries are applied. It holds who wrote an intent and where that is decided; the value lies
-//! in the store. Where one transaction has written many intents in a row, only their span and number
-//! are held, a *crowd*: whoever comes near looks into the store, which has no other rows there.
+//! Every replica rebuilds it on open and after a snapshot, and updates it on apply. It holds each intent's
+//! transaction and primary key; the value is in the store. A long run of one transaction's intents is
+//! compressed to a span and a count (a *crowd*); requests that overlap the span read the intents from the
+//! store.
 //!
-//! Invariant: an intent is here before the latches of its prewrite end, and until the version that
-//! it became, if it did, can be read.
-//! Invariant: the crowds of one transaction do not overlap, and none of its intents is in a crowd and
-//! beside it.
+//! Invariant: an intent is indexed before its prewrite releases its latches, and until its committed version,
+//! if any, is readable.
+//! Invariant: the runs of one transaction do not overlap, and no intent is indexed both in a run and
+//! individually.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -28,11 +28,11 @@ use crate::storage::{Engine, Lookup, Space};
 use crate::timestamp::Timestamp;
 use crate::txn::{Span, after};
 
-/// So many intents of one transaction in a row are held as a crowd. Tests make do with fewer.
+/// Minimum number of intents in a compressed run; lower in tests.
 const CROWD_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
-/// A crowd that is found in the store has no more.
+/// Maximum number of intents in a run loaded from the store.
 const CROWD_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
-/// Transactions of which it is remembered that they commit later.
+/// Maximum number of transactions with a cached lower bound on their commit timestamp.
 const PASSED_MAX: usize = 1_024;
 
 #[derive(Clone, Debug)]
@@ -41,26 +41,26 @@ struct Head {
     primary: Bytes,
 }
 
-/// An intent of another transaction that is in somebody's way.
+/// A conflicting intent of another transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Foreign {
     /// Its key.
     pub key: Bytes,
     /// Its transaction.
     pub start: Timestamp,
-    /// The key at which that is decided.
+    /// The transaction's primary key, where its outcome is recorded.
     pub primary: Bytes,
 }
 
-/// Many intents of one transaction, from a first key on.
+/// A compressed run of one transaction's intents.
 #[derive(Debug)]
 struct Crowd {
     last: Bytes,
-    /// How many are left.
+    /// Number of unresolved intents.
     left: usize,
 }
 
-/// The crowds of one transaction, by their first keys.
+/// The compressed runs of one transaction, by first key.
 #[derive(Debug)]
 struct Crowds {
     primary: Bytes,
@@ -68,14 +68,14 @@ struct Crowds {
 }
 
 impl Crowds {
-    /// The first key of the crowd in whose span `key` lies.
+    /// The first key of the run whose span contains `key`.
     fn around(&self, key: &[u8]) -> Option<&Bytes> {
         let bounds = (Bound::Unbounded, Bound::Included(key));
         let (first, crowd) = self.by_first.range::<[u8], _>(bounds).next_back()?;
         (key <= crowd.last.as_ref()).then_some(first)
     }
 
-    /// The parts of `span` in which crowds lie.
+    /// The parts of `span` that runs cover.
     fn within(&self, span: &Span) -> impl Iterator<Item = Span> {
         let from = self.around(&span.start).unwrap_or(&span.start);
         let bounds = (Bound::Included(from), Bound::Excluded(&span.end));
@@ -89,7 +89,7 @@ impl Crowds {
         })
     }
 
-    /// The first key of a crowd that has keys between two, both included, in its span.
+    /// The first key of a run that overlaps `first..=last`.
     fn touching(&self, first: &Bytes, last: &Bytes) -> Option<&Bytes> {
         let bounds = (Bound::Included(first), Bound::Included(last));
         let between = || self.by_first.range::<Bytes, _>(bounds).next();
@@ -97,7 +97,7 @@ impl Crowds {
         around.or_else(|| between().map(|(first, _)| first))
     }
 
-    /// Adds one that may overlap others: what was asked for again may have been cut otherwise.
+    /// Adds a run and merges overlapping ones: a retried prewrite may be batched differently.
     fn add(&mut self, mut first: Bytes, mut last: Bytes, mut left: usize) {
         while let Some(near) = self.touching(&first, &last).cloned() {
             let Some(other) = self.by_first.remove(&near) else {
@@ -115,9 +115,9 @@ impl Crowds {
 struct Known {
     by_key: BTreeMap<Bytes, Head>,
     crowds: BTreeMap<Timestamp, Crowds>,
-    /// Intents in crowds.
+    /// Number of intents in compressed runs.
     crowded: usize,
-    /// Of some transactions: a timestamp above which they commit, if they do.
+    /// Known exclusive lower bounds on commit timestamps, by transaction.
     passed: BTreeMap<Timestamp, Timestamp>,
 }
 
@@ -158,8 +158,7 @@ impl Known {
         }
     }
 
-    /// Whether an intent of the transaction is in the way of somebody else who wants to know what was
-    /// committed below `before`.
+    /// Whether an intent of transaction `start` blocks a read by transaction `own` at `before`.
     fn counts(&self, start: Timestamp, own: Timestamp, before: Timestamp) -> bool {
         let above = || self.passed.get(&start);
         start != own && start < before && above().is_none_or(|above| *above < before)
@@ -170,17 +169,17 @@ impl Known {
 pub(crate) struct Intents {
     engine: Arc<dyn Engine>,
     known: RwLock<Known>,
-    /// Their number, to spare everybody the lock while there is none.
+    /// Number of intents, to skip the lock when there are none.
     count: AtomicUsize,
-    /// Some have gone.
+    /// Notified when intents are removed.
     gone: Notify,
-    /// A fault that the simulator must find: readers do not see them.
+    /// Injected bug for the simulator: readers ignore intents.
     #[cfg(test)]
     pub(crate) blind: std::sync::atomic::AtomicBool,
 }
 
 impl Intents {
-    /// None yet, of a range whose rows are in `engine`.
+    /// An empty index for a range stored in `engine`.
     pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
         Self {
             engine,
@@ -192,10 +191,10 @@ impl Intents {
         }
     }
 
-    /// Reads the intents of a span from the store, in place of what is known.
+    /// Rebuilds the index from the stored intents of a span.
     pub(crate) fn load(&self, span: &Span) -> Result<(), Error> {
         let mut found = Known::default();
-        // Those of each transaction that were found last.
+        // Per transaction, the keys read but not yet indexed.
         let mut rows: BTreeMap<Timestamp, (Bytes, Vec<Bytes>)> = BTreeMap::new();
         self.visit(span, |key, Intent { start, primary, .. }| {
             let (_, keys) = rows.entry(start).or_insert_with(|| (primary, Vec::new()));
@@ -219,7 +218,7 @@ impl Intents {
         Ok(())
     }
 
-    /// Shows `visit` the intents of a span in the store, until it says false.
+    /// Calls `visit` with each stored intent of a span until it returns false.
     fn visit(
         &self,
         span: &Span,
@@ -235,7 +234,7 @@ impl Intents {
         Ok(())
     }
 
-    /// Whether there is none.
+    /// Whether there are no intents.
     pub(crate) fn is_empty(&self) -> bool {
         self.count.load(Ordering::SeqCst) == 0
     }
@@ -257,7 +256,7 @@ impl Intents {
         self.count.store(known.len(), Ordering::SeqCst);
     }
 
-    /// Removes intents that were there.
+    /// Removes resolved intents, which must have been indexed.
     pub(crate) fn remove<'a>(&self, start: Timestamp, keys: impl Iterator<Item = &'a Bytes>) {
         let mut known = self.known.write();
         for key in keys {
@@ -271,7 +270,7 @@ impl Intents {
         self.gone.notify_waiters();
     }
 
-    /// Forgets those outside of a span.
+    /// Drops the intents outside `span` from the index.
     pub(crate) fn keep(&self, span: &Span) -> Result<(), Error> {
         if self.is_empty() {
             return Ok(());
@@ -292,10 +291,9 @@ impl Intents {
         Ok(())
     }
 
-    /// A transaction that has intents here commits above `at`, if it does: those who want to know what
-    /// was committed up to then need not wait for it.
+    /// Records that transaction `start` can only commit above `at`, so reads up to `at` skip its intents.
     ///
-    /// Invariant: it is so, for ever.
+    /// Invariant: the bound holds permanently.
     pub(crate) fn pass(&self, start: Timestamp, at: Timestamp) {
         let mut known = self.known.write();
         if known.passed.len() >= PASSED_MAX {
@@ -496,12 +494,12 @@ impl Intents {
         Ok(found.into_values().take(most).collect())
     }
 
-    /// Waits until `foreign` is gone.
+    /// Waits until `foreign` is resolved.
     pub(crate) async fn gone(&self, foreign: &Foreign) {
         loop {
             let changed = self.gone.notified();
             let mut changed = std::pin::pin!(changed);
-            // Before the look, so that nothing is missed between.
+            // Register before checking, so that no notification is missed.
             changed.as_mut().enable();
             if !matches!(self.has(&foreign.key, foreign.start), Ok(true)) {
                 return;
@@ -512,10 +510,10 @@ impl Intents {
 }
 
 impl Known {
-    /// Adds intents of one transaction whose keys follow each other.
+    /// Indexes a sorted batch of one transaction's intents.
     fn place(&mut self, start: Timestamp, primary: &Bytes, keys: Vec<Bytes>) {
         debug_assert!(keys.is_sorted(), "intents come in the order of their keys");
-        // What is kept is copied: a key is a part of its command, which would stay in memory with it.
+        // Copy the keys: a slice would pin its whole command in memory.
         let copy = |key: &Bytes| Bytes::copy_from_slice(key);
         let primary = &copy(primary);
         if let [first, .., last] = keys.as_slice()

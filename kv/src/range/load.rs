@@ -1,13 +1,12 @@
-//! [`Load`]: how much a range is used, and whether it could be parted in two that are used alike.
+//! [`Load`]: the request rate of a range, and a split key that balances it.
 //!
-//! Every so many requests one leaves its key. The middle of the keys that were left is a candidate for
-//! a split; it is taken only if the requests that come after lie on both sides of it. So a range to
-//! which keys are appended is not split again and again behind its end, and one whose load is a single
-//! key is not split at all. Whoever asks for a key counts, and whoever writes.
+//! The keys of reads and writes are sampled. Their median becomes a split candidate, which is accepted only
+//! if later requests fall on both sides of it. So an append-only range is not split repeatedly, and a range
+//! with a single hot key is not split at all.
 //!
-//! It also knows from which node most of the requests come: see [`User`].
+//! It also tracks which node sends the most requests: see [`User`].
 //!
-//! Pure: the seconds are given, and which requests leave their keys depends on their number alone.
+//! Deterministic: the caller passes the elapsed time, and sampling depends only on the request count.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,35 +17,35 @@ use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One request in so many leaves its key.
+/// Sampling interval, in requests.
 const SAMPLED_EVERY: u64 = 64;
-/// Keys of which the middle is a candidate.
+/// Number of samples whose median becomes the candidate.
 const KEYS: usize = 64;
-/// Requests by which a candidate is judged.
+/// Number of samples that test a candidate.
 const JUDGED_BY: u32 = 128;
-/// Each side of a split must have one in so many of them.
+/// Each side of a split needs at least `1 / SHARE` of those samples.
 const SHARE: u32 = 4;
 
-/// So long ago a request counts half for who uses a range: a pause in somebody's work changes nothing, and
-/// somebody else's work does after as long.
+/// Half-life of the per-node request counts. A pause does not change the top node; equal load from another
+/// node does after this long.
 const HALVED_AFTER: Duration = Duration::from_secs(10);
 
-/// From which node most requests to a range come. Those of a while ago count less.
+/// The node that sends the most requests to a range. The counts decay over time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
     /// The node.
     pub node: NodeId,
     /// Its requests.
     pub requests: u64,
-    /// Those of all nodes.
+    /// The requests of all nodes.
     pub of: u64,
 }
 
-/// The use of a range by those who ask its leader here.
+/// Statistics of the requests that this replica serves as leader.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     requests: AtomicU64,
-    /// Those of other nodes since it was looked last.
+    /// Requests from other nodes since the last `look`.
     of_others: Mutex<BTreeMap<NodeId, u64>>,
     looked: Mutex<Looked>,
     samples: Mutex<Samples>,
@@ -54,11 +53,11 @@ pub(crate) struct Load {
 
 #[derive(Debug, Default)]
 struct Looked {
-    /// Requests when it was looked last.
+    /// The request count at the last `look`.
     requests: u64,
-    /// The rate since then, smoothed.
+    /// Requests per second, smoothed.
     rate: f64,
-    /// Requests of each node, those of a while ago counted less.
+    /// Decaying request count per node.
     lately: BTreeMap<NodeId, f64>,
 }
 
@@ -76,7 +75,7 @@ struct Candidate {
 }
 
 impl Load {
-    /// Notes a request for a key, or a span that begins with it.
+    /// Counts a request for a key, or for a span that starts at it.
     pub(crate) fn note(&self, key: &[u8]) {
         let before = self.requests.fetch_add(1, Ordering::Relaxed);
         if before.is_multiple_of(SAMPLED_EVERY)
@@ -86,15 +85,15 @@ impl Load {
         }
     }
 
-    /// Says that some of the requests that are noted come from another node.
+    /// Attributes some of the counted requests to another node.
     pub(crate) fn note_other(&self, node: NodeId, requests: u64) {
         if requests > 0 {
             *self.of_others.lock().entry(node).or_default() += requests;
         }
     }
 
-    /// Notes that time has passed since this was called last, and returns requests a second. `own` is the
-    /// node that this is on.
+    /// Updates the statistics and returns requests per second. `passed` is the time since the last call;
+    /// `own` is the local node.
     pub(crate) fn look(&self, passed: Duration, own: NodeId) -> u64 {
         let others = std::mem::take(&mut *self.of_others.lock());
         let requests = self.requests.load(Ordering::Relaxed);
@@ -115,13 +114,13 @@ impl Load {
         looked.rate as u64
     }
 
-    /// Requests a second, as of the last look.
+    /// Requests per second, as of the last `look`.
     pub(crate) fn per_second(&self) -> u64 {
-        // Far below what the type holds, and never negative.
+        // The rate is non-negative and far below `u64::MAX`.
         self.looked.lock().rate as u64
     }
 
-    /// Who uses it most, as of the last look; `None`: nobody does.
+    /// The node with the most requests as of the last `look`; `None` if the range is idle.
     pub(crate) fn user(&self) -> Option<User> {
         let looked = self.looked.lock();
         let most = looked.lately.iter().max_by(|(_, a), (_, b)| a.total_cmp(b));
@@ -133,8 +132,8 @@ impl Load {
         user.filter(|user| user.requests > 0)
     }
 
-    /// A key at which the range could be split so that both parts are used; when it is known. After
-    /// it was asked for, it is looked for anew.
+    /// A split key that balances the load, if one is found. Sampling restarts once a candidate is accepted or
+    /// rejected.
     pub(crate) fn middle(&self) -> Option<Bytes> {
         self.samples.lock().middle()
     }
@@ -179,7 +178,7 @@ mod tests {
         n.to_be_bytes()
     }
 
-    /// Requests until a candidate is judged.
+    /// Requests needed to pick and test a candidate.
     const ENOUGH: u64 = SAMPLED_EVERY * (KEYS as u64 + JUDGED_BY as u64 - 1) + 1;
 
     #[test]

@@ -1,9 +1,7 @@
-//! Row locks at the leader of a range: for transactions of its node by calls, for those of others by
-//! messages.
+//! Row lock requests at the leader of a range, from local and remote transactions.
 //!
-//! A message waits for a moment only. What it has not got by then keeps its place in the queue, and
-//! whoever asks again takes it up. So nothing hangs on a message that is lost, and a transaction hears
-//! of a deadlock while it waits.
+//! A remote request waits only briefly. If the lock is not granted by then, it keeps its queue position for
+//! the next request. So a lost message causes no hang, and a waiting transaction can check for deadlocks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,48 +15,48 @@ use crate::range::replica::{Refusal, Replica};
 use crate::timestamp::Timestamp;
 use crate::txn::{LockStrength, LockWait};
 
-/// Bytes of rows that are read ahead by one message.
+/// Maximum bytes of rows that one request prefetches.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 
-/// A transaction of another node asks for row locks.
+/// A remote transaction's request for row locks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LockRequest {
-    /// Whose they will be.
+    /// The requesting transaction.
     pub owner: Owner,
     /// The rows, in order.
     pub keys: Vec<Bytes>,
-    /// How strong.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// What to do about those that are not free; how long to wait here and now.
+    /// The wait policy on conflict; its timeout applies to this request only.
     pub wait: LockWait,
 }
 
-/// What became of one row that was asked for.
+/// The result of a lock request for one row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Locked {
-    /// It is locked, and was last written then, if ever; `None` when that could not be said.
+    /// Locked. Holds the row's last commit timestamp, if any; the outer `None` means unknown.
     Yes(Option<Option<Timestamp>>),
-    /// Somebody else has it.
+    /// Skipped because another transaction holds it.
     Skipped,
 }
 
-/// What a transaction of another node is about to read and to lock.
+/// A remote transaction's request to prefetch and lock rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AheadRequest {
-    /// Whose the locks will be.
+    /// The requesting transaction.
     pub owner: Owner,
-    /// The rows, in the order in which they are wanted.
+    /// The rows, in order of use.
     pub rows: Vec<RowWanted>,
-    /// As of when it reads.
+    /// The read timestamp.
     pub at: Timestamp,
 }
 
-/// A row that is about to be read, and perhaps locked.
+/// A row to prefetch and optionally lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RowWanted {
-    /// Its key, or that of an entry of an index.
+    /// The key of the row or of an index entry.
     pub key: Bytes,
-    /// That is an entry of an index: the row has this key and, behind it, what the entry says.
+    /// Set if `key` is an index entry: the row's key is this prefix followed by the entry's value.
     pub through: Option<Bytes>,
     /// How it is to be locked.
     pub lock: AheadLock,
@@ -71,14 +69,14 @@ impl RowWanted {
     }
 }
 
-/// How a row is locked ahead. The order of the variants is an encoding between nodes.
+/// The lock mode of a prefetch. The variant order is part of the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AheadLock {
     /// It is only read.
     None,
     /// For any change.
     Update,
-    /// For a change that keeps its keys: other transactions can add children to it meanwhile.
+    /// For a change that keeps its keys: other transactions can still insert rows that reference it.
     NoKeyUpdate,
 }
 
@@ -92,7 +90,7 @@ impl AheadLock {
     }
 }
 
-/// A row, or an entry of an index, that was read, and perhaps locked, ahead.
+/// A prefetched row or index entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RowAhead {
     /// Its key.
@@ -103,10 +101,10 @@ pub struct RowAhead {
     pub locked: Option<Option<Timestamp>>,
 }
 
-/// What a transaction of another node gives back.
+/// The locks that a remote transaction releases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Unlock {
-    /// All that it has or waits for.
+    /// All its locks and queue positions.
     All,
     /// The locks of some rows.
     Keys(Vec<Bytes>),
@@ -128,7 +126,7 @@ impl Replica {
         Some(locks.acquire(owner, key, strength, queue))
     }
 
-    /// The row locks of this leadership, if there is one.
+    /// The lock table of the current term, if this replica is the leader.
     pub(crate) fn row_locks(&self) -> Option<&Arc<LockTable>> {
         let term = self.leadership()?.term;
         Some(self.state().locks_in(term))
@@ -159,8 +157,8 @@ impl Replica {
         locks.acquire_many(owner, keys.get(..here).unwrap_or_default(), strength, guest)
     }
 
-    /// Locks rows for a transaction of another node, one after the other. The answer is for the first
-    /// of them: it ends before one for which the transaction has to wait on.
+    /// Locks rows in order for a remote transaction. The response covers a prefix of the keys: it ends before
+    /// the first row whose wait times out.
     pub async fn lock_for_another(&self, asked: &LockRequest) -> Result<Vec<Locked>, Refusal> {
         if self.leadership().is_none() {
             self.lead().await?;
@@ -204,16 +202,15 @@ impl Replica {
                     Some(found) => found.map_err(Refusal::from),
                     None => self.last_written(key, Timestamp::MAX).await,
                 };
-                // Where an intent is in the way, whoever asks has to settle it first.
+                // Unknown if an intent blocks the lookup: the requester must resolve it first.
                 *written = found.ok();
             }
         }
         Ok(locked)
     }
 
-    /// Reads and locks the first of some rows for a transaction of another node, up to one that cannot be had
-    /// at once, or that needs more than that. A row that is not there is not locked: whoever wants to change
-    /// it finds nothing to change.
+    /// Prefetches and locks rows for a remote transaction, stopping at the first that cannot be locked or
+    /// read immediately. A missing row is not locked, since there is nothing to update.
     pub async fn read_ahead(&self, asked: &AheadRequest) -> Result<Vec<RowAhead>, Refusal> {
         if self.leadership().is_none() {
             self.lead().await?;
@@ -245,7 +242,7 @@ impl Replica {
         Ok(found)
     }
 
-    /// Reads a row, and locks it if it is there; `None` when it cannot be had at once.
+    /// Reads a row and locks it if it exists; `None` if it is not immediately available.
     async fn read_one_ahead(
         &self,
         asked: &AheadRequest,
@@ -278,10 +275,10 @@ impl Replica {
         Ok(Some(RowAhead { key, value, locked }))
     }
 
-    /// Takes locks back from a transaction of another node.
+    /// Releases locks of a remote transaction.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`] when this replica does not lead: they may have gone to its successor.
+    /// [`Refusal::Elsewhere`] when this replica does not lead: the locks may have moved to the new leader.
     pub fn unlock_for_another(&self, txn: Timestamp, what: &Unlock) -> Result<(), Refusal> {
         let locks = self.row_locks().ok_or(Refusal::Elsewhere(None))?;
         match what {

@@ -1,8 +1,7 @@
 //! [`RangeMachine`]: applies log entries to the engine.
 //!
-//! Deterministic: what an entry does depends on the entry and on what was applied before. Replies
-//! that refuse an entry are part of that. An entry that cannot be read, or a failure of the engine,
-//! stops the replica.
+//! Deterministic: an entry's effect, including its rejection, depends only on the entry and the applied
+//! state. An undecodable entry or an engine failure stops the replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,8 +25,7 @@ use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// What became of a range that was frozen, as stored: it is a part of the one before it, or will
-/// never be.
+/// Values of a merge record: merged or aborted.
 pub(super) const ABSORBED: Bytes = Bytes::from_static(b"a");
 const RENOUNCED: Bytes = Bytes::from_static(b"r");
 
@@ -36,7 +34,7 @@ pub struct RangeMachine {
     state: Arc<RangeState>,
 }
 
-/// What a run of entries changes.
+/// The staged effects of a batch of entries.
 struct Effects {
     batch: WriteBatch,
     /// Keys written so far; kept only when there are several commands.
@@ -44,17 +42,17 @@ struct Effects {
     window: u64,
     announced: u64,
     safe_point: u64,
-    /// Commands that change what is known in memory of keys, in order; with the timestamp of the
-    /// versions that they write, if they do.
+    /// Commands that update in-memory per-key state, in order, each with the commit timestamp of the versions
+    /// it writes, if any.
     noted: Vec<(Option<Timestamp>, Command)>,
     /// Latches to release.
     requests: Vec<(u64, u64)>,
-    /// The descriptor after what is staged, when that has changed it, and the ranges split off.
+    /// The staged descriptor, if changed, and the ranges split off.
     descriptor: Option<Descriptor>,
     children: Vec<Descriptor>,
-    /// The ranges that have become parts of this one, in order.
+    /// The ranges merged into this one, in order.
     absorbed: Vec<Descriptor>,
-    /// The membership as of what is staged.
+    /// The membership after the staged entries.
     membership: Bytes,
 }
 
@@ -63,11 +61,10 @@ pub(crate) fn storage_error(error: Error) -> StorageError {
 }
 
 impl RangeMachine {
-    /// The state machine over a state. Reads again from the engine what is applied.
+    /// Creates the state machine and reloads the applied state from the engine.
     ///
     /// # Errors
-    /// Also when the replica was being replaced by a snapshot, and a failure of the disk has left it
-    /// half done: that is finished when the store is opened.
+    /// Also fails if a disk error interrupted a snapshot installation; reopening the store completes it.
     pub fn new(state: Arc<RangeState>) -> Result<Self, StorageError> {
         if install::is_half_done(&*state.engine, state.range).map_err(storage_error)? {
             return Err(StorageError::new(format!(
@@ -142,7 +139,7 @@ impl RangeMachine {
                 return Ok(Outcome::OtherBounds);
             }
         }
-        // Invariant: nothing of it is staged. Entries that were proposed before this was looked at lie in logs.
+        // Invariant: no part of such a command is staged. Logs written by older releases may contain one.
         if command.body.too_long().is_some() {
             return Ok(Outcome::KeyTooLong);
         }
@@ -227,8 +224,7 @@ impl RangeMachine {
         Ok(first.map(|header| header.commit))
     }
 
-    /// Parts the range: the keys from `split.key` on go to a new one, which begins with this one's
-    /// members, and with its data, which stays where it is.
+    /// Splits the range: the keys from `split.key` on go to a new range with the same members. No data moves.
     fn stage_split(&self, split: &Split, effects: &mut Effects) {
         let mut parent = match effects.descriptor.take() {
             Some(descriptor) => descriptor,
@@ -274,12 +270,12 @@ impl RangeMachine {
         effects.descriptor = Some(descriptor);
     }
 
-    /// Takes the range behind this one in: its keys, whose rows stay where they are, and all that
-    /// the store knows of the other as a range.
+    /// Merges the right neighbour into this range: extends the bounds and removes the neighbour's metadata.
+    /// No data moves.
     ///
-    /// Invariant: the other range is here, frozen, and has applied all that it ever will. It was
-    /// durably so on the nodes of all members before the entry was proposed, and the members are
-    /// the same yet; whoever joined later began with a snapshot from behind it.
+    /// Invariant: the right range is on this node, frozen and fully applied. That was durable on all members
+    /// before the entry was proposed, and the membership is unchanged; replicas added later start from a
+    /// snapshot taken after the merge.
     fn stage_absorb(
         &self,
         absorb: &Absorb,
@@ -330,8 +326,8 @@ impl RangeMachine {
         }
     }
 
-    /// Makes the effects visible, in the order that readers and validators rely on: the data, the
-    /// memory of recent writes, the watches and the intents, and only then the end of the latches.
+    /// Makes the effects visible in the order that reads and validation rely on: data, recent writes, watches
+    /// and intents. Latches are released last.
     fn publish(
         &self,
         effects: Effects,
@@ -395,7 +391,7 @@ impl RangeMachine {
             for absorbed in effects.absorbed {
                 state.tell(News::Absorbed(absorbed.range));
             }
-            // The last first: each has the locks that are left from its first key on.
+            // Highest first: each child takes the remaining locks from its start key on.
             let mut children = effects.children;
             children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
             for child in children {
@@ -413,7 +409,7 @@ impl RangeMachine {
     }
 }
 
-/// Whether all keys that a command is about lie in the span.
+/// Whether the span contains all keys of a command.
 fn lies_in(body: &Body, span: &Span) -> bool {
     match body {
         Body::Commit(writes) => writes.iter().all(|write| span.contains(&write.key)),
@@ -422,7 +418,7 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::SafePoint(_)
         | Body::Freeze(_)
         | Body::Thaw
-        // By itself.
+        // `stage_absorb` checks the bounds itself.
         | Body::Absorb(_) => true,
         Body::Renounce(renounce) => span.contains(&renounce.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
@@ -523,7 +519,7 @@ impl StateMachine for RangeMachine {
     }
 
     fn apply_may_block(&self, entries: usize, bytes: usize) -> bool {
-        // The lock is held while old versions are removed.
+        // Garbage collection holds the lock while it removes versions.
         takes_long(entries, bytes) || self.state.writes.is_locked() || self.state.engine.may_stall()
     }
 

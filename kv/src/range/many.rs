@@ -1,7 +1,7 @@
 //! Reads of several keys in one request.
 //!
-//! What is answered is the beginning of what was asked: it ends before a key that is refused, unless
-//! that is the first. So an intent in the way of one key costs one request more, and not all others.
+//! The response covers a prefix of the keys, up to the first that fails; only a failure of the very first key
+//! is an error. So a blocking intent costs one more request and does not discard earlier results.
 
 use bytes::Bytes;
 
@@ -9,8 +9,8 @@ use super::replica::{Refusal, Replica};
 use crate::timestamp::Timestamp;
 
 impl Replica {
-    /// [`Self::get`] of the first of `keys`, one at least if there are any; none more once the values
-    /// have `bytes_max` bytes.
+    /// [`Self::get`] for a prefix of `keys`: at least one key, if any, and no more once the values reach
+    /// `bytes_max` bytes.
     pub async fn get_many(
         &self,
         keys: &[Bytes],
@@ -38,7 +38,7 @@ impl Replica {
         Ok(values)
     }
 
-    /// [`Self::last_written`] of the first of `keys`, one at least if there are any.
+    /// [`Self::last_written`] for a prefix of `keys`: at least one key, if any.
     pub async fn last_written_many(
         &self,
         keys: &[Bytes],

@@ -1,4 +1,4 @@
-//! Two ranges become one, in the store of one node.
+//! Range merges in the store of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::storage::{Engine, MemoryEngine, Space};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// A replica, and what it tells its node.
+/// A replica and the events it reports to its node.
 pub(super) struct Held {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
@@ -69,7 +69,7 @@ impl Held {
         self.machine.apply(&entries).unwrap()
     }
 
-    /// Applies commands in one batch, all evaluated for the generation that is named.
+    /// Applies commands in one batch, each with the given generation.
     pub(super) fn apply(&mut self, bodies: Vec<(u64, Body)>) -> Vec<Outcome> {
         let command = |(generation, body)| {
             let command = Command {
@@ -131,7 +131,7 @@ pub(super) fn absorb(right: &Held, membership: LogPosition) -> Body {
     })
 }
 
-/// A range with members, and one behind it that has rows, an intent, and is frozen.
+/// A left range with members, and a frozen right range with rows and an intent.
 pub(super) fn two(engine: &Arc<MemoryEngine>) -> (Held, Held) {
     let mut left = Held::open(engine, 2, "a", "m");
     let mut right = Held::open(engine, 3, "m", "z");
@@ -168,7 +168,7 @@ fn a_frozen_range_takes_nothing_until_it_is_thawed() {
     ]);
     let refused = [OtherBounds; 4];
     assert_eq!(outcomes, [&[Applied][..], &refused[..]].concat());
-    // As after a restart too.
+    // Also after a restart.
     for held in [&held, &Held::open(&engine, 3, "m", "z")] {
         assert!(held.state.is_frozen() && !held.state.contains(b"n"));
         assert_eq!(held.get("n"), None);
@@ -185,10 +185,10 @@ fn a_range_that_absorbs_another_has_all_of_it() {
     let (mut left, right) = two(&engine);
     let elsewhere = LogPosition { term: 1, index: 2 };
     let outcomes = left.apply(vec![
-        // Decided for other members.
+        // Evaluated for a different membership.
         (1, absorb(&right, elsewhere)),
         (1, absorb(&right, MEMBERS_AT)),
-        // Evaluated before.
+        // Evaluated before the merge.
         (1, put("c", "late", 30)),
         (3, put("p", "one", 40)),
     ]);
@@ -235,7 +235,7 @@ fn a_range_is_not_absorbed_that_is_not_frozen_here() {
     assert!(error.message.contains("Invariant"), "{error}");
 }
 
-/// Gives one replica the state of another.
+/// Sends a snapshot from one replica to another.
 fn send(from: &Held, to: &mut Held) -> Result<(), pontoon_raft::StorageError> {
     let mut chunks = Vec::new();
     let applied = from.machine.write_snapshot(&mut |chunk| {
@@ -251,7 +251,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     let (mut left, right) = two(&ahead);
     let (mut left_behind, mut right_behind) = two(&behind);
     left.apply(vec![(1, absorb(&right, MEMBERS_AT))]);
-    // Gone since, without a trace.
+    // Simulates a row that was deleted and garbage collected.
     let mut batch = crate::storage::WriteBatch::default();
     batch.remove(Space::Kv, b"n".to_vec());
     ahead.write(batch).unwrap();
@@ -264,7 +264,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     assert_eq!(stored(meta::descriptor(3)), None);
     assert_eq!(stored(meta::closed(3)).unwrap()[..], [0xff; 8]);
     assert_eq!(stored(meta::fate(b"a", 3, 2)).unwrap(), "a");
-    // What is left of the other range does not get its keys back.
+    // A late snapshot does not restore the merged range or its rows.
     send(&right, &mut right_behind).unwrap();
     assert_eq!(stored(meta::descriptor(3)), None);
     assert_eq!(left_behind.get("n"), None);

@@ -8,16 +8,15 @@
 //!                                                     in one batch, on every replica
 //! ```
 //!
-//! Evaluation happens on the leader; what is replicated are the bytes to write ([`Command`]).
-//! Every replica applies them the same way ([`RangeMachine`]): an entry is refused when its term
-//! is not the one it was evaluated in, or when the bounds of the range have changed since.
+//! The leader evaluates requests and replicates the resulting writes ([`Command`]). Every replica applies
+//! them deterministically ([`RangeMachine`]) and rejects an entry if the term or the range bounds have
+//! changed since its evaluation.
 //!
 //! Invariant: rows and applied position reach the engine in one batch.
 //! Invariant: latches on written keys are held until the entry is applied or can never be.
 //! Absent on purpose: a range never reads another range, and never waits for one under latches.
 //!
-//! A transaction over several ranges leaves intents in each and is decided at one key
-//! ([`several`]).
+//! A multi-range transaction writes intents in each range and records its outcome at one key ([`several`]).
 
 mod admission;
 mod changes;

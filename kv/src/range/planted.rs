@@ -1,32 +1,32 @@
-//! Faults of the protocol of transactions, planted to see that the simulator finds them.
+//! Bugs injected into the transaction protocol, to test that the simulator detects them.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// A fault.
+/// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Fault {
-    /// A transaction over several ranges is decided before all of its intents are there.
+    /// A multi-range transaction commits before all its intents are written.
     DecidesEarly = 1,
-    /// Whoever rolls a transaction back leaves no record of that.
+    /// A push rolls a transaction back without writing a record.
     ForgetsRollbacks,
-    /// Whoever finds a transaction undecided for long takes it for rolled back, and tells nobody.
+    /// A push reports an expired transaction as rolled back without replicating the rollback.
     GivesUpAlone,
-    /// A commit whose outcome was unknown is done again without a look whether it took place.
+    /// An ambiguous commit is retried without checking whether it succeeded.
     CommitsAgain,
-    /// A transaction moves its snapshot without a look at what it has read.
+    /// A transaction refreshes its read timestamp without validating its reads.
     MovesBlindly,
-    /// Versions are collected that somebody may read yet.
+    /// Garbage collection removes versions that are still readable.
     CollectsEarly,
-    /// A node that does not answer counts as gone at once for whoever wants what it has.
+    /// The locks of an unresponsive node are taken over immediately.
     TakesHastily,
-    /// An intent is written though somebody has seen to it that it is not to come.
+    /// A late intent is written despite a rollback record.
     AdmitsLate,
-    /// A transaction too large for memory takes its timestamp while others take it for open.
+    /// A spilled transaction takes its commit timestamp without clearing its open mark.
     StaysOpen,
-    /// A leader says that everything is applied while commits are under way.
+    /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
-    /// Of an async commit only the intent at the primary key is looked for.
+    /// Async commit recovery checks only the primary intent.
     LooksNowhere,
     /// The commit of a child does not validate that its parent was not removed.
     IgnoresRemovals,
@@ -36,27 +36,26 @@ pub(crate) enum Fault {
     OverlapsSplits,
 }
 
-/// The fault that something has, if any.
+/// The bug injected into a component, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Planted {
     fault: AtomicU8,
-    /// No fault: a commit pauses so long between taking its timestamp and deciding, as on a busy node.
+    /// Not a bug: a delay between taking the commit timestamp and writing the record, as on a busy node.
     pub(crate) decides_late_ms: AtomicU64,
 }
 
 impl Planted {
-    /// From now on it has this one.
+    /// Enables `fault`.
     pub(crate) fn plant(&self, fault: Fault) {
         self.fault.store(fault as u8, Ordering::Relaxed);
     }
 
-    /// Whether it has this one.
+    /// Whether `fault` is enabled.
     pub(crate) fn has(&self, fault: Fault) -> bool {
         self.fault.load(Ordering::Relaxed) == fault as u8
     }
 
-    /// Whether it has one that does harm where the record of a transaction decides, and hardly ever where
-    /// the presence of its intents does.
+    /// Whether the enabled bug breaks two-phase commits but rarely async commits.
     pub(crate) fn is_of_records(&self) -> bool {
         self.has(Fault::ForgetsRollbacks) || self.has(Fault::GivesUpAlone)
     }

@@ -1,5 +1,5 @@
-//! What a range tells those who meet an intent of a transaction that is decided here, or who want to
-//! know what became of one.
+//! Transaction pushes: a request that finds an intent, or needs a transaction's outcome, queries the range of
+//! the transaction's primary key and may roll the transaction back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,33 +19,33 @@ use crate::range::several::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
 
-/// Whoever asks for a transaction that will be decided soon is kept waiting for so long at most.
+/// Maximum time that a push waits for a pending transaction to be decided.
 const SOON: Duration = Duration::from_millis(50);
 
-/// A transaction as the range of its primary key sees it.
+/// The status of a transaction at its primary key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Status {
     /// Not decided.
     Pending,
-    /// Not decided, and not before it has taken a commit timestamp above all that there are now.
+    /// Not decided; its commit timestamp will be above every timestamp issued so far.
     Open,
-    /// An async commit that nobody has heard of for long, or that is to be rolled back: it has
-    /// committed if it has intents on all of these keys, too.
+    /// An async commit that needs recovery, because its heartbeat expired or a rollback was requested. It is
+    /// committed if all other keys have its intents too.
     Scattered {
         /// The timestamp of its intent at the primary key.
         from: Timestamp,
         /// The other keys.
         others: Arc<[Bytes]>,
     },
-    /// Decided for good.
+    /// Committed or rolled back.
     Ended(Ending),
-    /// Nothing is known of it, and it began before the safe point: it was rolled back, or what it has
-    /// written was replaced since then and collected.
+    /// Unknown, and started before the safe point: it was rolled back, or its versions have been replaced and
+    /// garbage collected.
     Forgotten,
 }
 
 impl Status {
-    /// The same for whoever has met one of its intents: those of a commit that is forgotten are gone.
+    /// The status for a caller that found one of its intents: a forgotten commit has no intents left.
     pub fn of_met(self) -> Self {
         match self {
             Self::Forgotten => Self::Ended(Ending::RolledBack),
@@ -54,32 +54,31 @@ impl Status {
     }
 }
 
-/// What is asked for with a [`Replica::push`].
+/// The mode of a [`Replica::push`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Push {
-    /// How it stands. One that has not been heard of for long is rolled back.
+    /// Queries the status; rolls the transaction back only if its heartbeat has expired.
     Ask,
-    /// That it is rolled back unless it has committed, or is [`Status::Open`].
+    /// Rolls it back unless it has committed or is [`Status::Open`].
     EndUnlessOpen,
-    /// That it is rolled back unless it has committed.
+    /// Rolls it back unless it has committed.
     End,
-    /// The same, of an async commit of which one intent will never come.
+    /// The same, for an async commit with a missing intent that can no longer be written.
     EndBarred,
 }
 
-/// What was found of an async commit at one of its keys.
+/// The result of probing one key of an async commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Trace {
     /// Its intent, with its timestamp.
     Intent(Timestamp),
     /// It has committed.
     Committed(Timestamp),
-    /// Nothing, and an intent will never come.
+    /// No intent exists, and none can be written any more.
     Never,
 }
 
-/// The end of a transaction as a rollback, which is written at `key`; `has` says whether there is an
-/// intent to be removed.
+/// A command that writes a rollback record at `key` and, if `has` is set, removes the intent there.
 fn rollback(key: &Bytes, start: Timestamp, has: bool) -> Resolve {
     let record = Record {
         outcome: Ending::RolledBack,
@@ -95,7 +94,7 @@ fn rollback(key: &Bytes, start: Timestamp, has: bool) -> Resolve {
 }
 
 impl Replica {
-    /// Asks how a transaction stands that is decided here.
+    /// Pushes a transaction whose primary key is in this range and returns its status.
     pub async fn push(
         &self,
         primary: &Bytes,
@@ -147,7 +146,7 @@ impl Replica {
             return Ok(Evaluated::Done(Status::Ended(ending)));
         }
         let intent = self.state().intents.get(primary, start)?;
-        // Its intent is not admitted any more: it needs no record, which may have been there.
+        // The safe point rejects its intents, so no record is needed; an earlier one may have been removed.
         if intent.is_none() && start < self.state().safe_point() {
             return Ok(Evaluated::Done(Status::Forgotten));
         }
@@ -176,13 +175,13 @@ impl Replica {
             false => resolve,
         };
         let status = Status::Ended(Ending::RolledBack);
-        // What readers see does not change.
+        // Visible data does not change, so readers need not wait.
         let body = Body::Resolve(resolve);
         Ok(Evaluated::Replicate(body, Timestamp::MAX, status))
     }
 
-    /// Looks for the intent of an async commit at a key that is not its primary one, and sees to it
-    /// that it does not come later.
+    /// Probes a secondary key for the intent of an async commit. If the intent is missing, prevents it from
+    /// being written later.
     pub async fn trace(&self, key: &Bytes, start: Timestamp) -> Result<Trace, Refusal> {
         let evaluate = || {
             self.holds_all(Some(key), None)?;
@@ -207,8 +206,7 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    /// Takes the mark [`Mark::Open`] off the intent at a primary key: after this its transaction takes
-    /// its commit timestamp.
+    /// Clears [`Mark::Open`] from a primary intent, after which the transaction takes its commit timestamp.
     ///
     /// # Errors
     /// [`Error::Conflict`] when it was rolled back.
@@ -233,7 +231,7 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    /// A transaction that is decided here says that it lives.
+    /// Records a heartbeat of a transaction whose primary key is in this range.
     pub fn hear(&self, primary: &Bytes, start: Timestamp) {
         let now = self.runtime.monotonic();
         self.state().heard.note(primary, start, now);

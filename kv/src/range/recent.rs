@@ -1,8 +1,7 @@
-//! [`RecentWrites`]: when keys were last written, as far as memory goes back.
+//! [`RecentWrites`]: a bounded cache of recently written keys and their commit timestamps.
 //!
-//! Validation asks whether anything in a span was written after a timestamp. For timestamps that
-//! this memory covers the cost does not depend on the width of the span; for older ones the store has
-//! to be read.
+//! Validation checks whether a span was written after a timestamp. If the cache covers that timestamp, the
+//! cost is independent of the span's width; otherwise validation reads the store.
 //!
 //! Most transactions are short, so a scan of the last few writes answers. Each write adds to a budget for
 //! such scans. Once that is spent, the writes are sorted into a map.
@@ -15,15 +14,16 @@ use crate::concurrency::ReadSpan;
 use crate::keys::TABLE;
 use crate::timestamp::Timestamp;
 
-/// Keys remembered.
+/// Maximum number of cached keys.
 const KEYS_MAX: usize = 65_536;
-/// Bytes of the keys remembered.
+/// Maximum bytes of cached keys.
 const BYTES_MAX: usize = 4 << 20;
-/// A commit with more keys is not remembered key by key.
+/// A commit with more keys clears the cache instead.
 const COMMIT_KEYS_MAX: usize = 4_096;
-/// A commit with no more keys is small: its client expects an answer in milliseconds.
+/// Maximum keys of a small commit, whose client expects a response in milliseconds.
 const SMALL_KEYS_MAX: usize = 256;
-/// Steps of a scan that each write adds to the budget; they cost less than sorting it. Tests take both ways.
+/// Scan steps that each write adds to the budget; they cost less than sorting it. Low in tests, to cover both
+/// paths.
 const STEPS_PER_KEY: usize = if cfg!(test) { 4 } else { 512 };
 /// The largest budget: some milliseconds.
 const STEPS_MAX: usize = 1 << 19;
@@ -32,33 +32,32 @@ const STEPS_MAX: usize = 1 << 19;
 #[derive(Debug)]
 struct Written {
     key: Bytes,
-    /// Of the key, so that a scan need not load it.
+    /// Hash of the key, so that a scan need not load it.
     hash: u32,
     commit: Timestamp,
     /// Invariant: no write up to this one has a later commit. The log is not in the order of commits.
     ceiling: Timestamp,
 }
 
-/// The keys written lately.
+/// The recently written keys.
 #[derive(Debug, Default)]
 pub(crate) struct RecentWrites {
-    /// What of `order` has been looked for so far.
+    /// The newest commit per key in the indexed prefix of `order`.
     newest: BTreeMap<Bytes, Timestamp>,
     order: VecDeque<Written>,
     /// Steps that scans of `order` may still take.
     budget: usize,
     /// Bytes of the keys in `order`.
     bytes: usize,
-    /// So many at the front of `order` are in `newest`: who commits only notes, and who asks puts
-    /// the notes into order.
+    /// Length of the prefix of `order` indexed in `newest`. Commits only append; queries index lazily.
     sorted: usize,
-    /// Every commit after it is remembered; `None`: nobody has asked yet, so nothing is kept.
+    /// The cache covers every commit after this; `None` until the first validation enables it.
     since: Option<Timestamp>,
-    /// The newest commit that was noted.
+    /// The newest recorded commit.
     last: Timestamp,
     /// The newest small commit of rows of tables.
     last_small: Timestamp,
-    /// Every commit that was applied without being noted is at or below it.
+    /// Upper bound of the commits that were applied but not recorded.
     before: Option<Timestamp>,
 }
 
@@ -86,7 +85,7 @@ impl RecentWrites {
         for key in keys {
             self.bytes += key.len();
             self.order.push_back(Written {
-                // Copied: a key is a part of its command, which would stay in memory with it.
+                // Copy the key: a slice would pin its whole command in memory.
                 key: Bytes::copy_from_slice(key),
                 hash: crc32c::crc32c(key),
                 commit,
@@ -129,7 +128,7 @@ impl RecentWrites {
         self.sorted = self.order.len();
     }
 
-    /// Every commit that has been applied so far is at or below `now`.
+    /// Records that every commit applied so far is at or below `now`.
     pub(crate) fn know(&mut self, now: Timestamp) {
         self.before.get_or_insert(now);
     }
@@ -144,14 +143,13 @@ impl RecentWrites {
         self.last_small > at
     }
 
-    /// Begins to remember: every commit that has been applied so far is at or below `now`.
+    /// Enables the cache. Every commit applied so far must be at or below `now`.
     pub(crate) fn begin(&mut self, now: Timestamp) {
         self.since.get_or_insert(now);
         self.know(now);
     }
 
-    /// Whether something in the span was written after `at`; `None` when memory does not go back
-    /// that far.
+    /// Whether the span was written after `at`; `None` if the cache does not cover `at`.
     pub(crate) fn written_after(&mut self, read: &ReadSpan, at: Timestamp) -> Option<bool> {
         if self.quiet_from().is_some_and(|from| at >= from) {
             return Some(false);
@@ -180,7 +178,7 @@ impl RecentWrites {
         })
     }
 
-    /// Forgets everything: the store was replaced by a snapshot.
+    /// Resets the cache, after a snapshot or a merge.
     pub(crate) fn forget(&mut self) {
         *self = Self::default();
     }
@@ -262,7 +260,7 @@ mod tests {
         assert_eq!(recent.quiet_from(), None);
         recent.know(Timestamp(9));
         assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
-        // What comes later in the log may have an earlier timestamp.
+        // A later log entry may have an earlier timestamp.
         note(&mut recent, 8, &[1]);
         assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
         note(&mut recent, 12, &[1]);
@@ -276,7 +274,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is asked in between, the answers are those of all commits.
+        /// Results reflect all commits, however queries and commits interleave.
         #[test]
         fn answers_are_those_of_all_commits(
             steps in proptest::collection::vec((1..200_u64, 0..6_u8, 0..6_u8, any::<bool>()), 1..60)
@@ -304,7 +302,7 @@ mod tests {
             }
         }
 
-        /// What is forgotten for want of room is not known any more, and nothing else is.
+        /// Only queries that reach back to evicted writes return `None`.
         #[test]
         fn only_what_is_remembered_is_answered(
             first in 1..40_usize, asks in any::<bool>(), scans in any::<bool>()

@@ -1,4 +1,4 @@
-//! [`Replica`]: what a node does with a range that it leads.
+//! [`Replica`]: reads, validation and single-range commits on the leader of a range.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,9 +26,9 @@ use crate::storage::{Lookup, Room, Space};
 use crate::timestamp::Timestamp;
 use crate::txn::{Span, after};
 
-/// How long to wait between two looks for a leader.
+/// Delay between retries while waiting for a leader.
 pub(super) const RETRY: Duration = Duration::from_millis(20);
-/// Of what is proposed, one in so many waits where the simulator wants that.
+/// If the simulator enables delays, every nth proposal is delayed.
 #[cfg(test)]
 const LINGERS_EVERY: u64 = 4;
 /// Attempts to commit before giving up.
@@ -50,43 +50,42 @@ pub struct Replica {
     pub(crate) skip_validation: Arc<std::sync::atomic::AtomicBool>,
 }
 
-/// No transaction: whoever reads has no intents yet.
+/// Placeholder transaction id for readers, which have no intents yet.
 pub(super) const NOBODY: Timestamp = Timestamp::ZERO;
 
-/// What became of an attempt to commit.
+/// The result of a commit attempt.
 enum Attempt {
     Committed(Timestamp),
-    /// Nothing happened.
+    /// No effect; retry.
     Again,
-    /// It may happen.
+    /// The outcome is ambiguous.
     Unknown,
 }
 
-/// What became of a command.
+/// The result of proposing a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Sent {
     /// It takes effect.
     Done,
-    /// It does not.
+    /// It has no effect.
     Refused,
-    /// It may.
+    /// The outcome is ambiguous.
     Unknown,
 }
 
-/// Why something could not be done.
+/// Why a range rejected a request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// An intent of another transaction is in the way.
+    /// An intent of another transaction blocks the request.
     Intent(Foreign),
-    /// The range does not hold the keys, or does not any more, or it is not on the node that was
-    /// asked. Nothing happened.
+    /// The range does not hold the keys, or has no replica on this node. Nothing happened.
     Moved,
     /// Anything else.
     Error(Error),
-    /// Another node leads, if it is known which. Nothing happened.
+    /// This replica is not the leader; holds the leader, if known. Nothing happened.
     Elsewhere(Option<Peer>),
-    /// The catalog, on which a commit rests, may have changed: what it has read of it must be
-    /// validated where it lies. Nothing happened.
+    /// The catalog may have changed, so the commit must validate its catalog reads at their range. Nothing
+    /// happened.
     Announced,
 }
 
@@ -131,14 +130,14 @@ impl Replica {
         self.group.leadership()
     }
 
-    /// Whether this replica leads, or led when its group became quiescent: a belief, for whoever
-    /// does not want to use the group by asking. Reads ask [`Self::leadership`].
+    /// Whether this replica leads, or led when its group became quiescent. Only a hint, which does not wake
+    /// the group; reads use [`Self::leadership`].
     pub fn leads(&self) -> bool {
         self.group.leads()
     }
 
-    /// Waits until this replica leads, at most for the patience of the replica. Refuses with
-    /// [`Refusal::Elsewhere`] as soon as it is known that another one does.
+    /// Waits up to `patience` for this replica to lead. Fails with [`Refusal::Elsewhere`] as soon as another
+    /// leader is known.
     pub async fn lead(&self) -> Result<Leadership, Refusal> {
         if let Some(leadership) = self.leadership() {
             return Ok(leadership);
@@ -165,7 +164,7 @@ impl Replica {
                 .await;
             match barrier {
                 Some(Ok(leadership)) => return Ok(leadership),
-                // Somebody else leads: waiting would be in vain more often than not.
+                // Another replica leads, so waiting is unlikely to help.
                 Some(Err(BarrierError::NotLeader { hint: Some(peer) }))
                     if peer.replica != self.group.replica() =>
                 {
@@ -199,8 +198,8 @@ impl Replica {
         }
     }
 
-    /// The value of `key` as of `at`, if that needs no waiting: this replica leads and nobody
-    /// commits there.
+    /// The value of `key` as of `at`, if that needs no waiting: this replica leads, and no latch or intent
+    /// blocks the read.
     pub fn try_get(&self, key: &[u8], at: Timestamp) -> Option<Result<Option<Bytes>, Error>> {
         let replaced = self.replaced();
         self.leadership()?;
@@ -225,15 +224,15 @@ impl Replica {
         (replaced == self.replaced()).then_some(value)
     }
 
-    /// Compared from before the leadership was looked at to after the read.
+    /// A counter that reads load before checking leadership and compare after reading.
     ///
-    /// Invariant: as long as it stays the same, the rows are those that the leader had, or later
-    /// ones: a snapshot is only given to a replica that does not lead.
+    /// Invariant: while it is unchanged, the rows are those the leader had, or newer: only a non-leader
+    /// installs snapshots.
     pub(super) fn replaced(&self) -> u64 {
         self.state.replaced.load(Ordering::SeqCst)
     }
 
-    /// Refuses what was read when [`Self::replaced`] has changed since it was `before`.
+    /// Rejects a read if [`Self::replaced`] no longer equals `before`.
     pub(super) fn not_replaced(&self, before: u64) -> Result<(), Refusal> {
         if self.replaced() == before {
             Ok(())
@@ -264,12 +263,11 @@ impl Replica {
         self.state.intents.foreign(span, own, at)
     }
 
-    /// Waits until all that a reader at `at` must see of `span` is applied here, as far as it is
-    /// decided.
+    /// Waits until all commits that a read of `span` at `at` must see are applied; fails on a blocking
+    /// intent.
     ///
-    /// Invariant: after this such a reader sees every commit at or below `at`, save where an intent
-    /// refuses it. (A transaction over several ranges gets its commit timestamp when its intents
-    /// are applied; one whose intents are not here yet commits above `at`.)
+    /// Invariant: on success the read sees every commit at or below `at`. A multi-range transaction takes its
+    /// commit timestamp after its intents are applied, so one without intents here commits above `at`.
     pub(super) async fn settle(
         &self,
         span: &ReadSpan,
@@ -282,7 +280,7 @@ impl Replica {
         if !self.state.latches.is_empty() {
             self.wait_for_commits(span, at).await?;
         }
-        // Whoever writes these keys elsewhere from now on commits above `at`.
+        // If the keys move after this check, writes in their new range commit above `at`.
         if !self.state.holds(span) {
             return Err(Refusal::Moved);
         }
@@ -314,7 +312,7 @@ impl Replica {
         }
     }
 
-    /// Begins to note what is written to `span`, for one who then scans it at `at`.
+    /// Starts tracking writes to `span`, for a caller that then scans it at `at`.
     pub fn watch(&self, span: Span, at: Timestamp) -> Watch {
         self.state.watches.begin(span, at)
     }
@@ -344,8 +342,8 @@ impl Replica {
 
     /// Waits until every commit at or below `at` that writes to the span is applied here.
     ///
-    /// Invariant: a read at `at` that comes after this sees all of them. One that comes later
-    /// takes its latches later, and so its timestamp.
+    /// Invariant: a subsequent read at `at` sees all of them. A commit that arrives later takes its latches
+    /// later, and so gets a later timestamp.
     ///
     /// # Errors
     /// [`Refusal::Elsewhere`] when this replica stops leading first.
@@ -360,7 +358,7 @@ impl Replica {
         let over = async move {
             let mut next = Some(signal);
             while let Some(signal) = next {
-                // A sender that is gone means that the request is over.
+                // A dropped sender means that the request has completed.
                 let _ = signal.await;
                 next = self.state.latches.blocks_read(span, at);
             }
@@ -375,9 +373,8 @@ impl Replica {
             .await
     }
 
-    /// Waits for what the end of commits brings. Their latches end when they are applied, which may
-    /// be never where nobody leads, or the replica was closed: from time to time it is looked whether
-    /// this one still leads, and if not, the wait is over without what it was for.
+    /// Awaits a latch wait, checking periodically for leadership; `None` once that is lost. Latches are
+    /// released on apply, which may never happen without a leader or on a closed replica.
     async fn while_leading<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         let mut wait = std::pin::pin!(wait);
         loop {
@@ -400,8 +397,8 @@ impl Replica {
         let replaced = self.replaced();
         for read in reads {
             self.settle(&read.span, own, upto).await?;
-            // What was deleted since may be gone without a trace: its transaction may be one of
-            // another node, for which the safe point does not wait.
+            // Tombstones written since the read may have been collected: the safe point can pass a
+            // transaction of another node.
             self.check_history(read.at)?;
         }
         #[cfg(test)]
@@ -471,23 +468,21 @@ impl Replica {
         (replaced == self.replaced()).then_some(written)
     }
 
-    /// Commits a transaction whose writes and reads lie in this range, exactly once. `again` says
-    /// that it was asked for before, and may have committed.
+    /// Commits a transaction whose writes and reads lie in this range, exactly once. `again` marks a retry of
+    /// a request that may have committed.
     ///
-    /// Durability: when this returns `Ok`, a majority has it on disk. It may not be applied yet: its
-    /// latches are then still held, and whoever reads what it wrote waits for them. An outcome that
-    /// was unknown is looked up under the next leadership, by the start timestamp in the versions.
-    /// [`Error::Ambiguous`] only when that leadership is not here. [`Error::NoRoom`] when the disk
-    /// is too full for it: nothing was proposed. Cancellation: dropping the
-    /// future leaves the outcome open.
+    /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
+    /// its writes. An unknown outcome is looked up in the next term, by the start timestamp in the versions;
+    /// [`Error::Ambiguous`] if this replica cannot do so. [`Error::NoRoom`] if the disk is too full: nothing
+    /// was proposed. Cancellation: dropping the future leaves the outcome unknown.
     pub async fn commit(
         &self,
         request: &CommitRequest,
         again: bool,
         timestamps: &dyn TimestampSource,
     ) -> Result<Timestamp, Refusal> {
-        // Before anything is proposed, and once: what was proposed must be seen through, and what is
-        // asked for again may have happened.
+        // Admit only once, before proposing: a proposal must run to completion, and a retried request may
+        // already have committed.
         if !again {
             self.admit(&request.writes, request.bytes())?;
         }
@@ -540,7 +535,7 @@ impl Replica {
             reads,
         };
         let guard = self.latched(latches).await;
-        // Leadership now: the state that is read below is that of this term or later.
+        // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok(Attempt::Again);
         };
@@ -550,7 +545,7 @@ impl Replica {
                 .iter()
                 .all(|read| self.state.holds(&read.span));
         if moved {
-            // What became of it before is for another range to say.
+            // Only the range that now holds the keys knows the outcome of the earlier attempt.
             return Err(if retry {
                 Error::Ambiguous.into()
             } else {
@@ -560,7 +555,7 @@ impl Replica {
         if retry && let Some(at) = self.committed(request)? {
             return Ok(Attempt::Committed(at));
         }
-        // Below the safe point the traces of what it did, or of what stood against it, may be gone.
+        // Below the safe point, its own versions or conflicting ones may have been collected.
         if request.start < self.state.safe_point() {
             return Err(Refusal::Error(if retry {
                 Error::Ambiguous
@@ -590,7 +585,7 @@ impl Replica {
         let validates = true;
         if validates && !request.reads.is_empty() {
             for read in &request.reads {
-                // One that begins later also commits later.
+                // A transaction that starts after `commit` also commits after it.
                 if let Some(foreign) = self.foreign(&read.span, request.start, commit)? {
                     return Err(Refusal::Intent(foreign));
                 }
@@ -612,8 +607,7 @@ impl Replica {
         })
     }
 
-    /// Replicates a command that was evaluated under the latches of `guard` in `leadership`. From
-    /// now on the latches end when it is applied.
+    /// Replicates a command evaluated under `guard` in `leadership`. The latches are released on apply.
     pub(super) async fn send(
         &self,
         guard: LatchGuard,
@@ -628,20 +622,20 @@ impl Replica {
         };
         #[cfg(test)]
         self.linger().await;
-        // Invariant: nothing is proposed for a range that is frozen but its thaw. It was frozen under
-        // latches on all of it, so whoever has latches now can tell.
+        // Invariant: a frozen range proposes only `Thaw`. Freezing latches the whole range, so every later
+        // latch holder sees the frozen state.
         if self.state.is_frozen() && command.body != Body::Thaw {
             return Ok(Sent::Refused);
         }
-        // Invariant: what is proposed can be applied.
+        // Invariant: every proposed command can be applied.
         check_keys(&command.body)?;
-        // Invariant: whoever has proposed something learns what became of it, also when nobody waits for it
-        // any more. If the proposal is refused, no entry will ever end its latches.
+        // Invariant: a proposal runs to completion even if the caller is cancelled, because a rejected
+        // proposal has no entry that would release its latches.
         let replicated = replicate(self.group.clone(), guard, command);
         self.runtime.through(replicated).await
     }
 
-    /// Has some of what is proposed wait in front of the log.
+    /// Delays some proposals before they reach the log.
     #[cfg(test)]
     async fn linger(&self) {
         let most = self.state.lingers_ms.load(Ordering::Relaxed);
@@ -682,8 +676,8 @@ impl Replica {
         mvcc::committed_by(&*self.state.engine, key, request.start)
     }
 
-    /// Replicates a command that writes no rows. It may use the reserve of the disk: without
-    /// windows of timestamps, reads would end too.
+    /// Replicates a command that writes no rows. It may use the disk reserve: without new timestamp windows,
+    /// reads would stop too.
     pub(crate) async fn propose(&self, body: Body) -> Result<Leadership, Refusal> {
         check_keys(&body)?;
         let leadership = self.lead().await?;
@@ -707,11 +701,11 @@ impl Replica {
     }
 }
 
-/// Commands up to this size are acknowledged before they are applied. Whoever sends large ones one after
-/// the other would get ahead of the state machine, without bound.
+/// Commands up to this size are acknowledged before they are applied. A stream of larger ones could build an
+/// unbounded apply backlog.
 const EARLY_BYTES_MAX: usize = 64 << 10;
 
-/// Refuses a command with a key that the engine does not take.
+/// Rejects a command with a key that exceeds the engine's limit.
 fn check_keys(body: &Body) -> Result<(), Error> {
     match body.too_long() {
         None => Ok(()),
@@ -726,7 +720,7 @@ fn check_keys(body: &Body) -> Result<(), Error> {
 async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Result<Sent, Error> {
     guard.in_flight(command.term);
     let encoded = command.encode();
-    // That one may be refused for another reason than the term and the bounds.
+    // A merge can be rejected on apply for reasons other than term and bounds.
     let is_told_late = matches!(command.body, Body::Absorb(_)) || encoded.len() > EARLY_BYTES_MAX;
     let proposed = if is_told_late {
         group.propose(encoded).await.map(Committed::Applied)
@@ -734,10 +728,9 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
         group.propose_unapplied(encoded, command.term).await
     };
     match proposed {
-        // Invariant: what is acknowledged before it is applied takes effect. Its entry is of
-        // the term in which it was evaluated, and the bounds of the range only change under
-        // latches on all of it, which its own are in the way of until it is applied. Until
-        // then readers and other requests wait for those latches too.
+        // Invariant: a command acknowledged before apply takes effect. Its entry has the term of its
+        // evaluation, and its latches block any change of the bounds until it is applied. They also block
+        // readers and other requests until then.
         Ok(Committed::Unapplied) => {
             guard.acknowledged();
             Ok(Sent::Done)

@@ -1,16 +1,15 @@
-//! Changes of the bounds of a range: it is split, or absorbed by the range before it.
+//! Range splits and merges.
 //!
-//! A range is absorbed in three steps, which [`crate::db`] takes one after the other:
+//! [`crate::db`] merges a range into its left neighbour in three steps:
 //!
-//! 1. [`Replica::freeze`]: from then on nothing is written to it, and nobody is served.
-//! 2. The nodes of all its members, which are those of the members of the range before it, have
-//!    applied that, durably.
-//! 3. [`Replica::absorb`]: an entry of the range before it takes its keys in. Rows stay where they
-//!    are, since they do not name their range.
+//! 1. [`Replica::freeze`]: the right range stops serving reads and writes.
+//! 2. All its members, which are on the same nodes as those of the left range, durably apply the freeze.
+//! 3. [`Replica::absorb`]: an entry of the left range takes over the keys. No rows move, since their keys
+//!    contain no range id.
 //!
-//! Whether a frozen range was absorbed is decided in one place: at the first key of the range before
-//! it, by the entry that first notes its [`Fate`] there. Whoever finds a range frozen for long asks
-//! there, and so decides that it was not, if nothing was noted yet; only then it is thawed.
+//! The first entry that records a [`Fate`] at the left range's start key decides the merge. If a range stays
+//! frozen for long, recovery queries that record and aborts the merge if there is none. Only then is the
+//! range thawed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +29,7 @@ use crate::range::several::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
 
-/// How often to look whether new bounds are applied.
+/// Polling interval while waiting for new bounds to be applied.
 const APPLY_WAIT: Duration = Duration::from_millis(1);
 
 /// The key that every change of the bounds latches for writing. No row has it.
@@ -41,9 +40,9 @@ const BOUNDS_LATCH: Bytes = Bytes::new();
 pub struct Absorbable {
     /// Its bounds.
     pub bounds: Descriptor,
-    /// What it is frozen for.
+    /// The pending merge.
     pub frozen: Frozen,
-    /// Its members, all of which vote, and which stay.
+    /// Its members: all voters, and fixed while it is frozen.
     pub membership: Membership,
     /// Below this, history may be gone.
     pub safe_point: Timestamp,
@@ -52,7 +51,7 @@ pub struct Absorbable {
 }
 
 impl Absorbable {
-    /// The range as its replicas have it.
+    /// The descriptor as its replicas store it.
     pub fn descriptor(&self) -> Descriptor {
         Descriptor {
             frozen: Some(self.frozen.clone()),
@@ -61,12 +60,12 @@ impl Absorbable {
     }
 }
 
-/// What became of a range that was frozen.
+/// The outcome of a merge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fate {
-    /// It is a part of the range that it was frozen for.
+    /// The range was merged into its left neighbour.
     Absorbed,
-    /// It never will be.
+    /// The merge was aborted.
     Renounced,
 }
 
@@ -78,8 +77,8 @@ impl Replica {
     /// Gives the keys from `key` on to a new range, on every replica. Returns when that is applied
     /// here.
     ///
-    /// Invariant: nothing is under way on the keys that leave: the split holds latches on the whole
-    /// range from its evaluation until it is applied.
+    /// Invariant: no write to the moved keys is in flight: the split latches the whole range from evaluation
+    /// to apply.
     pub async fn split(&self, key: &Bytes, child: u64) -> Result<(), Refusal> {
         let (guard, leadership) = self.alone().await?;
         let before = self.state().descriptor();
@@ -95,11 +94,10 @@ impl Replica {
             .await
     }
 
-    /// Freezes the range, so that the one before it can absorb it. Returns when that is applied
-    /// here. Nothing is done when it is frozen for that already.
+    /// Freezes the range for a merge into its left neighbour. Returns when that is applied here. Idempotent.
     ///
-    /// Invariant: the members of a frozen range stay: it is frozen while no change of them is under
-    /// way, and none begins until it is thawed.
+    /// Invariant: the membership of a frozen range is fixed: no change is in progress at the freeze, and none
+    /// starts before the thaw.
     pub async fn freeze(&self, frozen: &Frozen) -> Result<Absorbable, Refusal> {
         let range = self.state().range;
         let Ok(_one) = self.state().reshaping.try_lock() else {
@@ -138,7 +136,7 @@ impl Replica {
         }
     }
 
-    /// The members of the range, when they all vote and no change of them is under way.
+    /// The membership, if all members are voters and no change is in progress.
     pub fn steady_members(&self) -> Result<Membership, Refusal> {
         let status = self.group().status();
         let members = status.membership;
@@ -152,7 +150,7 @@ impl Replica {
         }
     }
 
-    /// Ends that the range is frozen as of `generation`. The caller knows that it was renounced.
+    /// Unfreezes the range if it is frozen at `generation`. The merge must have been aborted.
     pub async fn thaw(&self, generation: u64) -> Result<(), Refusal> {
         if self.state().descriptor().generation > generation {
             return Ok(());
@@ -166,9 +164,8 @@ impl Replica {
             .await
     }
 
-    /// Takes the range behind this one in, which is frozen for that, durably on the nodes of all
-    /// members of this one, as they were made by the entry at `membership`. Returns when that is
-    /// applied here.
+    /// Merges the right neighbour into this range. It must be durably frozen on the nodes of all members of
+    /// this range as of log position `membership`. Returns when the merge is applied here.
     pub async fn absorb(&self, other: &Absorbable, membership: LogPosition) -> Result<(), Refusal> {
         let right = other.descriptor();
         let (guard, leadership) = self.alone().await?;
@@ -198,8 +195,7 @@ impl Replica {
             .await
     }
 
-    /// What became of a range that was frozen for the one that began with the key `start`. When
-    /// nothing is noted yet, it is renounced by this.
+    /// The outcome of the merge attempt `of`. Aborts the merge if no outcome is recorded yet.
     pub async fn fate(&self, of: &Renounce) -> Result<Fate, Refusal> {
         let keys: Arc<[Bytes]> = Arc::from([of.start.clone()]);
         let evaluate = || {
@@ -227,7 +223,7 @@ impl Replica {
         }))
     }
 
-    /// Waits until nothing is under way in the range, and keeps it so.
+    /// Latches the whole range, waiting for writes in flight.
     ///
     /// Invariant: at most one change of the bounds is between evaluation and apply. The read latch on
     /// the span excludes writers only; [`BOUNDS_LATCH`] excludes other changes.
@@ -259,7 +255,7 @@ impl Replica {
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Err(self.has_changed_leader());
         };
-        // It may have been absorbing another while this waited.
+        // A merge may have widened the range during the wait.
         if self.state().descriptor().span.end > span.end {
             return Err(Refusal::Moved);
         }

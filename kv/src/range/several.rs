@@ -1,21 +1,19 @@
-//! What a range does for transactions over several ranges: take intents, decide, resolve.
+//! The range side of multi-range commits: prewrite, decide, resolve.
 //!
 //! ```text
 //!           prewrite (every range)       decide (range of the primary key)      resolve (others)
 //!  nothing --------------------> intents ---------------------------------> record + versions
-//!                                   \---- push by whoever meets one ------> record of a rollback
+//!                                   \---- push by a blocked request ------> rollback record
 //! ```
 //!
-//! Every operation is one evaluation under latches and at most one entry, and may be repeated: what
-//! has happened already is found and left as it is. What those are told who meet an intent is in
-//! [`super::push`].
+//! Every step is idempotent: one evaluation under latches and at most one entry. Requests blocked by an
+//! intent use [`super::push`].
 //!
-//! Invariant: whether a transaction committed is decided by the one entry that first writes its
-//! record. A commit is written only where the intent at the primary key is, a rollback only where
-//! no version of the transaction is, and an intent at the primary key only where no record is.
-//! Invariant: an async commit has happened once all of its intents are there, and then the record says
-//! so. Whoever wants to roll it back first sees to it that one of them never will be: by a record at its
-//! key, where no intent comes after that.
+//! Invariant: the first entry that writes a transaction's record decides its outcome. A commit requires the
+//! primary intent, a rollback requires that the transaction has no version, and the primary intent requires
+//! that there is no record.
+//! Invariant: an async commit is committed once all its intents are written, and its record must agree. A
+//! rollback first blocks a missing intent by writing a rollback record at its key.
 
 use std::sync::Arc;
 
@@ -39,7 +37,7 @@ use crate::txn::{Span, after};
 
 /// Intents resolved by one entry, at most.
 const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
-/// Bytes of versions after which such an entry ends.
+/// Bytes of versions at which such an entry is full.
 const RESOLVED_BYTES: usize = 1 << 20;
 
 /// The part of a transaction that lies in one range.
@@ -47,23 +45,23 @@ const RESOLVED_BYTES: usize = 1 << 20;
 pub struct PrewriteRequest {
     /// Its start timestamp, which is its identity.
     pub start: Timestamp,
-    /// The key at which it will be decided.
+    /// Its primary key, where the outcome is recorded.
     pub primary: Bytes,
-    /// What it writes here.
+    /// Its writes to this range.
     pub writes: Arc<Writes>,
-    /// How it will be decided.
+    /// Its commit protocol.
     pub by: DecidedBy,
 }
 
-/// What decides a transaction over several ranges.
+/// The commit point of a multi-range transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum DecidedBy {
-    /// A record, at any moment from now on.
+    /// Its record, which may be written at any time.
     Record,
-    /// A record, after the mark [`Mark::Open`] was taken off the intent at the primary key: those who
-    /// read meanwhile need not wait.
+    /// Its record, written only after [`Mark::Open`] is cleared from the primary intent. Until then readers
+    /// need not wait.
     RecordLater,
-    /// All intents being there (an async commit).
+    /// The presence of all its intents (async commit).
     Presence {
         /// All keys that it writes but the primary one.
         others: Arc<[Bytes]>,
@@ -72,17 +70,17 @@ pub enum DecidedBy {
     },
 }
 
-/// What became of a prewrite.
+/// The result of a prewrite.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Prewritten {
-    /// The intents are there. An async commit has a timestamp not below this one.
+    /// The intents are written. Holds the minimum commit timestamp of an async commit.
     There(Timestamp),
-    /// This intent of another transaction is in the way; nothing was written.
+    /// This intent of another transaction conflicts; nothing was written.
     Blocked(Foreign),
 }
 
 impl PrewriteRequest {
-    /// Bytes that it asks to be stored, those of the versions that its intents become included.
+    /// Bytes of storage that it needs, for the intents and the versions they become.
     pub(crate) fn bytes(&self) -> u64 {
         let bytes = |(key, write): (&Bytes, &WriteEntry)| {
             let value = write.value.as_ref().map_or(0, Bytes::len);
@@ -91,7 +89,7 @@ impl PrewriteRequest {
         self.writes.iter().map(bytes).sum()
     }
 
-    /// The mark of the intent at the primary key, when its timestamp is taken now.
+    /// The mark of the primary intent, for a prewrite at `now`.
     fn mark(&self, now: Timestamp) -> Mark {
         match &self.by {
             DecidedBy::Record => Mark::None,
@@ -104,11 +102,11 @@ impl PrewriteRequest {
     }
 }
 
-/// What an evaluation came to.
+/// The result of an evaluation.
 pub(super) enum Evaluated<T> {
     /// There is nothing to replicate.
     Done(T),
-    /// `T` is true once the command is applied. Readers below the timestamp need not wait for it.
+    /// The result `T` holds once the command is applied. Readers below the timestamp need not wait for it.
     Replicate(Body, Timestamp, T),
 }
 
@@ -118,11 +116,11 @@ fn conflict() -> Refusal {
 }
 
 impl Replica {
-    /// Evaluates under latches on `keys` and replicates what comes of it.
+    /// Evaluates under latches on `keys` and replicates the resulting command.
     ///
     /// # Errors
-    /// [`Error::Ambiguous`] when it was proposed and nobody here can say what became of it; with any
-    /// other error nothing has happened.
+    /// [`Error::Ambiguous`] if the command was proposed and this replica cannot determine its outcome. Any
+    /// other error means that it had no effect.
     pub(super) async fn under_latches<T>(
         &self,
         keys: &Arc<[Bytes]>,
@@ -131,8 +129,7 @@ impl Replica {
         self.under_latches_at(keys, None, |_| evaluate()).await
     }
 
-    /// The same; `evaluate` is told a timestamp of `timestamps`, if there are some, that was taken under
-    /// the latches.
+    /// The same; if `timestamps` is given, `evaluate` receives a timestamp taken under the latches.
     async fn under_latches_at<T>(
         &self,
         keys: &Arc<[Bytes]>,
@@ -152,7 +149,7 @@ impl Replica {
                 Ok((Sent::Done, Some(result))) => return Ok(result),
                 Ok((Sent::Unknown, _)) => unknown = true,
                 Ok(_) => self.runtime.sleep(RETRY).await,
-                // What became of it before is for another leader or range to say.
+                // Only another leader or range knows the outcome of the earlier attempt.
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
                     | Refusal::Moved
@@ -188,7 +185,7 @@ impl Replica {
             None => Moment::alone(Timestamp::ZERO),
         };
         let replaced = self.replaced();
-        // Leadership now: the state that is read below is that of this term or later.
+        // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok((Sent::Refused, None));
         };
@@ -206,12 +203,11 @@ impl Replica {
         }
     }
 
-    /// Writes intents, unless one of another transaction is in the way.
+    /// Writes intents, unless an intent of another transaction conflicts.
     ///
     /// # Errors
-    /// [`Error::Conflict`] when a key has a version newer than the one the write is based on, or
-    /// the transaction has been rolled back. [`Refusal::Announced`] when an async commit rests on a
-    /// catalog that may have changed.
+    /// [`Error::Conflict`] when a key has a version newer than the write's base, or the transaction has been
+    /// rolled back. [`Refusal::Announced`] when an async commit depends on a catalog that may have changed.
     pub async fn prewrite(
         &self,
         request: &PrewriteRequest,
@@ -248,7 +244,7 @@ impl Replica {
                 }
                 continue;
             }
-            // Below the safe point a deletion that came after it may have left no trace.
+            // Below the safe point, a conflicting tombstone may have been collected.
             if write.base < state.safe_point() {
                 return Err(conflict());
             }
@@ -277,12 +273,12 @@ impl Replica {
             mark: request.mark(moment.at),
         };
         let there = Prewritten::There(from.max(moment.at));
-        // Whoever reads above the start must see the intents.
+        // Readers above the start timestamp must see the intents.
         Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, there))
     }
 
-    /// Refuses intents where somebody has seen to it that they do not come: at the primary key, and at
-    /// every key of an async commit.
+    /// Rejects a late prewrite: the transaction already has a record at its primary key or, for an async
+    /// commit, at any written key.
     fn not_barred(&self, request: &PrewriteRequest) -> Result<(), Refusal> {
         let PrewriteRequest {
             start,
@@ -319,7 +315,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Refuses when the range does not hold all of some keys, of which these are the first and last.
+    /// Fails unless the range holds the keys from `first` to `last`.
     pub(super) fn holds_all(
         &self,
         first: Option<&Bytes>,
@@ -352,8 +348,7 @@ impl Replica {
         Ok(committed.map(Ending::Committed))
     }
 
-    /// Versions of those of `keys` on which the transaction has intents, up to the one with which they have
-    /// `bytes` bytes.
+    /// Builds versions from the transaction's intents on `keys`, stopping once they reach `bytes` bytes.
     fn versions(
         &self,
         keys: &[Bytes],
@@ -392,8 +387,8 @@ impl Replica {
         Ok(writes)
     }
 
-    /// Commits a transaction at `commit` if it has not ended, and says how it did. `keys` are those
-    /// whose intents become versions at once, the primary key among them; `spans` hold all others.
+    /// Commits a transaction at `commit` unless it has ended, and returns its outcome. The same entry
+    /// resolves the intents on `keys`, which include the primary key; `spans` cover all others.
     pub async fn decide(
         &self,
         primary: &Bytes,
@@ -409,7 +404,7 @@ impl Replica {
                 return Ok(Evaluated::Done(ending));
             }
             if !self.state().intents.has(primary, start)? {
-                // Asked for again so late, the trace of what it did may be gone.
+                // On a retry this late, the versions of an earlier commit may have been collected.
                 if commit < self.state().safe_point() {
                     return Err(Error::Ambiguous.into());
                 }
@@ -435,12 +430,12 @@ impl Replica {
         Ok(ending)
     }
 
-    /// Ends the intents of a transaction in `span`, by how it ended: some thousands for each of so many
-    /// `entries`. Returns where to go on; `None` when the transaction has none in `span` any more.
+    /// Resolves a transaction's intents in `span` according to `ending`, in up to `entries` log entries of a
+    /// few thousand intents each. Returns the resume key; `None` if no intents remain in `span`.
     ///
-    /// Invariant: `None` is so, for the record of the transaction may be forgotten then. So this replica
-    /// leads when it looks, has applied what was acknowledged, and holds all of `span`; a part that was
-    /// split off meanwhile is for another range, and [`Refusal::Moved`].
+    /// Invariant: `None` is definitive, because the transaction record may then be removed. So at the check
+    /// this replica leads, has applied all acknowledged commands and holds all of `span`. A concurrent split
+    /// yields [`Refusal::Moved`].
     pub async fn resolve(
         &self,
         primary: &Bytes,
@@ -450,8 +445,7 @@ impl Replica {
         entries: usize,
     ) -> Result<Option<Bytes>, Refusal> {
         let mut left = entries;
-        // The store remembers for a while what was removed: who looks from the beginning again and again
-        // passes all of that each time.
+        // Resume after the last resolved key: restarting would rescan the engine's tombstones each time.
         let mut from = span.start.clone();
         loop {
             if self.leadership().is_none() {
@@ -487,7 +481,7 @@ impl Replica {
         }
     }
 
-    /// Says up to which of `keys` there are no intents left.
+    /// The result is the key up to which all intents on `keys` are resolved.
     fn evaluate_resolve(
         &self,
         primary: &Bytes,
@@ -495,7 +489,7 @@ impl Replica {
         ending: Ending,
         keys: &[Bytes],
     ) -> Result<Evaluated<Option<Bytes>>, Refusal> {
-        // The rows of a range that was absorbed are those of another, which writes them.
+        // After a merge, only the surviving range may write these rows.
         self.holds_all(keys.first(), keys.last())?;
         let (mut writes, mut removed, mut from) = (Vec::new(), Vec::new(), Timestamp::MAX);
         let mut last = keys.last().cloned();

@@ -1,4 +1,4 @@
-//! A replica's whole state as bytes, for a peer that is too far behind.
+//! Raft snapshots: a replica's whole state, encoded for a peer that is too far behind.
 //!
 //! ```text
 //! window (8) ‖ announced (8) ‖ safe point (8) ‖ descriptor        the first chunk
@@ -139,12 +139,12 @@ impl SnapshotSource for View {
     }
 }
 
-/// The bounds that a snapshot is of, from its first piece.
+/// Decodes the descriptor from a snapshot's first chunk.
 pub(crate) fn bounds(first: &Bytes) -> Option<Descriptor> {
     Descriptor::decode(first.get(NUMBERS..)?).ok()
 }
 
-/// What somebody sent is no snapshot.
+/// The error for a malformed snapshot.
 pub(super) fn malformed() -> StorageError {
     StorageError::new("a snapshot received from a peer is malformed")
 }

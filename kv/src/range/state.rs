@@ -1,4 +1,4 @@
-//! [`RangeState`]: what the parts of a replica share.
+//! [`RangeState`]: the shared in-memory state of a replica.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,62 +22,59 @@ use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// The state of one replica in memory, beside its data in the engine. It is shared by the Raft
-/// group, which applies, and by those who read and evaluate.
+/// The in-memory state of one replica, shared by the Raft state machine and the tasks that read and evaluate.
 pub struct RangeState {
     pub(crate) range: u64,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) latches: Arc<Latches>,
     pub(crate) locks: Arc<LockTable>,
-    /// The leadership to which `locks` belong.
+    /// The term to which `locks` belong.
     pub(crate) locks_term: AtomicU64,
-    /// Locks for the next leadership of this replica, as they were when the last one, or the range that
-    /// had the rows before, gave them away.
+    /// Locks handed over by the previous leader or the parent range, for this replica's next term as leader.
     inherited: Mutex<MovedLocks>,
     pub(crate) recent: Mutex<RecentWrites>,
     pub(crate) watches: Arc<Watches>,
     pub(crate) intents: Intents,
-    /// Records of transactions that are decided here. A record is put where there is none, and
-    /// removed where there is one.
+    /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
+    /// only if present.
     pub(crate) records: AtomicUsize,
-    /// When somebody heard of transactions that are decided here, or first asked for them.
+    /// Heartbeats of the transactions whose primary key is in this range.
     pub(crate) heard: Heard,
-    /// A fault that the simulator must find.
+    /// Injected bug for the simulator: watches see only the first commit of an applied batch.
     #[cfg(test)]
     pub(crate) skip_notes: std::sync::atomic::AtomicBool,
-    /// Another: entries are applied whatever the bounds of the range have become, and splits wait
-    /// for nobody.
+    /// Injected bug: apply skips the bounds check, and splits take no latches.
     #[cfg(test)]
     pub(crate) skip_bounds: std::sync::atomic::AtomicBool,
-    /// Another: entries are applied whatever the term is that they were evaluated in.
+    /// Injected bug: apply skips the term check.
     #[cfg(test)]
     pub(crate) skip_terms: std::sync::atomic::AtomicBool,
-    /// Another: a range is absorbed though it is not frozen.
+    /// Injected bug: a range is merged without being frozen.
     #[cfg(test)]
     pub(crate) skip_freeze: std::sync::atomic::AtomicBool,
-    /// Another: what a transaction knows of a key that it inserts is believed in any case.
+    /// Injected bug: a key that the transaction saw as absent is never checked for conflicts.
     #[cfg(test)]
     pub(crate) believes: std::sync::atomic::AtomicBool,
-    /// One of the others.
+    /// Further injected bugs.
     #[cfg(test)]
     pub(crate) planted: crate::range::planted::Planted,
-    /// Not a fault: some of what was evaluated waits before it is proposed, up to so many
-    /// milliseconds, so that the range may change leaders and change back meanwhile.
+    /// Not a bug: maximum delay between evaluating and proposing some commands, so that leadership can move
+    /// away and back in between.
     #[cfg(test)]
     pub(crate) lingers_ms: AtomicU64,
     #[cfg(test)]
     pub(crate) lingered: AtomicU64,
-    /// Who opens the ranges that are split off here, and looks for keys where they are.
+    /// Notifies the node, which opens split-off ranges and updates its index of replicas.
     news: UnboundedSender<News>,
-    /// What a replica that has nothing yet waits for.
+    /// The bounds that an uninitialized replica expects in its first snapshot.
     awaited: Mutex<Option<Descriptor>>,
-    /// Held while the members of the range are changed, it is frozen, or it absorbs another.
+    /// Held during a membership change, a freeze or a merge.
     pub(crate) reshaping: tokio::sync::Mutex<()>,
     pub(crate) descriptor: RwLock<Descriptor>,
     /// The highest replicated bound of timestamps (range 1 only).
     pub(crate) window: AtomicU64,
-    /// The timestamp of the last announced commit (range 1); 0 when a version that did not keep it has
-    /// written the store.
+    /// Timestamp of the last announced catalog change (range 1); 0 in stores of releases that did not record
+    /// it.
     pub(crate) announced: AtomicU64,
     pub(crate) safe_point: AtomicU64,
     /// Held while something is written to the engine: applies and garbage collection exclude
@@ -87,57 +84,54 @@ pub struct RangeState {
     pub(crate) durable: Mutex<Option<LogPosition>>,
     /// Bytes of rows written since the range was measured.
     pub(crate) written: AtomicU64,
-    /// Bytes of rows when it was measured; of a large range that was measured for the first time, so
-    /// many at least.
+    /// Bytes of rows at the last measurement; a lower bound after the first measurement of a large range.
     pub(crate) bytes: AtomicU64,
-    /// Whether that is known: the replica began without rows, or was measured.
+    /// Whether `bytes` is valid: the replica started empty or was measured.
     pub(crate) measured: std::sync::atomic::AtomicBool,
-    /// Others know more of the range than this replica did when that was looked at last.
+    /// At the last check, other nodes had newer information about the range than this replica.
     pub(crate) outdated: std::sync::atomic::AtomicBool,
-    /// The number of another node for whose full disk rows are refused; 0: there is none.
+    /// Id of another voter's node whose full disk causes writes to be rejected; 0 for none.
     pub(crate) full_voter: AtomicU64,
-    /// How much it is used.
+    /// Request statistics.
     pub(crate) load: Load,
-    /// All that was committed up to then is applied here, and may be read whoever leads.
+    /// The closed timestamp: all commits up to it are applied here and readable without leadership.
     closed: AtomicU64,
-    /// The replica was closed for good.
+    /// The replica was permanently removed.
     removed: std::sync::atomic::AtomicBool,
     /// Counts applied batches and installed snapshots: caches compare it.
     pub(crate) changes: AtomicU64,
-    /// Counts how often rows were taken away or replaced by no entry of the log: by a snapshot, by
-    /// an erasure, or when the replica was closed.
+    /// Counts changes to the rows that bypass the log: snapshots, erasures and closing the replica.
     pub(crate) replaced: AtomicU64,
-    /// Counts what may have changed the metadata of the cluster, when that can be read and before
-    /// anybody may rely on it.
+    /// Counts possible changes of cluster metadata, after each is readable and before its latches are
+    /// released.
     pub(crate) stirred: Stirs,
-    /// Another fault: who watches does not wait for commits that are under way.
+    /// Injected bug: change feeds do not wait for commits in flight.
     #[cfg(test)]
     pub(crate) hasty: std::sync::atomic::AtomicBool,
 }
 
-/// What a node is told of its replicas.
+/// An event that a replica reports to its node.
 #[derive(Clone, Debug)]
 pub enum News {
-    /// A range was split off here, and wants to be opened, with these row locks.
+    /// A split created this range, which must be opened with these row locks.
     Child(Descriptor, MovedLocks),
-    /// The keys of a range have come by a snapshot.
+    /// The range installed a snapshot.
     Placed(u64),
-    /// A range has become a part of another one here.
+    /// The range was merged into another.
     Absorbed(u64),
 }
 
-/// What a replica begins with when the engine knows nothing of it.
+/// The initial state of a replica that is not in the engine yet.
 #[derive(Clone, Debug)]
 pub enum Beginning {
     /// These bounds, and no rows.
     Empty(Descriptor),
-    /// Nothing, until a snapshot comes of these bounds, or of what a later generation has made of
-    /// them.
+    /// Uninitialized until a snapshot arrives with these bounds or those of a later generation.
     Awaits(Descriptor),
 }
 
 impl RangeState {
-    /// Reads the state of a replica from the engine, or begins one.
+    /// Loads the state of a replica from the engine, or creates it.
     pub fn open(
         engine: Arc<dyn Engine>,
         beginning: Beginning,
@@ -242,24 +236,24 @@ impl RangeState {
         Timestamp(self.safe_point.load(Ordering::Acquire))
     }
 
-    /// The range has lost its last keys to another.
+    /// Installs the descriptor after a split, freeze or thaw.
     ///
-    /// Invariant: nothing of this range is under way on those keys: the split held latches on all.
+    /// Invariant: no write to the moved keys is in flight: the split latched the whole range.
     pub(crate) fn narrow(&self, descriptor: Descriptor) -> Result<(), Error> {
         let span = descriptor.span.clone();
         *self.descriptor.write() = descriptor;
         self.intents.keep(&span)?;
         let records = count_records(&*self.engine, &span)?;
         self.records.store(records, Ordering::Release);
-        // What they note of the other keys would be missing from now on.
+        // Watches would miss later writes to the moved keys.
         self.watches.forget();
         Ok(())
     }
 
-    /// The range has absorbed the ones behind it, and may have been split since.
+    /// Extends the range after merges, which a split may have followed.
     ///
-    /// Invariant: their intents are known before a reader finds that their keys are here, and are
-    /// forgotten only after it finds that keys are not here any more.
+    /// Invariant: intents are indexed before readers see their keys within the bounds, and dropped only after
+    /// readers see them outside.
     pub(crate) fn widen(&self, descriptor: Descriptor, end: Bytes) -> Result<(), Error> {
         let span = descriptor.span.clone();
         let all = Span {
@@ -267,11 +261,11 @@ impl RangeState {
             end,
         };
         self.intents.load(&all)?;
-        // What was written there before is not noted, and validation must not take it for nothing.
+        // The cache lacks earlier writes to the merged keys, which validation must not miss.
         self.recent.lock().forget();
         {
             let mut bounds = self.descriptor.write();
-            // What is known of the one range is not known of the other.
+            // The closed timestamp does not hold for the merged keys.
             self.closed.store(0, Ordering::Release);
             *bounds = descriptor;
         }
@@ -291,12 +285,12 @@ impl RangeState {
         descriptor.frozen.is_none() && read.lies_in(&descriptor.span)
     }
 
-    /// Whether the range is about to become a part of another.
+    /// Whether the range is frozen for a merge.
     pub(crate) fn is_frozen(&self) -> bool {
         self.descriptor.read().frozen.is_some()
     }
 
-    /// Whether the replica has the keys of its range; otherwise it waits for a snapshot.
+    /// Whether the replica is initialized; otherwise it waits for a snapshot.
     pub fn is_placed(&self) -> bool {
         self.descriptor.read().generation > 0
     }
@@ -310,20 +304,20 @@ impl RangeState {
         }
     }
 
-    /// A replica that has nothing yet waits for later bounds.
+    /// Updates the bounds that an uninitialized replica expects.
     pub(crate) fn await_instead(&self, descriptor: Descriptor) {
         *self.awaited.lock() = Some(descriptor);
     }
 
-    /// The bounds that a replica which has nothing yet waits for.
+    /// The bounds that an uninitialized replica expects.
     pub(crate) fn awaited(&self) -> Option<Descriptor> {
         self.awaited.lock().clone().filter(|_| !self.is_placed())
     }
 
-    /// Whether a replica that has nothing yet may begin with these bounds.
+    /// Whether an uninitialized replica accepts a snapshot with these bounds.
     ///
-    /// Invariant: what is admitted lies within what the replica claims, and overlaps no other on the
-    /// node. (Where its range has absorbed another since, it is given a new claim.)
+    /// Invariant: accepted bounds lie within the replica's reserved span and overlap no other local replica.
+    /// If a merge has widened the range, the replica gets a new reservation.
     pub(crate) fn admits(&self, descriptor: &Descriptor) -> bool {
         self.awaited.lock().as_ref().is_none_or(|awaited| {
             let Span { start, end } = &descriptor.span;
@@ -338,10 +332,10 @@ impl RangeState {
         *self.inherited.lock() = locks;
     }
 
-    /// The row locks of a leadership of this replica.
+    /// The lock table for this replica's leadership in `term`.
     pub(crate) fn locks_in(&self, term: u64) -> &Arc<LockTable> {
         if self.locks_term.load(Ordering::Acquire) != term {
-            // Under the lock: whoever comes next finds all of them.
+            // Under the mutex, so that concurrent callers see all inherited locks.
             let mut inherited = self.inherited.lock();
             if self.locks_term.load(Ordering::Acquire) != term {
                 self.locks.clear();
@@ -352,13 +346,13 @@ impl RangeState {
         &self.locks
     }
 
-    /// Up to when everything is applied here that was committed.
+    /// The closed timestamp: all commits up to it are applied here.
     pub(crate) fn closed(&self) -> Timestamp {
         Timestamp(self.closed.load(Ordering::Acquire))
     }
 
-    /// Notes that everything is applied here that was committed up to then, when the entry at `index` is,
-    /// within the bounds of a generation. `None`: it is not yet; false: the range has other bounds by now.
+    /// Advances the closed timestamp to `upto` if the entry at `index` is applied. Returns `None` if the
+    /// caller must retry, and false if the range is frozen or no longer at `generation`.
     pub(crate) fn close(&self, upto: Timestamp, index: u64, generation: u64) -> Option<bool> {
         // Under the lock: no snapshot is being installed.
         let _gate = self.writes.try_lock()?;
@@ -374,21 +368,21 @@ impl RangeState {
         Some(same)
     }
 
-    /// The rows are about to be replaced, or removed for good: whoever is reading them without leading
-    /// must not take them for what there was.
+    /// Invalidates running reads and the closed timestamp before the rows are replaced or permanently
+    /// removed.
     pub(crate) fn withdraw(&self, for_good: bool) {
         self.removed.fetch_or(for_good, Ordering::AcqRel);
         self.closed.store(0, Ordering::SeqCst);
         self.replaced.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Tells the node.
+    /// Reports an event to the node.
     pub(crate) fn tell(&self, news: News) {
-        // Nobody listens when the node is going down; it will be found at the next start.
+        // The receiver is gone during shutdown; the next start finds the change in the store.
         let _ = self.news.send(news);
     }
 
-    /// Metadata of the cluster may have changed.
+    /// Signals that cluster metadata may have changed.
     pub(crate) fn stir(&self) {
         self.stirred.add();
     }
@@ -398,7 +392,7 @@ impl RangeState {
         self.descriptor.read().clone()
     }
 
-    /// What is applied.
+    /// The applied position and membership.
     pub fn applied(&self) -> AppliedState {
         self.applied.lock().clone()
     }

@@ -1,11 +1,11 @@
-//! [`Stirs`]: a count of events that can be waited for.
+//! [`Stirs`]: an event counter that tasks can wait on.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// A count. Those who wait for it are woken in the order in which they came: a channel that draws
-/// the order would keep a simulation from repeating itself.
+/// An event counter. Waiters wake in arrival order: a channel with a randomized order would make simulations
+/// nondeterministic.
 #[derive(Debug, Default)]
 pub(crate) struct Stirs {
     count: AtomicU64,
@@ -13,21 +13,21 @@ pub(crate) struct Stirs {
 }
 
 impl Stirs {
-    /// Counts one more.
+    /// Counts an event and wakes the waiters.
     pub(crate) fn add(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
         self.bell.notify_waiters();
     }
 
-    /// How many there have been.
+    /// The number of events so far.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Waits until there have been more than `seen`. Dropped, it does nothing.
+    /// Waits until the count exceeds `seen`. Cancel-safe.
     pub(crate) async fn beyond(&self, seen: u64) {
         loop {
-            // Before the count is looked at: it hears the bell from here on.
+            // Register before checking the count, so that no notification is missed.
             let rung = self.bell.notified();
             if self.count() > seen {
                 return;

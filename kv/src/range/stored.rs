@@ -1,4 +1,4 @@
-//! [`StoredBytes`]: how much room keys take in a replica.
+//! [`StoredBytes`]: the storage size of a span in a replica.
 
 use std::ops::AddAssign;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::range::replica::{Refusal, Replica};
 use crate::storage::Space;
 use crate::txn::Span;
 
-/// The room that some keys take in one replica; see [`crate::storage::Engine::span_bytes`].
+/// The storage size of some keys in one replica; see [`crate::storage::Engine::span_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredBytes {
     /// Their newest versions.
@@ -36,7 +36,7 @@ impl AddAssign for StoredBytes {
 }
 
 impl Replica {
-    /// The room that a span of this range takes. It does not wake the range.
+    /// The storage size of a span of this range. Does not wake a quiescent range.
     pub(crate) async fn stored_bytes(&self, span: Span) -> Result<StoredBytes, Refusal> {
         if !self.state().holds(&ReadSpan::Range(span.clone())) {
             return Err(Refusal::Moved);

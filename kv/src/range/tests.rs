@@ -137,7 +137,7 @@ fn entries_with_keys_that_the_engine_does_not_take_are_refused_as_a_whole() {
         (rollback(long(65_525)), Outcome::KeyTooLong),
         (rollback(long(65_524)), Outcome::Applied),
         (written(&long(65_536)), Outcome::KeyTooLong),
-        // Its history has no room.
+        // Too long for `history`, but not for `kv`.
         (written(&long(65_535)), Outcome::Applied),
     ];
     for ((command, expected), index) in commands.iter().zip(1..) {
@@ -433,7 +433,7 @@ fn a_split_gives_away_keys_and_refuses_what_was_evaluated_before_it() {
             entry(1, 3, &split(7, "m", 1)),
             // Evaluated before the split.
             entry(1, 4, &write_to("b", 20, 1)),
-            // Not in the range any more, and not a key of it.
+            // Keys outside the range, then a split at its start key.
             entry(1, 5, &write_to("q", 20, 2)),
             entry(1, 6, &split(8, "x", 2)),
             entry(1, 7, &split(8, "a", 2)),

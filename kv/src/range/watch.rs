@@ -1,13 +1,13 @@
-//! [`Watches`]: which keys of a span are written from some moment on.
+//! [`Watches`]: tracks which keys of a span are written, for cache invalidation.
 //!
-//! Whoever keeps rows of a span in another form (decoded, by columns) begins a [`Watch`], scans
-//! the span, and later asks which of its keys have been written since: the rest is as it was. A
-//! commit is noted while it is applied, after its rows can be read and before its latches end.
+//! A cache of a span's rows (decoded, columnar) starts a [`Watch`], scans the span, and later queries which
+//! keys have been written since. A commit is recorded on apply, after its rows become readable and before its
+//! latches are released.
 //!
-//! Invariant: a reader at `r` that has waited for the commits at or below `r` hears of every key
-//! that one of them wrote after the timestamp of the scan at the beginning. (A commit applied
-//! later than the watch began is noted. One applied before is in the store that was scanned: its
-//! rows were seen, or passed over as too new, which [`Scan::met_newer`] tells.)
+//! Invariant: a reader at `r` that has waited for the commits at or below `r` learns of every key they wrote
+//! after the timestamp of the initial scan. A commit applied after the watch started is recorded. An earlier
+//! one is in the scanned store: the scan returned its rows or skipped them as too new, which
+//! [`Scan::met_newer`] reports.
 //!
 //! [`Scan::met_newer`]: crate::txn::Scan::met_newer
 
@@ -20,14 +20,14 @@ use parking_lot::{Mutex, RwLock};
 use crate::timestamp::Timestamp;
 use crate::txn::{Span, after};
 
-/// Keys noted for one watch; with more it is lost.
+/// Maximum keys recorded per watch; more invalidate it.
 const KEYS_MAX: usize = 8_192;
-/// Bytes of those keys; with more it is lost, too.
+/// Maximum bytes of those keys; more invalidate it too.
 const BYTES_MAX: usize = 1 << 20;
-/// Watches of a replica; more are lost from the beginning.
+/// Maximum watches per replica; further ones start out invalid.
 const WATCHES_MAX: usize = 16_384;
 
-/// The watches of a replica. They do not overlap: a new one ends those in its way.
+/// The watches of a replica. They are disjoint: a new one invalidates those it overlaps.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     by_start: RwLock<BTreeMap<Bytes, Entry>>,
@@ -45,7 +45,7 @@ struct Written {
     keys: BTreeMap<Bytes, Timestamp>,
     /// Bytes of `keys`.
     bytes: usize,
-    /// More was written than was noted.
+    /// The watch is invalid: it may have missed writes.
     lost: bool,
 }
 
@@ -63,7 +63,7 @@ impl Written {
             self.lose();
         } else {
             self.bytes += key.len();
-            // Copied: a key is a part of its command, which would stay in memory with it.
+            // Copy the key: a slice would pin its whole command in memory.
             self.keys.insert(Bytes::copy_from_slice(key), commit);
         }
     }
@@ -78,7 +78,7 @@ impl Written {
     }
 }
 
-/// What is noted of a span. It ends when this is dropped.
+/// Records the keys written in a span, until dropped.
 #[derive(Debug)]
 pub struct Watch {
     span: Span,
@@ -88,7 +88,7 @@ pub struct Watch {
 }
 
 impl Watches {
-    /// Begins to note what is written to `span`. The caller scans it afterwards, at `since`.
+    /// Starts tracking writes to `span`. The caller then scans it at `since`.
     pub(crate) fn begin(self: &Arc<Self>, span: Span, since: Timestamp) -> Watch {
         let written = Arc::new(Mutex::new(Written::default()));
         let mut by_start = self.by_start.write();
@@ -139,7 +139,7 @@ impl Watches {
         }
     }
 
-    /// Ends all watches: the store was replaced by a snapshot.
+    /// Invalidates all watches, after a snapshot or a change of the descriptor.
     pub(crate) fn forget(&self) {
         for (_, entry) in std::mem::take(&mut *self.by_start.write()) {
             if let Some(written) = entry.written.upgrade() {
@@ -150,20 +150,19 @@ impl Watches {
 }
 
 impl Watch {
-    /// The keys it is about.
+    /// The watched span.
     pub fn span(&self) -> &Span {
         &self.span
     }
 
-    /// Parts it behind `last`, one of its keys: this one keeps what lies before and `last` itself,
-    /// the new one has the rest; `None`, and nothing is done, when there is no rest.
+    /// Splits the watch after its key `last` and returns the upper part; `None`, with no change, if that
+    /// would be empty.
     pub fn split_after(&mut self, last: &[u8]) -> Option<Watch> {
         let next = after(last);
         (next < self.span.end).then(|| self.split_off(next))
     }
 
-    /// Parts it at `key`: this one keeps what lies before, the new one has the rest. Nothing that
-    /// is written meanwhile is missed.
+    /// Splits the watch at `key` and returns the upper part. No concurrent write is missed.
     fn split_off(&mut self, key: Bytes) -> Watch {
         debug_assert!(self.span.start < key && key < self.span.end, "not inside");
         let mut by_start = self.watches.by_start.write();
