@@ -1,4 +1,4 @@
-//! Sending a request to whoever leads, and serving those of others.
+//! Sends requests to range leaders, with retries, and serves the requests of other nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,29 +19,29 @@ use crate::routing::calls::{mismatch, plain};
 use crate::routing::request::{PeerError, Request, Response, Whom};
 use crate::txn::{Span, after};
 
-/// A range without a leader is looked for elsewhere after this.
+/// Time without a known leader after which a range's address is looked up again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(300);
-/// Looking up may take so long.
+/// Timeout of a range lookup.
 const LOOK_UP_MAX: Duration = Duration::from_millis(1_000);
-/// Addresses of ranges in one answer.
+/// Range addresses per response.
 const ADDRESSES_AT_ONCE: u64 = 1_024;
 
-/// How often it is looked whether whoever is asked still leads.
+/// How often a pending request checks that its target still leads.
 const LEADER_LOOK: Duration = Duration::from_millis(100);
-/// How long a written byte may take, in nanoseconds: a million rows of 100 bytes are replicated and
-/// synced by a slow machine in a minute.
+/// Additional timeout per written byte, in nanoseconds: a slow machine replicates and syncs a million rows of
+/// 100 bytes in a minute.
 const WRITTEN_NS: u64 = 1_000;
-/// How long a node may take to hear what it is told for what it is worth.
+/// Timeout of a best-effort request.
 const TOLD_FOR: Duration = Duration::from_secs(1);
-/// How long to wait before a range is asked again.
+/// Delay between retries.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// Whether whoever was refused like this would be so at any time.
+/// Whether every later attempt would be rejected too.
 pub(super) fn is_lasting(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::Error(Error::Conflict { .. }))
 }
 
-/// Whether others knew more of a range than a replica of it.
+/// Whether the range cache was found to be newer than this replica.
 fn is_outdated(replica: &Replica) -> bool {
     replica.state().outdated.load(Ordering::Relaxed)
 }
@@ -70,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Remembers where a range is. A replica here that has yet to hear of it is no longer asked for
-    /// its leader: a follower that is behind knows bounds that a split has changed.
+    /// Caches a range address. A local replica with older information is no longer used for routing: a
+    /// lagging follower may have bounds from before a split.
     pub(crate) fn learn_address(&self, address: Address) {
         let held = self.ranges.at(&address.descriptor.span.start);
         let held = held.filter(|held| AwayRange::new(address.clone()).is_newer_than(held));
@@ -81,7 +81,7 @@ impl Node {
         }
     }
 
-    /// Whether a replica knows of no leader: it may have left its range without having heard of it.
+    /// Whether a replica knows no leader, as when it has missed its own removal from the range.
     fn is_left_behind(&self, replica: &Replica) -> bool {
         self.peers.is_some()
             && replica.leadership().is_none()
@@ -118,7 +118,7 @@ impl Node {
         (span.end <= replica.state().descriptor().span.end).then_some(replica)
     }
 
-    /// Where range 1 is, as the coordinator has said.
+    /// The address of range 1, as reported by the coordinator.
     fn system_address(&self) -> Option<Arc<AwayRange>> {
         let members = self.book.system();
         if members.is_empty() {
@@ -139,7 +139,7 @@ impl Node {
         Some(Arc::new(away))
     }
 
-    /// Who leads the range of a replica, if that is believed to be another node.
+    /// The presumed leader of a replica's range, if that is another node.
     pub(super) fn elsewhere(&self, replica: &Replica) -> Option<NodeId> {
         self.peers.as_ref()?;
         if replica.leadership().is_some() {
@@ -158,20 +158,20 @@ impl Node {
         }
     }
 
-    /// How long an answer is waited for, though whoever is asked is there. What is written takes its
-    /// time: whoever gave a large commit up would have to ask what became of it.
+    /// The timeout of a request to a live node. It grows with the bytes written, because a large commit that
+    /// times out has an ambiguous outcome.
     fn patience_for(&self, request: &Request) -> Duration {
         let written = Duration::from_nanos(request.written_bytes().saturating_mul(WRITTEN_NS));
         Duration::from_millis(self.config.patience_ms.max(1)) + written
     }
 
-    /// Asks the leader of a range, for as long as patience lasts.
+    /// Sends a request to the leader of a range, retrying until the timeout.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when it was not done; [`Error::Ambiguous`] when a request that decides
-    /// something was sent and nobody could say what became of it.
+    /// [`Error::Unavailable`] if no attempt succeeded; [`Error::Ambiguous`] if a commit or decision was sent
+    /// and its outcome is unknown.
     ///
-    /// Boxed: the futures of those who find the leader here stay small.
+    /// Boxed, so that the futures of callers with a local leader stay small.
     pub(super) fn ask<'a>(
         &'a self,
         route: &'a Route,
@@ -206,8 +206,8 @@ impl Node {
                     }
                     format!("range {} has no leader", route.range())
                 }
-                // Says that it has not been done yet, and not that it will not be: what was sent
-                // before may still arrive. Only who finds a conflict then finds it later, too.
+                // The rejection is not final: an earlier attempt may still arrive and succeed. Only a
+                // conflict would reject that attempt too.
                 Err(PeerError::Refused(refusal))
                     if open && request.decides() && !is_lasting(&refusal) =>
                 {
@@ -227,7 +227,7 @@ impl Node {
         }
     }
 
-    /// Looks up now and then whether a range that nobody here leads is elsewhere by now.
+    /// Checks, at most once per interval, whether the range of a leaderless local replica has moved.
     async fn has_moved_away(&self, route: &Route, look_up_at: &mut Duration) -> bool {
         let Route::Held(replica) = route else {
             return false;
@@ -245,8 +245,7 @@ impl Node {
         matches!(self.route(&first), Ok(Route::Away(_)))
     }
 
-    /// Does something again while the ranges that it looks up, or their leaders, have moved when it
-    /// comes to them, for as long as patience lasts.
+    /// Retries `what` until the timeout while it fails because a range or its leader has moved.
     pub(crate) async fn while_ranges_move<T, F>(
         &self,
         mut what: impl FnMut() -> F,
@@ -265,7 +264,7 @@ impl Node {
         }
     }
 
-    /// Waits a little for a range that has moved, but not beyond `until`, which is set at first.
+    /// Backs off and refreshes the range cache. Fails after the deadline `until`, which the first call sets.
     pub(crate) async fn wait_for_ranges(&self, until: &mut Option<Duration>) -> Result<(), Error> {
         let now = self.runtime.monotonic();
         let patience = Duration::from_millis(self.config.patience_ms.max(1));
@@ -275,7 +274,7 @@ impl Node {
             });
         }
         self.runtime.sleep(AGAIN).await;
-        // Boxed: it asks a range itself, and must not make the futures of all others larger.
+        // Boxed: the lookup is itself a range request and would enlarge every caller's future.
         let looked = self.look_up_ranges().boxed();
         if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_MAX, looked).await {
             tracing::debug!(error = %plain(refusal), "could not look up where ranges are");
@@ -283,7 +282,7 @@ impl Node {
         Ok(())
     }
 
-    /// Tells the leader of a range something, in the background, for what it is worth.
+    /// Sends a best-effort request to the leader of a range, in the background.
     pub(crate) fn tell(&self, route: &Route, request: Request) {
         let Some(node) = self.myself.upgrade() else {
             return;
@@ -300,7 +299,7 @@ impl Node {
         });
     }
 
-    /// Asks once, here or there; another node may take as long as `patience` says.
+    /// Makes one local or remote attempt; `patience` is the timeout of a remote one.
     pub(crate) async fn ask_once(
         &self,
         route: &Route,
@@ -310,7 +309,7 @@ impl Node {
         let (whom, peers) = match (route, &self.peers) {
             (Route::Held(replica), peers) => match (self.elsewhere(replica), peers) {
                 (Some(leader), Some(peers)) => {
-                    // Should the leader be lost, the others must get up to notice.
+                    // Wake the quiescent group, so that it detects a failed leader.
                     replica.group().wake();
                     (leader, peers)
                 }
@@ -360,8 +359,8 @@ impl Node {
         }
     }
 
-    /// Waits for an answer as long as the replica here knows of no other leader: whoever has fallen
-    /// silent would be waited for longer than it takes to elect another.
+    /// Waits for a response only until the local replica learns of a new leader: an election is faster than
+    /// the timeout for an unresponsive node.
     async fn while_led_by<T>(
         &self,
         node: NodeId,
@@ -380,7 +379,7 @@ impl Node {
         }
     }
 
-    /// Looks up where all ranges are, for those without a replica here.
+    /// Reloads all range addresses into the range cache.
     async fn look_up_ranges(&self) -> Result<(), Refusal> {
         if self.peers.is_none() {
             return Ok(());
@@ -423,7 +422,7 @@ impl Node {
         if replica.leadership().is_none() {
             let leader = replica.group().leader_hint();
             if leader.is_some_and(|leader| leader.place.node != self.me.place.node) {
-                // Whoever asks here may have asked the leader in vain.
+                // The sender may have failed to reach the leader.
                 replica.group().wake();
                 return Err(Refusal::Elsewhere(leader));
             }
@@ -479,7 +478,7 @@ async fn serve(
         }
         Request::Commit { request, again } => {
             let commit = replica.commit(&request, again, timestamps).await?;
-            // The transaction is over, and need not say so.
+            // Release the locks now, which saves an unlock request.
             if let Some(locks) = replica.row_locks() {
                 locks.dismiss(request.start);
             }
@@ -535,7 +534,7 @@ async fn serve(
             Response::Done
         }
         Request::Split { key, child } => {
-            // Somebody else may have been faster.
+            // The split may already have happened.
             if replica.state().descriptor().span.start != key {
                 replica.lead().await?;
                 replica.split(&key, child).await?;

@@ -1,4 +1,4 @@
-//! Which replica or node is asked.
+//! Route selection between a local replica and the range cache.
 
 use std::time::Duration;
 
@@ -28,13 +28,13 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
         members: Vec::new(),
         position: None,
     };
-    // What everybody knows changes nothing.
+    // An address that is not newer changes nothing.
     node.learn_address(address(right.generation));
     assert!(is_held(&before) && is_held(&behind));
     node.learn_address(address(right.generation + 1));
     assert!(is_held(&before) && !is_held(&behind));
 
-    // The replica here hears of the split, and the one that it makes is opened.
+    // The local replica applies the split, and the new range is opened.
     let replica = node.ranges.at(&before).unwrap();
     replica.split(&cut, right.range + 100).await.unwrap();
     while !is_held(&behind) {

@@ -1,5 +1,4 @@
-//! Ranges as a router sees them: those with a replica on this node, and those elsewhere, which it
-//! remembers until they turn out to have moved.
+//! Routes to local replicas, and the range cache for remote ranges.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,19 +13,19 @@ use serde::{Deserialize, Serialize};
 use crate::range::{Descriptor, Replica};
 use crate::txn::Span;
 
-/// Where a range is, as a row of the system range under its first key.
+/// The location of a range, stored in the system range under its start key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Address {
     /// Its bounds.
     pub descriptor: Descriptor,
     /// Its members.
     pub members: Vec<Peer>,
-    /// The entry that made them its members.
+    /// Log position of that membership.
     pub position: Option<LogPosition>,
 }
 
 impl Address {
-    /// Whether it says more than another of the same range.
+    /// Whether it is newer than another address of the same range.
     pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
         (self.descriptor.generation, self.position) > (other.descriptor.generation, other.position)
     }
@@ -49,14 +48,14 @@ impl AwayRange {
         }
     }
 
-    /// Whether it says more than a replica on this node knows.
+    /// Whether it is newer than the state of a local replica.
     pub(crate) fn is_newer_than(&self, held: &Replica) -> bool {
         let known = held.group().status().membership.position;
         let generation = held.state().descriptor().generation;
         (self.address.descriptor.generation, self.address.position) > (generation, known)
     }
 
-    /// Whom to ask: who is believed to lead, or one member after the other.
+    /// The next target: the presumed leader, or else the members in round-robin order.
     pub(crate) fn whom(&self) -> Option<NodeId> {
         if let Some(leader) = *self.leader.lock() {
             return Some(leader);
@@ -71,13 +70,13 @@ impl AwayRange {
         *self.leader.lock()
     }
 
-    /// Another node shall be asked next, which one if it is known.
+    /// Switches to `leader` if known, or else to the next member.
     pub(crate) fn ask_another(&self, leader: Option<NodeId>) {
         *self.leader.lock() = leader;
         self.turn.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The node has answered as the leader.
+    /// Records that `node` responded as the leader.
     pub(crate) fn answered(&self, node: NodeId) {
         let mut leader = self.leader.lock();
         if *leader != Some(node) {
@@ -86,17 +85,17 @@ impl AwayRange {
     }
 }
 
-/// A range as a router sees it.
+/// The route to a range.
 #[derive(Clone)]
 pub(crate) enum Route {
     /// There is a replica on this node.
     Held(Arc<Replica>),
-    /// There is none.
+    /// The range is reached through its cached address.
     Away(Arc<AwayRange>),
 }
 
 impl Route {
-    /// The number of the range.
+    /// The range id.
     pub(crate) fn range(&self) -> u64 {
         match self {
             Self::Held(replica) => replica.state().range,
@@ -112,7 +111,7 @@ impl Route {
         }
     }
 
-    /// Whom to ask on another node.
+    /// The next target node of a remote range.
     pub(crate) fn whom(&self) -> Option<NodeId> {
         match self {
             Self::Held(_) => None,
@@ -120,7 +119,7 @@ impl Route {
         }
     }
 
-    /// Another node leads it.
+    /// Redirects a remote route to `leader`.
     pub(crate) fn ask_another(&self, leader: NodeId) {
         if let Self::Away(away) = self {
             away.ask_another(Some(leader));
@@ -136,14 +135,14 @@ impl Route {
     }
 }
 
-/// Ranges that are elsewhere, by their first keys.
+/// The range cache, by start key.
 #[derive(Debug, Default)]
 pub(crate) struct AwayRanges {
     by_start: RwLock<BTreeMap<Bytes, Arc<AwayRange>>>,
 }
 
 impl AwayRanges {
-    /// Remembers an address, in place of all older ones of the same keys.
+    /// Caches an address, replacing the older ones that it overlaps.
     pub(crate) fn learn(&self, address: Address) {
         let mut by_start = self.by_start.write();
         let span = &address.descriptor.span;

@@ -1,5 +1,4 @@
-//! What transactions ask of ranges, as calls. Where the leader is here they are calls of the
-//! replica and nothing else.
+//! Typed wrappers for range requests. With a local leader they call the replica directly.
 
 use std::sync::Arc;
 
@@ -31,10 +30,10 @@ pub(crate) fn mismatch() -> Refusal {
     })
 }
 
-/// That all of a transaction is committed, in one range.
+/// The result of a single-range commit.
 pub(crate) struct Committed {
     pub(crate) timestamp: Timestamp,
-    /// Whether its row locks there have ended with it: so where it came by message.
+    /// Whether the leader also released the row locks, as it does for a commit sent as a request.
     pub(crate) unlocked: bool,
 }
 
@@ -49,8 +48,8 @@ impl Node {
         route.held().filter(|replica| self.leads(replica))
     }
 
-    /// Sees to it that the replica of a range here can be read as of `at` though another one leads, if
-    /// there is one. Where that does not work, the leader is asked for everything.
+    /// Prepares a follower read at `at` on the local replica, if any, by requesting a closed timestamp from
+    /// the leader. If that fails, reads go to the leader.
     pub(crate) async fn come_near(&self, route: &Route, at: Timestamp) {
         let Some(replica) = route.held() else { return };
         if self.leads(replica) || at <= replica.state().closed() {
@@ -110,7 +109,7 @@ impl Node {
         }
     }
 
-    /// [`Replica::scan`], of a part of `span` that comes first; returns that part too.
+    /// [`Replica::scan`] of the first part of `span` in scan order; also returns that part.
     pub(crate) async fn scan(
         &self,
         route: &Route,
@@ -292,8 +291,7 @@ impl Node {
         }
     }
 
-    /// [`Replica::push`], at the range of the primary key. It is found out what became of an async
-    /// commit.
+    /// [`Replica::push`], at the range of the primary key. Recovers the outcome of an async commit.
     pub(crate) async fn push(
         &self,
         primary: &Bytes,
@@ -346,7 +344,7 @@ impl Node {
         self.ask_at(primary, request).await.map(|_| ())
     }
 
-    /// Tells the range that holds `key` that a transaction commits above `at`, if it does.
+    /// Informs the range of `key` that transaction `start` can only commit above `at`.
     pub(crate) async fn pass(
         &self,
         key: &Bytes,
@@ -357,7 +355,7 @@ impl Node {
         self.ask_at(key, request).await.map(|_| ())
     }
 
-    /// [`Replica::hear`], at the range of the primary key; for what it is worth.
+    /// Sends a best-effort heartbeat ([`Replica::hear`]) to the range of the primary key.
     pub(crate) async fn hear(&self, primary: &Bytes, start: Timestamp) {
         let request = Request::Hear {
             primary: primary.clone(),
@@ -418,7 +416,7 @@ impl Node {
         self.ask(route, request).await.map(|_| ())
     }
 
-    /// [`Replica::fate`], at the range where it is decided.
+    /// [`Replica::fate`], at the range that holds the merge record.
     pub(crate) async fn fate(&self, of: &Renounce) -> Result<Fate, Error> {
         match self.ask_at(&of.start, Request::Fate(of.clone())).await? {
             Response::Fate(fate) => Ok(fate),
@@ -435,7 +433,7 @@ impl Node {
         self.ask_at(primary, request).await.map(|_| ())
     }
 
-    /// The room that a span takes in the leaders of its ranges.
+    /// The storage size of a span on the leaders of its ranges.
     pub async fn stored_bytes(&self, mut left: Span) -> Result<StoredBytes, Error> {
         let mut sum = StoredBytes::default();
         while left.start < left.end {
@@ -454,7 +452,7 @@ impl Node {
         Ok(sum)
     }
 
-    /// Asks the range that holds `key`, which may be another one while it is asked.
+    /// Sends a request to the range that holds `key`, following splits and merges.
     async fn ask_at(&self, key: &Bytes, request: Request) -> Result<Response, Error> {
         let asked = || async {
             let route = self.route(key)?;
@@ -464,7 +462,7 @@ impl Node {
     }
 }
 
-/// The error of an operation that no intent refuses.
+/// Converts a refusal into an error, for operations that intents do not block.
 pub(crate) fn plain(refusal: Refusal) -> Error {
     match refusal {
         Refusal::Error(error) => error,

@@ -1,20 +1,20 @@
-//! Requests to ranges, wherever their leaders are.
+//! Routes requests to the leaders of ranges.
 //!
 //! ```text
 //! Txn --get, scan, commit, ...--> Node (calls)  -- leads here --> Replica
 //!                                     \--ask--> Peers (network) --> serve() of another node
 //! ```
 //!
-//! A call goes to the replica on this node while that leads; otherwise as a [`Request`] to the node
-//! whose replica is believed to lead, again and again until one has answered or patience ends.
-//! Requests may be lost, late or delivered twice: each may be repeated, and those whose effect must
-//! happen once say so ([`Request::repeat`]).
+//! A call goes directly to the local replica if that leads. Otherwise it is sent as a [`Request`] to the
+//! presumed leader and retried until a response or the timeout. Requests may be lost, delayed or duplicated,
+//! so all are safe to retry; those that must take effect only once are marked as retries
+//! ([`Request::repeat`]).
 //!
-//! Where a range is that has no replica on this node, and may be led by nobody here, is looked up in
-//! the system range and remembered until it turns out to have moved ([`Address`]).
+//! A range without a usable local replica is looked up in the system range and cached until it moves
+//! ([`Address`]).
 //!
-//! Row locks are asked for in the same way ([`crate::range::LockRequest`]). They are a courtesy: what
-//! is lost of them costs a conflict, and those of a gateway that has died are ended by whoever leads.
+//! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
+//! lock costs at most a conflict. The leader releases the locks of a dead gateway.
 
 mod ask;
 #[cfg(test)]

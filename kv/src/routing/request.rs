@@ -1,4 +1,4 @@
-//! The messages, and the trait by which they travel.
+//! Range requests and responses, and the transport trait.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,48 +19,48 @@ use crate::routing::plain;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// What a range is asked. See the methods of [`crate::range::Replica`] of the same names.
+/// A request to a range. See the corresponding methods of [`crate::range::Replica`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// The value of a key as of a timestamp.
     Get {
         /// The key.
         key: Bytes,
-        /// As of when.
+        /// The read timestamp.
         at: Timestamp,
     },
-    /// The values of the first of some keys as of a timestamp.
+    /// The values of a prefix of `keys` as of a timestamp.
     GetMany {
         /// The keys.
         keys: Vec<Bytes>,
-        /// As of when.
+        /// The read timestamp.
         at: Timestamp,
-        /// None more once they have so many bytes.
+        /// The response ends once the values reach this size.
         bytes_max: usize,
     },
     /// The first rows of a span as of a timestamp; in reverse the last ones.
     Scan {
         /// The span, which the range holds.
         span: Span,
-        /// From the end.
+        /// Scan in descending order.
         reverse: bool,
-        /// As of when.
+        /// The read timestamp.
         at: Timestamp,
         /// No more rows than this.
         rows_max: u64,
-        /// No row more once they have so many bytes.
+        /// The response ends once the rows reach this size.
         bytes_max: usize,
     },
-    /// Whether nothing that was read was written meanwhile.
+    /// Validates that the read spans have not been written since.
     Validate {
-        /// What was read.
+        /// The read set.
         reads: Vec<ReadEntry>,
         /// The transaction that asks.
         own: Timestamp,
-        /// Until when.
+        /// The timestamp to validate up to.
         upto: Timestamp,
     },
-    /// When the first of some keys were last written.
+    /// The last commit timestamps of a prefix of `keys`.
     LastWritten {
         /// The keys.
         keys: Vec<Bytes>,
@@ -74,127 +74,127 @@ pub enum Request {
         /// It was sent before, and may have taken effect.
         again: bool,
     },
-    /// Intents.
+    /// Writes intents.
     Prewrite(PrewriteRequest),
-    /// The decision on a transaction over several ranges.
+    /// Commits a multi-range transaction by writing its record.
     Decide {
-        /// Where it is decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
-        /// At which timestamp it commits, if it does.
+        /// The commit timestamp.
         commit: Timestamp,
-        /// What it writes in this range.
+        /// Its keys in this range, resolved together with the decision.
         keys: Arc<[Bytes]>,
-        /// What holds its writes elsewhere.
+        /// Spans that cover its other intents.
         spans: Vec<Span>,
     },
-    /// How a transaction stands.
+    /// Queries a transaction's status, and may roll it back.
     Push {
-        /// Where it is decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
-        /// What is asked for.
+        /// The push mode.
         push: Push,
     },
-    /// What there is of an async commit at one of its keys.
+    /// Probes one key of an async commit.
     Trace {
         /// The key.
         key: Bytes,
         /// The transaction.
         start: Timestamp,
     },
-    /// A transaction takes its commit timestamp now.
+    /// Clears a large transaction's open mark before it takes its commit timestamp.
     Close {
-        /// Where it is decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
     },
-    /// Up to when everything is applied, and with which entry.
+    /// Requests a closed timestamp and its log position.
     CloseUpto,
-    /// A transaction with intents in the range commits later than this, if it does.
+    /// Reports a lower bound on the commit timestamp of a transaction with intents in the range.
     Pass {
         /// The transaction.
         start: Timestamp,
-        /// It commits above that.
+        /// The exclusive lower bound.
         at: Timestamp,
     },
-    /// A transaction lives.
+    /// A transaction heartbeat.
     Hear {
-        /// Where it is decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
     },
-    /// The end of a transaction's intents.
+    /// Resolves a transaction's intents.
     Resolve {
-        /// Where it was decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
         /// How it ended.
         ending: Ending,
-        /// Where its intents lie.
+        /// The span of its intents.
         span: Span,
-        /// How many entries it may take.
+        /// Maximum number of log entries to propose.
         entries: usize,
     },
-    /// A record is not needed any more.
+    /// Removes a transaction record that is no longer needed.
     Forget {
-        /// Where the transaction was decided.
+        /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
         start: Timestamp,
     },
-    /// A new range begins at a key.
+    /// Splits off a new range.
     Split {
         /// Its first key.
         key: Bytes,
-        /// Its number.
+        /// Its id.
         child: u64,
     },
-    /// To serve nobody any more, as another range is to absorb it.
+    /// Freezes the range for a merge.
     Freeze(Frozen),
-    /// What became of a range that was frozen.
+    /// Queries the outcome of a merge, aborting it if undecided.
     Fate(Renounce),
-    /// To serve again.
+    /// Unfreezes the range after an aborted merge.
     Thaw {
         /// The generation as of which it is frozen.
         generation: u64,
     },
-    /// Row locks.
+    /// Acquires row locks.
     Lock(LockRequest),
-    /// Rows that a transaction is about to read and to lock.
+    /// Prefetches and locks rows.
     Ahead(AheadRequest),
-    /// A transaction gives row locks back.
+    /// Releases row locks.
     Unlock {
         /// The transaction.
         txn: Timestamp,
-        /// Which.
+        /// The locks to release.
         what: Unlock,
     },
-    /// Who keeps a transaction waiting for a row.
+    /// The transactions that block a lock request.
     Blockers {
         /// The transaction.
         txn: Timestamp,
         /// The row.
         key: Bytes,
     },
-    /// How much room a span takes.
+    /// The storage size of a span.
     Stored(Span),
 }
 
 impl Request {
-    /// Makes it fit to be sent a second time, after the first may have been heard.
+    /// Marks the request as a retry of an attempt that may have been executed.
     pub(super) fn repeat(&mut self) {
         if let Self::Commit { again, .. } = self {
             *again = true;
         }
     }
 
-    /// How often it will be noted as a use of the range.
+    /// The number of requests that it counts as in the range's load.
     pub(super) fn uses(&self) -> u64 {
         match self {
             Self::Get { .. } | Self::GetMany { .. } | Self::Scan { .. } => 1,
@@ -204,7 +204,7 @@ impl Request {
         }
     }
 
-    /// Bytes that it asks to be written, roughly.
+    /// Approximate bytes that it writes.
     pub(super) fn written_bytes(&self) -> u64 {
         match self {
             Self::Commit { request, .. } => request.bytes(),
@@ -213,13 +213,13 @@ impl Request {
         }
     }
 
-    /// Whether somebody must be told when it is not known to have taken effect.
+    /// Whether it commits a transaction, so that an unknown outcome must be reported as ambiguous.
     pub(super) fn decides(&self) -> bool {
         matches!(self, Self::Commit { .. } | Self::Decide { .. })
     }
 }
 
-/// What a range answers.
+/// The response of a range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// To [`Request::Get`].
@@ -228,9 +228,9 @@ pub enum Response {
     Rows {
         /// Keys and values in the order of the scan.
         rows: Vec<(Bytes, Bytes)>,
-        /// A key that was passed has a newer version.
+        /// A scanned key has a version above the read timestamp.
         met_newer: bool,
-        /// There may be rows behind the last one.
+        /// More rows may follow.
         more: bool,
     },
     /// To [`Request::GetMany`].
@@ -249,7 +249,7 @@ pub enum Response {
     Trace(Trace),
     /// To [`Request::CloseUpto`].
     Closed(Timestamp, Option<LogPosition>),
-    /// To [`Request::Resolve`]: where to go on, if there is more.
+    /// To [`Request::Resolve`]: the resume key, if intents remain.
     Resolved(Option<Bytes>),
     /// To everything else.
     Done,
@@ -257,9 +257,9 @@ pub enum Response {
     Frozen(Absorbable),
     /// To [`Request::Fate`].
     Fate(Fate),
-    /// To [`Request::Lock`]: what became of the first of the rows.
+    /// To [`Request::Lock`]: the results for a prefix of the rows.
     Locked(Vec<Locked>),
-    /// To [`Request::Ahead`]: the first of the rows.
+    /// To [`Request::Ahead`]: a prefix of the rows.
     Ahead(Vec<RowAhead>),
     /// To [`Request::Blockers`].
     Blockers(Vec<Owner>),
@@ -267,13 +267,13 @@ pub enum Response {
     Stored(StoredBytes),
 }
 
-/// Why there is no answer.
+/// Why a request to another node failed.
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum PeerError {
     /// The request has not arrived.
     #[error("{reason}")]
     Unreachable {
-        /// What the network says.
+        /// The transport's error message.
         reason: String,
     },
     /// It may have arrived, and may yet be carried out.
@@ -284,12 +284,12 @@ pub enum PeerError {
     Refused(Refusal),
 }
 
-/// Whom a question is for.
+/// The target of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Whom {
     /// A node of the cluster.
     Node(NodeId),
-    /// Whoever listens there, `host:port`.
+    /// A network address, `host:port`.
     Address(String),
 }
 
@@ -302,13 +302,12 @@ impl fmt::Display for Whom {
     }
 }
 
-/// Carries questions to other nodes.
+/// The transport for requests to other nodes.
 ///
-/// Delivery: at most once for each call, in any order, with any delay; a lost question or answer is
-/// [`PeerError::Lost`] in the end, a few seconds after the other node has fallen silent. How long
-/// the other node may take is for the caller to limit. Cancellation: dropping the future gives up
-/// the answer, not the question.
+/// Delivery: at most once per call, in any order, with any delay. A lost request or response becomes
+/// [`PeerError::Lost`] a few seconds after the other node stops responding. The caller sets any timeout on
+/// processing. Cancellation: dropping the future discards the response; the request may still execute.
 pub trait Peers: Send + Sync + 'static {
-    /// Asks a node, by [`crate::db::Node::answer`].
+    /// Sends a request, which the target handles in [`crate::db::Node::answer`].
     fn call(&self, whom: Whom, call: Call) -> BoxFuture<'static, Result<Answer, PeerError>>;
 }

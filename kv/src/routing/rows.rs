@@ -8,19 +8,19 @@ use crate::mvcc::VersionScan;
 
 /// Rows in the order of a scan.
 pub(crate) enum Rows {
-    /// Read as they are asked for.
+    /// Read lazily from the local store.
     Store(VersionScan),
-    /// Read before.
+    /// Received in a response.
     Page {
-        /// What is left of it.
+        /// The remaining rows.
         rows: std::vec::IntoIter<(Bytes, Bytes)>,
-        /// A key that was passed has a newer version.
+        /// A scanned key has a version above the read timestamp.
         met_newer: bool,
     },
 }
 
 impl Rows {
-    /// Whether a key that was passed so far has a version newer than the scan reads.
+    /// Whether a key scanned so far has a version above the read timestamp.
     pub(crate) fn met_newer(&self) -> bool {
         match self {
             Self::Store(rows) => rows.met_newer(),
@@ -28,7 +28,7 @@ impl Rows {
         }
     }
 
-    /// What another node has sent of it and was not passed yet.
+    /// The unconsumed rows received from another node.
     pub(crate) fn received(&self) -> Vec<(&[u8], &Bytes)> {
         match self {
             Self::Store(_) => Vec::new(),
@@ -39,7 +39,7 @@ impl Rows {
         }
     }
 
-    /// Hands rows to `visit` until it says false; returns whether there may be more.
+    /// Calls `visit` with each row until it returns false; returns whether there may be more.
     pub(crate) fn for_each(
         &mut self,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
