@@ -1,14 +1,11 @@
-//! What a transaction asks for ahead: rows that its next statements read and lock, in one message.
+//! Prefetching: reads and locks the rows of a transaction's next statements in one request.
 //!
-//! A statement that changes one row of a range that is led elsewhere reads the row, and then locks it: two
-//! messages. When a client sends many statements at once, what all of them will ask for is known when the
-//! first begins. So the leader is asked once: it locks and reads one row after the other, and stops at the
-//! first that is not free.
+//! Updating one row of a remote range takes two requests, a read and a lock. When a client pipelines
+//! statements, all their rows are known when the first starts. So a single request makes the leader lock and
+//! read them in order, stopping at the first lock conflict.
 //!
-//! Nothing depends on it. What is read is what a read at the same timestamp gives at any time, and a lock
-//! that is had early is one that would have been had a moment later. Rows are locked in the order of the
-//! statements: whoever locked a later one first could come to wait for somebody who waits for him, who would
-//! not have otherwise.
+//! This is only an optimization: reads at a timestamp are repeatable, and the locks would be taken shortly
+//! anyway. Rows are locked in statement order, because another order could introduce deadlocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +19,16 @@ use crate::txn::api::{IsolationLevel, Key, LockStrength, Span, Value};
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
 
-/// Rows that are asked for at once, and remembered, at most.
+/// Maximum number of rows prefetched at once and cached.
 const ROWS_MAX: usize = 1_024;
 
-/// What was asked for ahead and not used yet.
+/// Prefetched values and locks.
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
-    /// As of when the values are.
+    /// The read timestamp of `values`.
     read: Timestamp,
     values: BTreeMap<Key, Option<Value>>,
-    /// Rows that are locked: how strongly at least, and when they were last written, if ever.
+    /// Locked rows, with a lower bound on the lock strength and their last commit timestamp, if any.
     locked: BTreeMap<Key, (LockStrength, Option<Timestamp>)>,
 }
 
@@ -42,7 +39,7 @@ impl Ahead {
         known.then(|| self.values.get(key).cloned()).flatten()
     }
 
-    /// When a row was last written that was locked ahead with this strength. It is told once.
+    /// Consumes a prefetched lock and, if it is at least `strength`, returns the row's last commit timestamp.
     pub(super) fn take_lock(
         &mut self,
         key: &Key,
@@ -70,15 +67,14 @@ impl Ahead {
 }
 
 impl Txn {
-    /// Asks for rows that statements are about to read and perhaps to lock: those of the current statement,
-    /// then those of the next ones in their order. `None` when there is nothing to ask: the first row is
-    /// known, or led here. Rows of other ranges than that of the first are not asked for, but when their turn
-    /// comes.
+    /// Prefetches and optionally locks the rows of the current and following statements, in order. Returns
+    /// `None` if the first row is already known or has a local leader. Covers only the range of the first
+    /// row.
     pub fn ask_ahead(
         &self,
         rows: impl IntoIterator<Item = RowWanted>,
     ) -> Option<BoxFuture<'_, ()>> {
-        // The past is read where it is near.
+        // Historical reads use follower reads instead.
         if self.node().peers.is_none() || self.inner.reads_past {
             return None;
         }
@@ -90,7 +86,7 @@ impl Txn {
             return None;
         }
         let span = route.span();
-        // Not under the lock: whoever gives the rows may ask this transaction.
+        // Outside the state lock: the iterator may call into this transaction.
         let next = rows.take_while(|row| span.contains(&row.key) || !row.locks());
         let next: Vec<_> = next.take(ROWS_MAX).collect();
         let request = self.wanted_of(&span, first, next);
@@ -102,9 +98,9 @@ impl Txn {
         !matches!(self.own_write(&state, key), Ok(None)) || state.known(key).is_some()
     }
 
-    /// What of some rows a range is to be asked for.
+    /// Builds the request from the rows in `span` that are worth prefetching.
     fn wanted_of(&self, span: &Span, first: RowWanted, next: Vec<RowWanted>) -> AheadRequest {
-        // Later statements read as of a later time then, but what they lock stays locked.
+        // Later statements then read at a newer timestamp, so only their locks are useful.
         let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
         let mut seen = BTreeSet::from([first.key.clone()]);
@@ -133,11 +129,11 @@ impl Txn {
             .filter_map(|row| row.lock.strength())
             .min();
         if weakest.is_some() {
-            // Before: whatever becomes of this call, they are given back.
+            // Register first, so that the locks are released even if the call fails or is cancelled.
             self.inner.state.lock().note_away(&route);
         }
         let read = request.at;
-        // Whoever needs them and does not have them asks again, and hears what is wrong.
+        // Errors are ignored: the statement that needs a row requests it again and gets the error.
         if let Ok(found) = self.node().ask_ahead(&route, request).await {
             self.inner.state.lock().ahead.note(read, weakest, found);
         }

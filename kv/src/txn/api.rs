@@ -1,4 +1,4 @@
-//! The vocabulary of transactions: spans, options, batches of rows. No logic.
+//! The types of the transaction API: spans, options, batches of rows.
 
 use bytes::Bytes;
 use pontoon_raft::NodeId;
@@ -49,7 +49,7 @@ impl Span {
         }
     }
 
-    /// What it has in common with another, `None` when that is nothing.
+    /// The intersection with `other`; `None` if it is empty.
     pub fn common(&self, other: &Span) -> Option<Span> {
         let start = (&self.start).max(&other.start);
         let end = (&self.end).min(&other.end);
@@ -98,7 +98,7 @@ pub struct Led {
     pub leader: Option<NodeId>,
 }
 
-/// What a transaction may see of others.
+/// The isolation level of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum IsolationLevel {
     /// As if transactions ran one at a time in real-time order. The default.
@@ -113,18 +113,18 @@ pub enum IsolationLevel {
 /// How a transaction is opened.
 #[derive(Clone, Debug, Default)]
 pub struct TxnOptions {
-    /// What it may see of others.
+    /// The isolation level.
     pub isolation: IsolationLevel,
     /// Refuses writes and validates nothing at commit.
     pub read_only: bool,
-    /// Reads the past instead of now; implies read only.
+    /// Reads at this historical timestamp; implies read only.
     pub as_of: Option<Timestamp>,
-    /// The read timestamp of another transaction at which this one reads, too; it writes now.
+    /// Imports another transaction's read timestamp; writes still commit at a current one.
     pub snapshot: Option<Timestamp>,
-    /// The session that it is of, as whoever opens it counts them: it is named in reports of locks.
+    /// The caller's session id, shown in lock reports.
     pub session: i32,
-    /// It takes locks and does nothing else. So it may be open for as long as anybody likes: what
-    /// others write over is collected all the same.
+    /// The transaction only takes locks. It does not hold back garbage collection, so it may stay open
+    /// indefinitely.
     pub holds_only: bool,
 }
 
@@ -141,10 +141,10 @@ pub enum LockStrength {
     Update,
 }
 
-/// What to do when a lock is taken.
+/// The policy on a lock conflict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LockWait {
-    /// Queue behind the holder, at most so many milliseconds (`None`: until cancelled).
+    /// Wait in the queue, with a timeout in milliseconds (`None`: until cancelled).
     Wait(Option<u64>),
     /// Fail with [`crate::Error::LockNotAvailable`].
     NoWait,
@@ -157,7 +157,7 @@ pub enum LockWait {
 pub struct ScanOptions {
     /// From the end of the span to its start.
     pub reverse: bool,
-    /// At most so many rows in all.
+    /// Maximum total number of rows.
     pub limit: Option<u64>,
     /// Target size of one batch in rows.
     pub batch_rows: usize,
@@ -173,11 +173,11 @@ impl Default for ScanOptions {
     }
 }
 
-/// A point within a transaction to which its writes can be taken back.
+/// A point to which a transaction's writes can be rolled back.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Savepoint(pub u64);
 
-/// What a commit achieved.
+/// The result of a commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommitInfo {
     /// The commit timestamp; the read timestamp for a transaction without writes.

@@ -1,6 +1,6 @@
-//! [`Asked`]: which ranges a transaction has asked, for whoever wants to see it.
+//! [`Asked`]: per-range request statistics of a transaction.
 //!
-//! Nothing is noted until somebody wants it: the path of a read looks at one flag.
+//! Collection is off by default, when it costs a read one flag check.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,17 +9,17 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 
-/// Ranges that are told apart; requests to further ones are not noted.
+/// Maximum number of tracked ranges; requests to further ones are not counted.
 const RANGES_MAX: usize = 4_096;
 
-/// What a transaction has asked of a range.
+/// Statistics of a transaction's requests to one range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Asked {
     /// The range.
     pub range: u64,
-    /// The node that leads it, as far as was known when it had answered.
+    /// The presumed leader at the time of the response.
     pub leader: Option<NodeId>,
-    /// How often it was asked.
+    /// Number of requests.
     pub requests: u64,
     /// Rows that came from another node.
     pub rows_received: u64,
@@ -27,7 +27,7 @@ pub struct Asked {
     pub bytes_received: u64,
 }
 
-/// What a transaction has asked, while somebody wants to see it.
+/// Collects a transaction's request statistics while enabled.
 #[derive(Debug, Default)]
 pub(crate) struct AskedRanges {
     wanted: AtomicBool,
@@ -35,18 +35,18 @@ pub(crate) struct AskedRanges {
 }
 
 impl AskedRanges {
-    /// Whether requests are noted.
+    /// Whether collection is enabled.
     pub(crate) fn are_wanted(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Begins anew.
+    /// Resets the statistics and enables collection.
     pub(crate) fn begin(&self) {
         self.ranges.lock().clear();
         self.wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Ends it, and gives what was noted, in the order of the ranges' numbers.
+    /// Disables collection and returns the statistics, by range id.
     pub(crate) fn take(&self) -> Vec<Asked> {
         self.wanted.store(false, Ordering::Relaxed);
         let ranges = std::mem::take(&mut *self.ranges.lock());

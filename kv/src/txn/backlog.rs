@@ -1,21 +1,21 @@
-//! Large transactions wait while the store has more to merge than it keeps up with.
+//! Backpressure: large transactions wait while compaction is behind.
 //!
-//! The store takes whatever comes until it has too many new tables, and then nothing from anybody for as
-//! long as it merges, which is seconds. So large writers stop before that, and small ones find room.
+//! With too many uncompacted tables, the engine stalls all writes for seconds. Large writers pause before
+//! that point, so that small ones can proceed.
 
 use std::time::Duration;
 
 use crate::shell::Runtime;
 use crate::storage::Engine;
 
-/// A transaction looks how the store stands each time it has written so much.
+/// Bytes that a transaction writes between checks of the compaction backlog.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
-/// How often it looks while it waits.
+/// Polling interval while waiting.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// It goes on after so long, however the store stands.
+/// Maximum wait, after which the transaction proceeds regardless.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits until the store keeps up.
+/// Waits until compaction has caught up.
 pub(super) async fn wait_for_merges(engine: &dyn Engine, runtime: &Runtime) {
     let since = runtime.monotonic();
     while engine.is_behind() && runtime.monotonic().saturating_sub(since) < PATIENCE {

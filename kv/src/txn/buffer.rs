@@ -1,7 +1,6 @@
 //! [`WriteBuffer`]: the writes of a transaction, in layers.
 //!
-//! What does not fit into memory is moved to files ([`Run`]), whose writes are older than those of all
-//! layers.
+//! Writes that exceed the memory limit spill to files ([`Run`]), which are older than all layers.
 //!
 //! A view of the buffer (for a scan that must not see later writes, or for a savepoint) freezes
 //! the top layer and shares it; writes go on in a new one. Layers of similar size are merged, so
@@ -41,8 +40,7 @@ pub(crate) struct WriteBuffer {
 /// Memory of a write beside its key and value.
 const WRITE_OVERHEAD: usize = 64;
 
-/// The write of a key in a layer. Many are written in the order of their keys: whoever looks for one that
-/// comes after all others is told at once.
+/// Looks up a key in a layer. Keys often arrive in ascending order, so one beyond the last skips the search.
 fn find<'a>(layer: &'a Writes, key: &[u8]) -> Option<&'a WriteEntry> {
     let (last, _) = layer.last_key_value()?;
     (key <= &**last).then(|| layer.get(key)).flatten()
@@ -74,7 +72,7 @@ impl WriteView {
         self.layers.is_empty() && self.runs.is_empty()
     }
 
-    /// Whether there is a write in the span. What cannot be read counts as one.
+    /// Whether there is a write in the span. A read error counts as one.
     pub(crate) fn touches(&self, span: &Span) -> bool {
         let (from, to) = (Bound::Included(&span.start), Bound::Excluded(&span.end));
         let in_layer = |layer: &Arc<Writes>| layer.range::<Bytes, _>((from, to)).next().is_some();
@@ -121,7 +119,7 @@ impl WriteView {
             return Ok(None);
         }
         let mut best: Option<(Bytes, Option<Bytes>)> = None;
-        // From new to old: of equal keys the newest counts.
+        // From new to old: for equal keys the newest wins.
         let mut take = |key: &Bytes, write: &WriteEntry| {
             let better = best
                 .as_ref()
@@ -154,7 +152,7 @@ impl WriteView {
         (self.bytes, &self.layers)
     }
 
-    /// All writes in order, of a view whose layers are in files, too.
+    /// All writes in key order. The view must be fully spilled.
     pub(super) fn in_order(&self) -> Newest<Bytes, WriteEntry, Entries> {
         debug_assert!(self.layers.is_empty(), "Invariant: all of it is in files");
         Newest::of(self.runs.iter().map(Run::entries).collect())
@@ -189,13 +187,12 @@ impl WriteBuffer {
             .chain([&self.top])
     }
 
-    /// Whether some of it is in files.
+    /// Whether any writes have spilled to files.
     pub(crate) fn is_spilled(&self) -> bool {
         !self.frozen.runs.is_empty()
     }
 
-    /// The layers of `view` have been written to a file: it takes their place, unless they are not here
-    /// as they were.
+    /// Replaces the layers of `view` with their spill file, unless they have changed meanwhile.
     pub(crate) fn replace(&mut self, view: &WriteView, run: Run) {
         let here = self.frozen.layers.get(..view.layers.len());
         let same = here.is_some_and(|here| {
@@ -210,8 +207,7 @@ impl WriteBuffer {
         }
     }
 
-    /// Adds a write. A key written before keeps its older base: what was written then rested on
-    /// what was read then.
+    /// Adds a write. An overwritten key keeps its older base, since the first write depended on that read.
     pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) -> Result<(), Error> {
         if let Some(before) = self.get(&key)? {
             write.base = write.base.min(before.base);

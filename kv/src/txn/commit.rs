@@ -1,4 +1,4 @@
-//! The end of a transaction: its commit, in one round where one range holds all of it, or its rollback.
+//! Commit and rollback. A single-range transaction commits in one round.
 
 use std::time::Duration;
 
@@ -17,17 +17,16 @@ use crate::txn::several::{self, Written};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 
-/// Bytes of writes that are committed by one command for each range. It has to hold them and what goes with each
-/// row.
+/// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const AT_ONCE_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
 /// The same while small transactions commit on the node. They wait while the store applies a command.
 const SHARED_BYTES_MAX: usize = 16 << 20;
-/// The keys of such a command: some tens of milliseconds.
+/// The key limit in that case: tens of milliseconds of apply time.
 const SHARED_KEYS_MAX: usize = 16_384;
 
 impl State {
-    /// What is to be validated, and what it rests on in the catalog. `base` says from when on the write
-    /// of a key is checked.
+    /// Takes the reads to validate and the catalog dependencies. `base` returns the timestamp from which a
+    /// written key is checked for conflicts.
     fn take_reads(
         &mut self,
         base: impl Fn(&[u8]) -> Option<Timestamp>,
@@ -35,7 +34,7 @@ impl State {
         let mut reads = self.reads.take_for_commit(|key| base(key));
         let mut rests_on = self.rests_on.take();
         if let Some(version) = base(keys::CATALOG_VERSION) {
-            // Its own write is checked anyway, from its base on.
+            // The conflict check on its write of the catalog version covers changes after the base.
             let unchecked = rests_on.take().filter(|rests| rests.at < version);
             reads.extend(unchecked.iter().flat_map(RestsOn::reads));
         }
@@ -89,7 +88,8 @@ impl Txn {
 
     async fn commit_under<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
         if self.would_block_others() {
-            // Without room for a file the writes stay in memory, and one command may still be admitted.
+            // If spilling fails for lack of space, the writes stay in memory; one command may still be
+            // admitted.
             let _ = self.spill().boxed().await;
         }
         let most = self.inner.node.config.txn_bytes_max.min(AT_ONCE_BYTES_MAX);
@@ -130,8 +130,8 @@ impl Txn {
         Ok(CommitInfo { timestamp })
     }
 
-    /// Whether the writes should be committed in pieces though they fit into one command. Pieces are
-    /// written twice, as intents and as versions, so a bulk load that has the node to itself does without.
+    /// Whether to commit in batches although the writes fit into one command. Batches are written twice, as
+    /// intents and as versions, so a bulk load on an otherwise idle node avoids them.
     fn would_block_others(&self) -> bool {
         let is_large = {
             let writes = &self.inner.state.lock().writes;
@@ -147,7 +147,7 @@ impl Txn {
             })
     }
 
-    /// Nothing more is done in the transaction; its locks are given back when they are dropped.
+    /// Marks the transaction finished and returns a guard that releases its locks.
     fn finish(&self, state: &mut State) -> Result<HeldLocks<'_>, Error> {
         if std::mem::replace(&mut state.finished, true) {
             return Err(Error::Finished);
@@ -156,7 +156,7 @@ impl Txn {
         Ok(HeldLocks::take(&self.inner, state))
     }
 
-    /// Commits piece by piece.
+    /// Spills the writes and commits them in batches.
     async fn commit_large<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
         self.spill().await?;
         let (writes, (reads, rests_on)) = {
@@ -164,7 +164,7 @@ impl Txn {
             *locks = self.finish(&mut state)?;
             let writes = state.writes.view();
             state.writes = WriteBuffer::default();
-            // What cannot be read is validated, too.
+            // If the spill file cannot be read, the key is validated too.
             let base = |key: &[u8]| Some(writes.get(key).ok()??.base);
             let reads = state.take_reads(base);
             (writes, reads)
@@ -175,7 +175,7 @@ impl Txn {
         Ok(CommitInfo { timestamp })
     }
 
-    /// Commits though an intent was in the way, the range had moved, or the catalog may have changed.
+    /// Retries a commit after a blocking intent, a moved range or a possible catalog change.
     async fn commit_again(
         &self,
         mut request: CommitRequest,
@@ -226,8 +226,7 @@ impl Txn {
         several::commit(&self.inner.node, start, &written, &reads, rests_on).await
     }
 
-    /// Does something again and again while intents of others are in its way that may have committed
-    /// up to `upto`.
+    /// Retries `what`, waiting for or resolving blocking intents that may have committed at or below `upto`.
     pub(super) async fn settling<T, F>(
         &self,
         upto: Timestamp,
@@ -256,7 +255,7 @@ impl Txn {
         }))
     }
 
-    /// Ends the transaction without a trace.
+    /// Discards the writes and releases the locks.
     pub fn rollback(&self) {
         let mut state = self.inner.state.lock();
         state.end();

@@ -1,9 +1,8 @@
-//! Commits of transactions whose writes do not fit into memory, or would block others: their intents are
-//! written piece by piece, in the order of the keys, a few pieces at a time.
+//! Commits of transactions that exceed the memory limit or would block others. Their intents are written in
+//! key order, in batches, a few at a time.
 //!
-//! That takes a while. Until all of them are there the intent at the primary key says that the
-//! transaction has no commit timestamp yet and when it will have one (*open*, then *closed*): whoever
-//! reads up to an earlier timestamp need not wait.
+//! Until all intents are written, the primary intent is marked *open*: the transaction has no commit
+//! timestamp yet. It will commit above all current readers, so they need not wait.
 
 use std::sync::Arc;
 
@@ -17,14 +16,14 @@ use crate::routing::plain;
 use crate::txn::buffer::WriteView;
 use crate::txn::several::{Commit, parts};
 
-/// Keys of a piece, at most.
+/// Maximum keys per batch.
 const PIECE_KEYS: usize = if cfg!(test) { 2 } else { 4_096 };
-/// Bytes of keys and values after which a piece ends.
+/// Bytes of keys and values at which a batch is full.
 const PIECE_BYTES: usize = 1 << 20;
-/// Pieces that are written at the same time.
+/// Batches written concurrently.
 const PIECES_AT_ONCE: usize = 4;
 
-/// Parts writes that come in the order of their keys.
+/// Groups sorted writes into batches.
 struct Pieces<I> {
     writes: I,
 }
@@ -54,7 +53,7 @@ impl Commit {
         let mut pieces = Pieces {
             writes: writes.in_order(),
         };
-        // With the intent at the primary key: whoever meets one of the others asks there.
+        // The primary intent goes first: requests that find any other intent check it.
         if let Some(first) = pieces.next() {
             self.prewrite_piece(first?).await?;
         }

@@ -1,17 +1,16 @@
-//! [`LastingLock`]: a lock with a name that lasts until it is given back, and that nothing but the loss of
-//! its node takes away. Row locks are a courtesy, since every commit is checked; nothing checks what a
-//! client does under such a lock.
+//! [`LastingLock`]: a named session lock, held until it is released or its node is lost. Row locks may be
+//! lost because every commit is validated, but nothing validates what a client does under a session lock.
 //!
-//! It is two things:
-//! * the row lock of its name, held by a transaction that does nothing else. That gives a fair queue,
-//!   limits to waiting, and a place in the search for deadlocks. A change of leaders loses it.
-//! * an entry in the row of its name, which says who has it: the node and the transaction. It holds for
-//!   as long as that transaction is open, and decides.
+//! It has two parts:
+//! * A row lock on its name, held by a dedicated transaction. This provides a fair queue, timeouts and
+//!   deadlock detection. A leader change can lose it.
+//! * An entry in the row of its name with the holder's node and transaction. The entry is authoritative, and
+//!   valid while that transaction is open.
 //!
-//! Invariant: of two that do not go together, the later one was entered after the transaction of the
-//! earlier one was over, or its node counted as gone; by then the node itself knew that it was cut off
-//! ([`LastingLock::is_held`]). For each entry is made by a serializable transaction that has read all the
-//! others, and asked their nodes.
+//! Invariant: of two conflicting entries, the later one is written only after the earlier one's transaction
+//! has ended or its node is considered dead. By then that node knows that its lease has expired
+//! ([`LastingLock::is_held`]). This holds because each entry is written by a serializable transaction that
+//! reads all others and queries their nodes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,18 +34,18 @@ use crate::txn::api::{Key, LockStrength, LockWait, ScanOptions, TxnOptions};
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::transaction::Txn;
 
-/// How often one looks again who has the row lock though the entry is another's.
+/// Polling interval while holding the row lock but blocked by another holder's entry.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often the same entry is tried for while others change the row.
+/// Maximum attempts to update a contended row of entries.
 const ATTEMPTS_MAX: u32 = 100;
-/// How long the leader of a row may take to hear that its lock is free.
+/// Timeout of the unlock request to the row's leader.
 const ANSWER: Duration = Duration::from_secs(1);
-/// Entries that mean nothing any more are removed so much later, many at once.
+/// Delay before stale entries are removed in one batch.
 const REMOVED_AFTER: Duration = Duration::from_secs(1);
-/// Of so many at most; others stay until the name is used again, or the node starts.
+/// Maximum entries queued for removal; others stay until the name is reused or the node restarts.
 const LEFT_MAX: usize = 10_000;
 
-/// Somebody who has a lock.
+/// A holder of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Holder {
     owner: Owner,
@@ -61,14 +60,14 @@ fn strength(exclusive: bool) -> LockStrength {
     }
 }
 
-/// What is held: how much, and since which break of the node's touch with the cluster.
+/// The held mode, and the epoch of the node's lease at acquisition.
 #[derive(Clone, Copy)]
 struct Entered {
     exclusive: bool,
     touch: u64,
 }
 
-/// A lock with a name. It is given back when this is dropped.
+/// A named session lock, released on drop.
 pub struct LastingLock {
     txn: Txn,
     key: Key,
@@ -78,7 +77,7 @@ pub struct LastingLock {
 }
 
 impl LastingLock {
-    /// A lock that is not held yet, for a session as [`TxnOptions::session`] names it.
+    /// Creates an unacquired lock for a session (see [`TxnOptions::session`]).
     pub async fn new(db: &super::Db, name: &[u8], session: i32) -> Result<Self, Error> {
         let options = TxnOptions {
             isolation: super::IsolationLevel::ReadCommitted,
@@ -99,13 +98,13 @@ impl LastingLock {
         self.txn.observe_waits(observer);
     }
 
-    /// Takes the lock, for itself alone or together with others; or more of it than before. False when
-    /// somebody else has it and `wait` is not to wait. One call at a time.
+    /// Acquires the lock in exclusive or shared mode, or upgrades it. Returns false on a conflict if `wait`
+    /// forbids waiting. Must not be called concurrently.
     ///
-    /// Cancellation: what was held before is held.
+    /// Cancellation: a previously held mode stays held.
     ///
     /// # Errors
-    /// [`Error::LockNotAvailable`] when the time to wait is over, [`Error::Deadlock`].
+    /// [`Error::LockNotAvailable`] on timeout, [`Error::Deadlock`].
     pub async fn take(&self, exclusive: bool, wait: LockWait) -> Result<bool, Error> {
         let enough = |held: Entered| held.exclusive || !exclusive;
         if self.held.lock().is_some_and(enough) {
@@ -136,7 +135,7 @@ impl LastingLock {
                 }
                 continue;
             }
-            // The leader of the row is new, and knows of no locks.
+            // The row lock was granted despite other holders: a leader change lost their locks.
             match wait {
                 LockWait::Wait(None) => {}
                 LockWait::Wait(Some(ms)) => {
@@ -154,8 +153,8 @@ impl LastingLock {
         }
     }
 
-    /// Whether it is still held. Not if its node was cut off from the cluster for so long that somebody
-    /// else may have it.
+    /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
+    /// hold it.
     pub fn is_held(&self) -> bool {
         let touch = self.txn.node().in_touch();
         self.held
@@ -163,13 +162,13 @@ impl LastingLock {
             .is_some_and(|held| touch == Some(held.touch))
     }
 
-    /// Gives it back. Whoever asks when this has returned, and `self` was the last handle, finds it free.
+    /// Releases the lock. If `self` is the last handle, the lock is free when this returns.
     pub async fn give_back(self: Arc<Self>) {
         let (node, txn) = (self.txn.node(), self.txn.start_timestamp());
         for route in self.txn.ranges_away() {
             let what = Unlock::All;
             let request = Request::Unlock { txn, what };
-            // Should that be lost: the transaction is over, and the leader will ask.
+            // If the request is lost, the leader finds out later that the transaction has ended.
             let _ = node.ask_once(&route, &request, ANSWER).boxed().await;
         }
     }
@@ -199,7 +198,7 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
     }
 }
 
-/// Makes an entry, unless others have the lock: returns them.
+/// Writes a holder entry, or returns the conflicting holders.
 async fn enter(node: &Arc<Node>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
@@ -220,7 +219,7 @@ async fn enter(node: &Arc<Node>, key: &Key, me: Holder) -> Result<Vec<Owner>, Er
         store(&txn, key.clone(), &stay)?;
         match txn.commit().await {
             Ok(_) => return Ok(others),
-            // Whether it was made is seen next time.
+            // The next attempt sees whether the entry was written.
             Err(error)
                 if (error.is_retryable() || error.is_ambiguous()) && attempt < ATTEMPTS_MAX =>
             {
@@ -231,12 +230,11 @@ async fn enter(node: &Arc<Node>, key: &Key, me: Holder) -> Result<Vec<Owner>, Er
     }
 }
 
-/// An entry: the row, and the transaction that it is of.
+/// Identifies a holder entry by row and transaction.
 pub(crate) type Entry = (Bytes, Timestamp);
 
 impl Node {
-    /// Has an entry removed whose lock was given back. It means nothing any more, so that is not waited
-    /// for.
+    /// Queues the entry of a released lock for removal in the background; it is already invalid.
     fn leave_entry(&self, entry: Entry) {
         let mut left = self.entries_left.lock();
         if left.len() >= LEFT_MAX {
@@ -270,7 +268,7 @@ impl Node {
         }
     }
 
-    /// Removes the entries that an earlier life of this node has left, and those of nodes that are gone.
+    /// Removes the entries left by dead nodes, or by this node before a restart.
     pub(crate) async fn remove_old_entries(self: &Arc<Self>) -> Result<(), Error> {
         let txn = Txn::begin(self, read_only()).await?;
         let mut old = BTreeSet::new();
@@ -284,7 +282,7 @@ impl Node {
         remove(self, &old).await
     }
 
-    /// The lasting locks of the whole cluster that are held.
+    /// The session locks held in the whole cluster.
     pub(crate) async fn lasting_locks(self: &Arc<Self>) -> Result<Vec<LockInfo>, Error> {
         let txn = Txn::begin(self, read_only()).await?;
         let mut entries = entries(&txn).await?;

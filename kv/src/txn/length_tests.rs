@@ -1,5 +1,4 @@
-//! Keys and values at the limits of the store: what is refused, what is found, and what earlier versions have
-//! left.
+//! Keys and values at the size limits, including overlong keys written by older releases.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use crate::mvcc::{Replaced, Write, encode_version};
 use crate::range::{Body, Command, Outcome, VALUE_BYTES_MAX};
 use crate::timestamp::Timestamp;
 
-/// A name whose key has so many bytes.
+/// A name whose key is `bytes` long.
 fn of_length(bytes: usize) -> String {
     "x".repeat(bytes - key("").len())
 }
@@ -30,7 +29,7 @@ async fn open(path: &Path) -> Db {
     }
 }
 
-/// Writes a version as versions of this software did that looked at no length; `None` deletes.
+/// Writes a version without a length check, as older releases did; `None` deletes.
 async fn propose_write(db: &Db, name: &str, value: Option<&str>) -> Outcome {
     let start = db.now().await.unwrap();
     let commit = db.now().await.unwrap();
@@ -134,14 +133,14 @@ async fn a_range_serves_on_whose_log_has_keys_that_the_engine_does_not_take() {
     assert_eq!(propose_write(&db, &long, None).await, Outcome::Applied);
     let gone = before.get(&key(&long)).await;
     assert!(matches!(gone, Err(Error::HistoryGone { .. })), "{gone:?}");
-    // It holds the directory.
+    // The transaction keeps the data directory locked.
     drop(before);
     let longer = of_length(70_000);
     let refused = propose_write(&db, &longer, Some("3")).await;
     assert_eq!(refused, Outcome::KeyTooLong);
     for _ in 0..2 {
         put(&db, "a", "5").await;
-        // As a killed process: the log is applied again.
+        // Simulates a killed process: the log is replayed.
         db.node().kill().await;
         drop(db);
         db = open(directory.path()).await;

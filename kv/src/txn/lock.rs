@@ -1,9 +1,7 @@
-//! Row locks of a transaction, and the move of its read timestamp to now when a row that it has locked is
-//! newer.
+//! Row locks of a transaction, and the refresh of its read timestamp when a locked row is newer.
 //!
-//! Locks are taken where the range is led, in the order of the keys: statements that lock the same
-//! rows do not come to wait for each other in a circle. Whoever waits looks now and then whether he
-//! does so all the same.
+//! Locks are taken at the range leader in key order, so statements that lock the same rows do not deadlock.
+//! Waiters check periodically for the deadlocks that remain possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +23,16 @@ use crate::txn::rests::RestsOn;
 use crate::txn::state::Inner;
 use crate::txn::transaction::Txn;
 
-/// How often one who waits looks for a deadlock; one look costs a message for each transaction in the
-/// way that is of another node.
+/// Interval of deadlock checks while waiting. Each costs one request per remote blocking transaction.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Rows that one message asks for. They are locked one after the other, so messages are too.
+/// Maximum rows per lock request. Rows are locked in order, so requests are sequential.
 const ROWS_MAX: usize = 4_096;
 
 /// A row that was locked, with when it was last written, if that is known.
 type Held = (Key, Option<Option<Timestamp>>);
 
-/// What is asked for a row.
+/// The strength and wait policy of a lock request.
 #[derive(Clone, Copy)]
 struct Wish {
     strength: LockStrength,
@@ -47,7 +44,7 @@ impl Wish {
         matches!(self.wait, LockWait::Wait(_))
     }
 
-    /// Until when one who begins to wait now does so.
+    /// The deadline of a wait that starts at `now`.
     fn until(self, now: Duration) -> Option<Duration> {
         match self.wait {
             LockWait::Wait(Some(ms)) => Some(now + Duration::from_millis(ms)),
@@ -56,7 +53,7 @@ impl Wish {
     }
 }
 
-/// A place in the queue for a row at another node, given up when this is dropped.
+/// A position in a remote lock queue, given up on drop.
 struct PlaceAway<'a> {
     inner: &'a Inner,
     route: &'a Route,
@@ -80,13 +77,13 @@ impl Inner {
         }
     }
 
-    /// Gives back locks on rows of ranges that are led elsewhere.
+    /// Releases locks at a remote leader.
     pub(super) fn unlock_away(&self, route: &Route, what: Unlock) {
         let txn = self.holder;
         self.node.tell(route, Request::Unlock { txn, what });
     }
 
-    /// Gives back locks that were taken here, many at once.
+    /// Releases the compressed locks taken on this node.
     pub(super) fn disperse(&self) {
         for replica in self.node.replicas() {
             match replica.row_locks() {
@@ -96,12 +93,12 @@ impl Inner {
         }
     }
 
-    /// Gives back locks that were taken here.
+    /// Releases locks taken on this node.
     pub(super) fn release(&self, keys: &[Bytes]) {
         let mut left = keys;
         while let Some(first) = left.first() {
             let Some(replica) = self.node.ranges.at(first) else {
-                // A range that is about to become a part of another serves nobody, and may yet.
+                // A range frozen for a merge is not found by key, but may be thawed with its locks.
                 for replica in self.node.replicas() {
                     replica.state().locks.release(self.holder, [first]);
                 }
@@ -128,13 +125,12 @@ impl Txn {
     /// Locks keys until the end of the transaction; returns the keys that were locked, in key order
     /// (fewer than asked only under [`LockWait::SkipLocked`]).
     ///
-    /// When a key has a version newer than the read timestamp, the transaction first tries to
-    /// move its read timestamp to now (nothing that it has read in earlier statements changed):
-    /// the caller sees that by [`Self::read_timestamp`] having moved, and must run its statement
-    /// again. Otherwise [`Error::Conflict`].
+    /// If a key has a version newer than the read timestamp, the transaction refreshes its read timestamp,
+    /// provided that the reads of earlier statements are unchanged; otherwise [`Error::Conflict`]. The caller
+    /// detects a refresh through [`Self::read_timestamp`] and must rerun its statement.
     ///
     /// # Errors
-    /// [`Error::Deadlock`] when it waits for others that wait for it, and began last of them.
+    /// [`Error::Deadlock`] when it is the youngest transaction in a wait cycle.
     pub async fn lock(
         &self,
         keys: &[Key],
@@ -145,7 +141,7 @@ impl Txn {
         self.compare(read, held).await
     }
 
-    /// Locks keys, and returns them with the read timestamp, which stays.
+    /// Locks keys without a refresh; returns them with the read timestamp.
     pub(super) async fn acquire(
         &self,
         keys: &[Key],
@@ -200,7 +196,7 @@ impl Txn {
         Ok((read, held))
     }
 
-    /// When a row was last written that was locked ahead, at least as strongly.
+    /// The last commit timestamp of a row that a prefetch locked with at least `strength`.
     fn locked_ahead(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
         self.inner.state.lock().ahead.take_lock(key, strength)
     }
@@ -214,7 +210,7 @@ impl Txn {
         let unknown: Vec<Key> = unknown.map(|(key, _)| key.clone()).collect();
         let mut found = Vec::new();
         if !unknown.is_empty() {
-            // Also by commits that are under way: their holders may not have locked them.
+            // Includes commits in flight, which may not have locked the rows.
             found = self.last_written(&unknown).boxed().await?;
         }
         let mut found = found.into_iter();
@@ -236,8 +232,8 @@ impl Txn {
         Ok(keys)
     }
 
-    /// Locks a row if that needs neither waiting nor a message, and says when it was last written, as
-    /// far as that needs none either.
+    /// Locks a row if that needs neither waiting nor a remote request. Returns its last commit timestamp if
+    /// that is immediately available too.
     fn lock_at_once(&self, key: &Key, strength: LockStrength) -> Option<Option<Option<Timestamp>>> {
         let inner = &self.inner;
         let replica = inner.node.ranges.at(key)?;
@@ -249,7 +245,7 @@ impl Txn {
         Some(replica.try_last_written(key).and_then(Result::ok))
     }
 
-    /// Locks many of the first of `keys`, if they are led here and free; returns how many.
+    /// Takes compressed locks on an uncontended prefix of `keys` at a local leader; returns its length.
     fn lock_many_at_once(&self, keys: &[Key], strength: LockStrength) -> usize {
         if keys.len() < CROWD_MIN {
             return 0;
@@ -265,7 +261,7 @@ impl Txn {
         many
     }
 
-    /// Locks the first of `keys`, or several of the first; returns how many are done with.
+    /// Locks a prefix of `keys`; returns how many were locked or skipped.
     async fn lock_some(
         &self,
         keys: &[Key],
@@ -332,7 +328,7 @@ impl Txn {
                     return Err(Error::LockNotAvailable.into());
                 }
                 None if !node.leads(replica) => return Err(Refusal::Elsewhere(None)),
-                // It may have become a part of another range, whose leader has the locks now.
+                // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
                 None => {
                     node.look_for_deadlock(owner).await?;
@@ -342,7 +338,7 @@ impl Txn {
         }
     }
 
-    /// Locks rows of a range that is led elsewhere: as many of the first as it holds.
+    /// Locks the prefix of `keys` that belongs to a range with a remote leader.
     async fn lock_away(
         &self,
         route: &Route,
@@ -355,7 +351,7 @@ impl Txn {
         let here = keys.iter().take_while(|key| span.contains(key));
         let mut left: Vec<Key> = here.take(ROWS_MAX).cloned().collect();
         let count = left.len();
-        // Before: whatever becomes of this call, they are given back.
+        // Register first, so that the locks are released even if the call fails or is cancelled.
         self.inner.state.lock().note_away(route);
         let mut place = PlaceAway {
             inner: &self.inner,
@@ -417,8 +413,8 @@ impl Txn {
         let mut entries = Vec::new();
         let options = &self.inner.options;
         if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
-            // Its one snapshot is a promise; without a record of what it has read, whatever it
-            // has done so far stands against moving it.
+            // The transaction guarantees a single snapshot, and without a read set a refresh cannot be shown
+            // to preserve it.
             return Err(Error::Conflict {
                 reason: ConflictReason::ConcurrentUpdate,
             });
@@ -455,8 +451,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Checks that nothing of what was read has changed up to `moment`, nor what it rests on in the
-    /// catalog.
+    /// Validates the reads and catalog dependencies up to `moment`.
     async fn validate_upto(
         &self,
         reads: &[ReadEntry],

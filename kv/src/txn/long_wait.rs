@@ -1,4 +1,4 @@
-//! Reports of long waits for locks, to an observer that the layer above gives a transaction.
+//! Reports long lock waits to an observer supplied by the layer above.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +14,17 @@ use crate::txn::transaction::Txn;
 pub struct LongWait<'a> {
     /// The row.
     pub key: &'a [u8],
-    /// What is asked for.
+    /// The requested strength.
     pub strength: LockStrength,
     /// How long it has lasted.
     pub waited: Duration,
-    /// The holders and earlier waiters in the way, as far as they are known; `None` once it is granted.
+    /// The known conflicting holders and earlier waiters; `None` once the lock is granted.
     pub blockers: Option<&'a [Owner]>,
 }
 
 /// Receives a report when a wait becomes long, and another if the lock is granted. It must not block.
 pub trait WaitObserver: Send + Sync {
-    /// From when on a wait is long; `None`: none is. It is compared ten times a second.
+    /// The wait time that triggers a report; `None` disables reports. Checked ten times a second.
     fn threshold(&self) -> Option<Duration>;
 
     /// Takes a report.
@@ -40,7 +40,7 @@ pub(super) struct WaitTimer {
 }
 
 impl Txn {
-    /// Has long waits reported from now on. A transaction keeps its first observer.
+    /// Sets the observer of long waits. A transaction keeps its first observer.
     pub fn observe_waits(&self, observer: Arc<dyn WaitObserver>) {
         self.inner.wait_observer.get_or_init(|| observer);
     }

@@ -1,5 +1,4 @@
-//! Reads of several keys: what can be answered at once is, and the ranges of the others are asked for
-//! many in one request, several at a time.
+//! Multi-key reads. Keys that cannot be read immediately are batched by range and requested concurrently.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,9 +11,9 @@ use crate::timestamp::Timestamp;
 use crate::txn::api::{Key, Value};
 use crate::txn::transaction::Txn;
 
-/// Keys of one request.
+/// Maximum keys per request.
 const KEYS_MAX: usize = 512;
-/// Requests that are under way at one time.
+/// Maximum requests in flight.
 const REQUESTS_MAX: usize = 8;
 
 impl Txn {
@@ -51,7 +50,7 @@ impl Txn {
         Ok(values.into_iter().map(Option::flatten).collect())
     }
 
-    /// When a key was last written, by whomever: the commit timestamp of its newest version.
+    /// The commit timestamp of a key's newest version.
     pub async fn written_at(&self, key: &Key) -> Result<Option<Timestamp>, Error> {
         let written = self.last_written(std::slice::from_ref(key)).await?;
         Ok(written.into_iter().next().flatten())
@@ -91,8 +90,8 @@ impl Txn {
         Ok(found)
     }
 
-    /// Asks the ranges that hold some of `keys`, whose numbers are `left`, until all are answered, for
-    /// what was committed up to `upto`.
+    /// Requests the `keys` at the indexes in `left` from their ranges, for commits up to `upto`, until all
+    /// have a result.
     async fn ask_many<'a, T: Send>(
         &'a self,
         keys: &'a [Key],
@@ -131,8 +130,8 @@ impl Txn {
         Ok(answers.into_iter().flatten().collect())
     }
 
-    /// Asks for keys in their order, again and again: a range answers for as many of the first as it
-    /// can, and may be another one the next time.
+    /// Requests sorted keys until all have a result: each response covers a prefix, and the range may change
+    /// between requests.
     async fn ask_batch<'a, T: Send>(
         &'a self,
         keys: &'a [Key],

@@ -1,16 +1,14 @@
 //! The transaction that a client holds: snapshot reads merged with its own buffered writes,
 //! savepoints, locks and the commit.
 //!
-//! Life of a transaction: it begins with a timestamp, which is its identity and where it reads.
-//! Reads go to the leader of the range, see what was committed up to that timestamp, and are
-//! remembered as spans. Writes stay here. The commit sends both to the range, which checks, in one
-//! round and under latches, that nobody else has written what was written or read here since. When
-//! they lie in several ranges it takes intents first ([`several`]).
+//! A transaction's start timestamp is its id and its first read timestamp. Reads go to the range leader, see
+//! the commits up to that timestamp, and are recorded as spans. Writes are buffered on the gateway. The
+//! commit sends both sets to the range, which checks in one round, under latches, that no other transaction
+//! has written those keys since. A multi-range commit writes intents first ([`several`]).
 //!
-//! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED moves its read
-//! timestamp with every statement. Write conflicts are found at every level, and so are changes of
-//! what a caller says its writes rest on ([`Txn::require_catalog`], [`Txn::validate_reads`],
-//! [`references`]).
+//! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED advances its read
+//! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the
+//! caller declares ([`Txn::require_catalog`], [`Txn::validate_reads`], [`references`]).
 
 mod ahead;
 mod api;

@@ -1,4 +1,4 @@
-//! [`Newest`]: several sorted sources as one, in which the newest entry of each key counts.
+//! [`Newest`]: a merge of sorted sources that keeps the newest entry of each key.
 
 use crate::error::Error;
 
@@ -11,7 +11,7 @@ pub(super) struct Newest<K, V, I> {
 }
 
 impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> Newest<K, V, I> {
-    /// Over these sources.
+    /// Merges `sources`.
     pub(super) fn of(sources: Vec<I>) -> Self {
         let heads = sources.iter().map(|_| None).collect();
         let mut newest = Self {

@@ -1,9 +1,8 @@
-//! Numbers for rows that have no key of their own: no two are alike in a cluster, for ever.
+//! Row ids for tables without a primary key: unique in the cluster and never reused.
 //!
-//! They are timestamps of the oracle, of which each is handed out once, whatever clocks do and whichever node
-//! or process asks. So they rise with the order in which they are asked for. The name of the transaction is one
-//! of them, and nobody else has it: that serves the first row of the first statement, which is all that most
-//! transactions insert. Where the oracle is on another node, more are asked for than are needed.
+//! They are oracle timestamps, so they are unique regardless of clocks, nodes and restarts, and increase in
+//! request order. The first row of the first statement uses the transaction's start timestamp; most
+//! transactions insert no more. With a remote oracle, ids are reserved in blocks.
 
 use std::iter::Flatten;
 use std::ops::Range;
@@ -13,16 +12,16 @@ use crate::error::Error;
 use crate::timestamp::Timestamp;
 use crate::txn::transaction::Txn;
 
-/// Numbers that a transaction has ahead, at most.
+/// Maximum number of ids reserved in advance.
 const AHEAD_MAX: u32 = 4_096;
 
-/// Numbers that a transaction has and has not used.
+/// The unused row ids of a transaction.
 #[derive(Debug)]
 pub(super) struct Numbers {
-    /// Its name, during its first statement.
+    /// Its start timestamp, available during the first statement only.
     name: Option<Timestamp>,
     ahead: Range<u64>,
-    /// How many were asked for last.
+    /// Size of the last reserved block.
     asked: u32,
 }
 
@@ -35,7 +34,7 @@ impl Numbers {
         }
     }
 
-    /// What is inserted from now on comes after what others have inserted since the beginning.
+    /// Retires the start timestamp, so that new rows sort after those that others have inserted since.
     pub(super) fn begin_statement(&mut self) {
         self.name = None;
     }
@@ -54,11 +53,11 @@ impl Numbers {
     }
 }
 
-/// Numbers for rows, rising.
+/// Row ids in ascending order.
 pub type RowNumbers = Flatten<IntoIter<Range<u64>>>;
 
 impl Txn {
-    /// So many numbers that nobody has had or will have, each above the one before.
+    /// Allocates `count` unique, ascending row ids.
     ///
     /// # Errors
     /// [`Error::Unavailable`] when no node hands out timestamps.

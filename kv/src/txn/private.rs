@@ -1,10 +1,11 @@
-//! Private keys: rows that one caller keeps from transaction to transaction, and no range ever holds.
+//! Private keys: the rows of temporary tables, which one session keeps across transactions, outside any
+//! range.
 //!
-//! The tables from [`PRIVATE_TABLES`] on are private. A transaction reads and writes them as any other,
-//! savepoints included, but in write buffers of their own that never commit: the caller takes these out
-//! afterwards and gives them to its next transaction. Large ones move to files of this node.
+//! Table ids from [`PRIVATE_TABLES`] on are private. A transaction reads and writes them as usual, savepoints
+//! included, but in separate write buffers that never commit: the caller passes these on to its next
+//! transaction. Large buffers spill to local files.
 //!
-//! Invariant: no private key is proposed, validated, or asked of a range.
+//! Invariant: no private key is proposed, validated, or sent to a range.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +84,7 @@ impl PrivateBuffers {
         }
     }
 
-    /// The index that is to move to a file, if they take too much memory.
+    /// The index to spill, if the buffers exceed their memory limit.
     pub(super) fn surplus(&mut self) -> Option<(PrivateIndex, WriteView)> {
         if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX {
             return None;

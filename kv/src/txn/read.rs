@@ -1,4 +1,4 @@
-//! What a transaction reads, and the notes of it.
+//! The reads of a transaction, and their tracking for validation.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -15,7 +15,7 @@ use crate::txn::scan::Scan;
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
 
-/// Writes of its own in a span that a transaction reads through a [`Watch`].
+/// Maximum buffered writes in a span that a transaction reads through a [`Watch`].
 const OWN_CHANGES_MAX: usize = 8_192;
 
 impl Txn {
@@ -45,7 +45,7 @@ impl Txn {
         if let Some(value) = self.stored_at_once(key, read) {
             return value;
         }
-        // Whatever may wait is boxed, so that the futures of those above stay small.
+        // The slow path is boxed, so that the callers' futures stay small.
         let node = &self.inner.node;
         let found = || async {
             let route = node.route(key)?;
@@ -63,14 +63,14 @@ impl Txn {
         value
     }
 
-    /// Before a range is read that may be led elsewhere: the past is read here where that can be.
+    /// Prepares a follower read if this is a historical transaction.
     pub(super) async fn come_near(&self, route: &Route, at: Timestamp) {
         if self.inner.reads_past {
             self.inner.node.come_near(route, at).await;
         }
     }
 
-    /// What is stored under a key, if that needs neither waiting nor a message.
+    /// The stored value of a key, if that needs neither waiting nor a remote request.
     pub(super) fn stored_at_once(
         &self,
         key: &[u8],
@@ -84,18 +84,18 @@ impl Txn {
         Some(value)
     }
 
-    /// Begins to note which ranges are asked, until [`Self::take_asked`].
+    /// Collects per-range request statistics until [`Self::take_asked`].
     pub fn count_asked(&self) {
         self.inner.asked.begin();
     }
 
-    /// Which ranges were asked since [`Self::count_asked`].
+    /// The request statistics since [`Self::count_asked`].
     pub fn take_asked(&self) -> Vec<Asked> {
         self.inner.asked.take()
     }
 
-    /// Notes a request to the range that holds `key`; `received` gives its rows, told whether the
-    /// range is led by another node.
+    /// Counts a request to the range of `key`. `received` takes whether the range is remote and returns the
+    /// rows.
     fn note_asked<'a>(
         &self,
         key: &[u8],
@@ -108,7 +108,7 @@ impl Txn {
         }
     }
 
-    /// Who is asked for what a range holds: who leads it, or, for the past, this node if it can.
+    /// The node to read a range from: its leader or, for historical reads, this node if it has a replica.
     fn best_asked(&self, route: &Route) -> Option<NodeId> {
         let node = &self.inner.node;
         match self.inner.reads_past && route.held().is_some() {
@@ -117,13 +117,13 @@ impl Txn {
         }
     }
 
-    /// Takes out what was noted so far, for [`Self::note_reads`] of the transaction that this one works
-    /// for. Of many keys, the spans between neighbours.
+    /// Takes the read set, for [`Self::note_reads`] of the parent transaction. A large set is coalesced into
+    /// spans.
     pub fn take_reads(&self) -> Vec<ReadEntry> {
         self.inner.state.lock().reads.take()
     }
 
-    /// Notes what another transaction has read for this one.
+    /// Adds the reads that another transaction made on behalf of this one.
     pub fn note_reads(&self, entries: Vec<ReadEntry>) -> Result<(), Error> {
         if !self.notes_reads() {
             return Ok(());
@@ -136,8 +136,8 @@ impl Txn {
         Ok(())
     }
 
-    /// The read timestamp, and of each key whether it was written here, and the value that is known without
-    /// looking for it.
+    /// The read timestamp and, per key, whether it has a buffered write and its value if known without a
+    /// read.
     pub(super) fn known(
         &self,
         keys: &[Key],
@@ -161,7 +161,7 @@ impl Txn {
         Ok((state.read, own, known))
     }
 
-    /// Notes that keys were read, but those that were written here: these are checked anyway.
+    /// Adds keys to the read set, except written ones, which the write conflict check covers.
     pub(super) fn note_gets(&self, keys: &[Key], own: &[bool], read: Timestamp) {
         if !self.notes_reads() {
             return;
@@ -172,7 +172,7 @@ impl Txn {
         }
     }
 
-    /// Notes a request for several keys, with the values that it brought.
+    /// Counts a multi-key request and its values in the statistics.
     pub(super) fn note_values(&self, keys: &[Key], values: &[Option<Value>]) {
         let Some(first) = keys.first().filter(|_| self.inner.asked.are_wanted()) else {
             return;
@@ -194,14 +194,14 @@ impl Txn {
         Scan::new(self.clone(), read, view, span, &options)
     }
 
-    /// Where the range ends that holds `key`, as far as is known on this node at this moment.
+    /// The end of the range that holds `key`, as currently known on this node.
     pub fn range_end(&self, key: &[u8]) -> Option<Key> {
         let route = self.inner.node.route(key).ok()?;
         Some(route.span().end)
     }
 
-    /// The parts of `span` in different ranges, in order, as far as is known here, and who can best be
-    /// asked for them. Only a hint: whoever is asked may have to ask others.
+    /// Divides `span` by range, in order, each part with the best node to read it from. Only a hint: that
+    /// node may have to read remotely.
     pub fn leaders(&self, span: &Span) -> Vec<Led> {
         let node = &self.inner.node;
         let mut parts = Vec::new();
@@ -225,9 +225,8 @@ impl Txn {
         parts
     }
 
-    /// Begins to note what others write to `span`, for a cache of what a [`Self::scan`] finds that
-    /// is started afterwards. `None` when it would find writes of this transaction too, or when no
-    /// one range holds the span.
+    /// Starts tracking writes to `span`, for a cache filled by a subsequent [`Self::scan`]. `None` if the
+    /// scan would see this transaction's writes, or no single local leader holds the span.
     pub fn watch(&self, span: &Span) -> Option<Watch> {
         let mut state = self.inner.state.lock();
         let is_private = private_index(&span.start).is_some();
@@ -239,9 +238,8 @@ impl Txn {
         leads.then(|| replica.watch(span.clone(), state.read))
     }
 
-    /// The keys of `within` that this transaction may see otherwise than the scan at the beginning
-    /// of `watch` did, in order: written by others since, or by itself. The span counts as read.
-    /// `None` when that is not known, or there are more than a few thousand.
+    /// The sorted keys of `within` that this or another transaction has written since the initial scan of
+    /// `watch`. The span counts as read. `None` if they are unknown or more than a few thousand.
     pub async fn changes(&self, watch: &Watch, within: &Span) -> Result<Option<Vec<Key>>, Error> {
         let (read, own) = {
             let mut state = self.inner.state.lock();
@@ -302,7 +300,7 @@ impl Txn {
         Ok(opened)
     }
 
-    /// Notes that a scan at `at` has passed `span`, wherever it was done.
+    /// Adds `span`, scanned at `at` on any node, to the read set.
     pub fn note_scan(&self, span: Span, at: Timestamp) -> Result<(), Error> {
         if self.notes_reads() {
             let mut state = self.inner.state.lock();

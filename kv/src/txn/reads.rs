@@ -1,4 +1,4 @@
-//! [`ReadSet`]: what a transaction has read, as spans with the timestamp of the read.
+//! [`ReadSet`]: the spans that a transaction has read, with their read timestamps.
 
 use bytes::Bytes;
 
@@ -8,18 +8,17 @@ use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// Entries kept. Beyond it neighbours are joined, which validates more than was read but never
-/// less.
+/// Number of entries at which neighbours are coalesced. That validates more than was read, never less.
 const ENTRIES_MAX: usize = 8_192;
 
-/// What a transaction has read.
+/// The read set of a transaction.
 #[derive(Debug, Default)]
 pub(crate) struct ReadSet {
-    /// By statements that are over: the client may have seen it.
+    /// Reads of finished statements, whose results the client may have seen.
     before: Vec<ReadEntry>,
-    /// By the current statement: given up if the statement is run again.
+    /// Reads of the current statement; discarded if it is rerun.
     statement: Vec<ReadEntry>,
-    /// Whether what is read now is all of the current statement.
+    /// Whether all entries in `statement` belong to the current statement.
     marked: bool,
 }
 
@@ -47,7 +46,7 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
 }
 
 impl ReadSet {
-    /// That of a transaction whose first statement begins.
+    /// An empty read set at the start of the first statement.
     pub(crate) fn of_first_statement() -> Self {
         Self {
             marked: true,
@@ -62,7 +61,7 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Notes the read of a span. One that goes on where the last one ended makes it longer.
+    /// Records the read of a span, extending the previous entry if they are adjacent.
     pub(crate) fn add_range(&mut self, span: Span, at: Timestamp) {
         if let Some(ReadEntry {
             span: ReadSpan::Range(last),
@@ -86,7 +85,7 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Notes what another transaction has read.
+    /// Adds reads made by another transaction.
     pub(crate) fn add(&mut self, mut entries: Vec<ReadEntry>) {
         self.statement.append(&mut entries);
         self.bound();
@@ -104,13 +103,13 @@ impl ReadSet {
         }
     }
 
-    /// A statement begins, and reads `alone` or beside earlier ones.
+    /// Starts a statement; `alone` is false if earlier ones are still reading.
     pub(crate) fn begin_statement(&mut self, alone: bool) {
         self.marked = alone;
         self.end_statement();
     }
 
-    /// What the current statement has read is no longer given up.
+    /// Makes the reads of the current statement permanent.
     pub(crate) fn end_statement(&mut self) {
         self.before.append(&mut self.statement);
         self.bound_before();
@@ -128,8 +127,8 @@ impl ReadSet {
         }
     }
 
-    /// Takes out what statements before the current one have read, and forgets what the current
-    /// one has read. Everything is taken out when those reads cannot be told apart.
+    /// Takes the reads of earlier statements and discards those of the current one. Takes all if they cannot
+    /// be distinguished.
     pub(crate) fn take_for_refresh(&mut self) -> Vec<ReadEntry> {
         if !self.marked {
             self.end_statement();
@@ -138,7 +137,7 @@ impl ReadSet {
         std::mem::take(&mut self.before)
     }
 
-    /// Puts back what has been validated up to `at`.
+    /// Restores entries that have been validated up to `at`.
     pub(crate) fn put_back(&mut self, mut entries: Vec<ReadEntry>, at: Timestamp) {
         for entry in &mut entries {
             entry.at = entry.at.max(at);
@@ -146,8 +145,8 @@ impl ReadSet {
         self.before.append(&mut entries);
     }
 
-    /// Everything that was read, less the keys whose own write is checked anyway; `base` says from when
-    /// on the write of a key is, if there is one.
+    /// Takes all reads except keys that the write conflict check covers. `base` returns the timestamp from
+    /// which a written key is checked.
     pub(crate) fn take_for_commit(
         &mut self,
         base: impl Fn(&Bytes) -> Option<Timestamp>,

@@ -1,4 +1,4 @@
-//! Keys that refer to other keys, at every isolation level: what foreign keys need of the store.
+//! Enforcement of foreign keys between concurrent transactions, at every isolation level.
 //!
 //! A transaction that adds a child and one that removes its parent write different keys, so neither has a
 //! write conflict. Each therefore validates at commit what the other writes:
@@ -16,7 +16,7 @@
 //! other's writes or fails its validation. A transaction that writes the parent's row needs neither marker
 //! nor validation for its children, since the removal writes that row too.
 //!
-//! Row locks make the later one wait instead of fail. Correctness does not rest on them.
+//! Row locks make the later one wait instead of fail. Correctness does not depend on them.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ const MARKER_KEY_BYTES: usize = 64;
 /// Parents that a transaction remembers as locked. Others are looked up again.
 const REFERENCED_MAX: usize = 32_768;
 
-/// Where the keys of one relationship between parents and children lie.
+/// The key prefixes of one foreign key relationship.
 #[derive(Clone, Debug)]
 pub struct Relationship {
     /// The parent keys are index entries: the key of a row is this prefix and the entry's value.
@@ -48,7 +48,7 @@ pub struct Relationship {
     pub additions: Option<Key>,
 }
 
-/// What [`Txn::refer`] has found.
+/// The result of [`Txn::refer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Referred {
     /// The keys at these positions do not exist. The others do until the commit, or the commit fails.
@@ -75,7 +75,7 @@ impl SpanGuard {
     }
 }
 
-/// The key of a marker. The order of keys stays, so that spans which join neighbours stay narrow.
+/// The key of a marker. Preserves key order, so that coalesced read spans stay narrow.
 fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
     match key.split_at_checked(MARKER_KEY_BYTES) {
         Some((head, rest)) => [prefix, head, &xxh3_128(rest).to_be_bytes()].concat(),
@@ -84,7 +84,7 @@ fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 impl Txn {
-    /// A handle whose reads are not validated: for reads that a [`SpanGuard`] stands for.
+    /// A handle whose reads are not validated, for reads that a [`SpanGuard`] covers.
     #[must_use]
     pub fn unvalidated(&self) -> Self {
         Self {
@@ -238,7 +238,7 @@ impl Txn {
         self.refresh().boxed().await
     }
 
-    /// Whether the reads would find the same now.
+    /// Whether the reads would return the same results now.
     async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
         let node = self.node();
         let now = node.timestamps.now().await?;

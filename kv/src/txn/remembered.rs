@@ -1,4 +1,4 @@
-//! [`Remembered`]: what was read of the catalog once, and for which timestamps it holds.
+//! [`Remembered`]: a catalog cache entry and the timestamps for which it is valid.
 //!
 //! ```text
 //!       announced with r          r            announced with s      s
@@ -7,11 +7,10 @@
 //!             |                   ... to here; at s too, if nothing was announced after r
 //! ```
 //!
-//! Every timestamp comes with that of the last announced change (see [`crate::oracle`]). So a
-//! transaction knows whether what another has read is what it would read, without asking the range
-//! that holds it.
+//! Every timestamp comes with that of the last announced catalog change (see [`crate::oracle`]), so a
+//! transaction can check the entry without a request to the catalog's range.
 //!
-//! Invariant: what is remembered is what a read would find at every timestamp from `from` to `upto`.
+//! Invariant: the cached value equals a read at any timestamp from `from` to `upto`.
 
 use std::sync::Arc;
 
@@ -27,8 +26,7 @@ struct Entry<T> {
     upto: Timestamp,
 }
 
-/// Something that depends on nothing but rows of the catalog, as it was read last. Of one cluster:
-/// it may serve the transactions of several nodes.
+/// Caches the latest value derived only from catalog rows. It may serve several nodes of one cluster.
 pub struct Remembered<T> {
     newest: RwLock<Option<Entry<T>>>,
 }
@@ -42,7 +40,7 @@ impl<T> Default for Remembered<T> {
 }
 
 impl<T> Remembered<T> {
-    /// What the transaction would read, if that is known. It counts as read by the transaction.
+    /// The cached value, if valid for the transaction. Counts as a catalog read.
     pub fn recall(&self, txn: &Txn) -> Option<Arc<T>> {
         self.at(txn.catalog_moment()?)
     }
@@ -54,8 +52,7 @@ impl<T> Remembered<T> {
         holds.then(|| Arc::clone(what))
     }
 
-    /// Remembers what the transaction has read at its read timestamp, unless something newer was read
-    /// already.
+    /// Caches a value read at the transaction's read timestamp, unless a newer one is cached.
     pub fn note(&self, txn: &Txn, what: Arc<T>) {
         if let Some(moment) = txn.catalog_moment() {
             self.note_at(moment, what);
@@ -92,10 +89,10 @@ mod tests {
         for (when, announced) in [(20, 10), (15, 10), (10, 10), (15, 20), (30, 10), (30, 20)] {
             assert_eq!(at(when, announced), Some('a'), "{when} {announced}");
         }
-        // Before it, and after a change.
+        // Before the valid interval, and after a change.
         assert_eq!(at(9, 5), None);
         assert_eq!(at(30, 25), None);
-        // Nothing is known of what was announced.
+        // The last announced change is unknown.
         assert_eq!(at(30, u64::MAX), None);
         assert_eq!(at(20, u64::MAX), Some('a'));
         remembered.note_at(moment(18, 10), Arc::new('b'));

@@ -1,7 +1,7 @@
-//! [`RestsOn`]: on which rows of the catalog a transaction rests, and as of when.
+//! [`RestsOn`]: the catalog rows that a transaction depends on, with their read timestamps.
 //!
-//! What a transaction does depends on how the tables are that it uses. It fails if they have changed by
-//! the time it commits, at every isolation level for what it writes. Others may change.
+//! At every isolation level, a writing transaction fails if the definition of a table it uses changes before
+//! it commits. Changes to other tables do not conflict.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -12,26 +12,26 @@ use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
 use crate::txn::api::Key;
 
-/// Rows that are told apart; a transaction that uses more of them rests on the whole catalog.
+/// Maximum rows tracked individually; with more, the transaction depends on the whole catalog.
 const ROWS_MAX: usize = 64;
 
-/// Rows of the catalog.
+/// The catalog dependencies of a transaction.
 #[derive(Clone, Debug)]
 pub(super) struct RestsOn {
-    /// As of when, at the earliest.
+    /// The earliest timestamp at which it used the catalog.
     pub(super) at: Timestamp,
-    /// Each as of when it was used first.
+    /// Each row with the timestamp of its first use.
     rows: SmallVec<[(Key, Timestamp); 2]>,
-    /// As of when the statement that runs uses them.
+    /// The read timestamp of the current statement.
     now: Timestamp,
-    /// All rows count.
+    /// It depends on the whole catalog.
     all: bool,
-    /// The statement that runs has not said which; until it does all count.
+    /// The current statement has not declared its rows; until then it depends on all.
     open: bool,
 }
 
 impl RestsOn {
-    /// On something that is to be said, as of then.
+    /// A dependency as of `at`, with the rows still to be declared.
     pub(super) fn new(at: Timestamp) -> Self {
         Self {
             at,
@@ -42,14 +42,14 @@ impl RestsOn {
         }
     }
 
-    /// The statement uses the catalog.
+    /// Records that the current statement uses the catalog as of `at`.
     pub(super) fn use_it(&mut self, at: Timestamp) {
         self.at = self.at.min(at);
         self.now = at;
         self.open = true;
     }
 
-    /// It uses these rows and no others.
+    /// Declares that the statement uses only these rows.
     pub(super) fn say(&mut self, rows: &[Key]) {
         self.open = false;
         for row in rows {
@@ -63,7 +63,7 @@ impl RestsOn {
         }
     }
 
-    /// None of it has changed up to `at`.
+    /// Advances the timestamps after validation up to `at`.
     pub(super) fn move_to(&mut self, at: Timestamp) {
         let rows = self.rows.iter_mut().map(|(_, of)| of);
         for of in rows.chain([&mut self.at, &mut self.now]) {
@@ -76,7 +76,7 @@ impl RestsOn {
         self.all |= std::mem::take(&mut self.open);
     }
 
-    /// What is to be validated.
+    /// The reads to validate.
     pub(super) fn reads(&self) -> Vec<ReadEntry> {
         let read = |(key, at): (Bytes, Timestamp)| ReadEntry {
             span: ReadSpan::Point(key),
@@ -113,12 +113,12 @@ mod tests {
         assert_eq!(rows(&rests), all);
         rests.say(&[a.clone(), b.clone()]);
         assert_eq!(rows(&rests), [a.clone(), b]);
-        // Each as of when it was used first.
+        // Each row keeps the timestamp of its first use.
         let times: Vec<u64> = rests.reads().iter().map(|read| read.at.0).collect();
         assert_eq!((times, rests.at), (vec![5, 7], Timestamp(5)));
         rests.begin_statement();
         rests.use_it(Timestamp(7));
-        // It never said.
+        // The statement ends without declaring its rows.
         rests.begin_statement();
         rests.say(&[a]);
         assert_eq!(rows(&rests), all);

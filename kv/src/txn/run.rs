@@ -1,10 +1,10 @@
-//! [`Run`]: writes of a transaction that do not fit into memory, in a file, in the order of their keys.
+//! [`Run`]: a sorted spill file of a transaction's writes.
 //!
 //! ```text
 //! block = checksum (4) ‖ { flags (1) ‖ base (8) ‖ length (4) ‖ key ‖ length (4) ‖ value }
 //! ```
-//! The first key of each block is held in memory, and a filter of all keys: whoever looks for one that
-//! is not there reads nothing, but for one time in a hundred.
+//! The first key of each block and a Bloom filter of all keys stay in memory. Only about 1% of lookups of
+//! absent keys read the file.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -81,7 +81,7 @@ pub(super) struct Run {
     file: Box<dyn ScratchFile>,
     blocks: Vec<Block>,
     filter: Filter,
-    /// The block that was read last: whoever reads on reads there.
+    /// Caches the last block read, for sequential access.
     read: Mutex<Option<(usize, Arc<[Entry]>)>>,
 }
 
@@ -116,7 +116,7 @@ struct Writer {
 impl Writer {
     fn add(&mut self, key: &Bytes, write: &WriteEntry) -> Result<(), Error> {
         if self.first.is_none() {
-            // Not the memory that the key may share with others.
+            // Copy the key, so that it does not pin a shared buffer.
             self.first = Some(Bytes::copy_from_slice(key));
         }
         self.run.filter.add(key);

@@ -1,9 +1,7 @@
 //! [`Scan`]: a running scan of a transaction, its own writes merged in.
 //!
-//! It sees the transaction as of the moment it was started: the read timestamp and the writes of
-//! then. What it has passed is noted in the transaction's read set batch by batch, so a scan that
-//! stops early is validated for what it has seen only. It goes from range to range: one is opened
-//! when the one before has nothing left.
+//! A scan uses the read timestamp and the buffered writes as of its start. Each batch adds its span to the
+//! read set, so a scan that stops early validates only the part it covered. Ranges are scanned one at a time.
 
 use std::ops::Bound;
 
@@ -26,9 +24,9 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 pub struct Scan {
     txn: Txn,
     at: Timestamp,
-    /// What is left to pass of the range that is being scanned.
+    /// The remaining span in the current range.
     part: Span,
-    /// What is left to pass in the others.
+    /// The remaining span in the other ranges.
     rest: Span,
     reverse: bool,
     left: u64,
@@ -36,7 +34,7 @@ pub struct Scan {
     rows: Option<Rows>,
     /// The transaction's writes, when there are some in the span.
     own: Option<WriteView>,
-    /// A row of the store that comes after the next own write.
+    /// A stored row that sorts after the next buffered write.
     held: Option<(Bytes, Bytes)>,
     met_newer: bool,
     done: bool,
@@ -73,7 +71,7 @@ impl Scan {
         }
     }
 
-    /// Whether a key that was passed so far has a version newer than the scan reads.
+    /// Whether a key scanned so far has a version above the read timestamp.
     pub fn met_newer(&self) -> bool {
         self.met_newer
     }
@@ -96,7 +94,7 @@ impl Scan {
         Ok(None)
     }
 
-    /// The next rows of a private span, which has own writes only.
+    /// The next rows of a private span, which has only buffered writes.
     fn private_batch(&mut self) -> Result<Option<KvBatch>, Error> {
         let mut batch = KvBatch::default();
         while let Some(own) = &self.own
@@ -164,7 +162,7 @@ impl Scan {
         Ok(batch)
     }
 
-    /// Notes what this batch has passed.
+    /// Adds the span that this batch covered to the read set.
     fn note(&mut self, batch: &KvBatch, more: bool) -> Result<(), Error> {
         let Span { start, end } = self.part.clone();
         let passed = if !more {
@@ -184,7 +182,7 @@ impl Scan {
         self.txn.note_scan(passed, self.at)
     }
 
-    /// Fills `batch` from the store and the own writes; returns whether there may be more.
+    /// Fills `batch` from the store and the buffered writes; returns whether there may be more.
     fn merge(
         &mut self,
         rows: &mut Rows,
@@ -223,7 +221,7 @@ impl Scan {
                 }
                 continue;
             }
-            // An equal key of the store is hidden by the own write.
+            // A buffered write shadows the stored row with the same key.
             self.held = stored.filter(|(stored, _)| stored != key);
             if let Some(value) = value {
                 batch.push(key, value);

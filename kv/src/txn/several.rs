@@ -1,27 +1,24 @@
-//! Commits over several ranges: intents everywhere, one timestamp, validation, one decision.
+//! Multi-range commits: two-phase commit with intents and one transaction record.
 //!
 //! ```text
-//!  1 prewrite   intents in every range that is written, at once, each naming the primary key
-//!  2 timestamp  c, when all of them are in place
-//!  3 validate   nothing that was read has a foreign version up to c, or a foreign intent
-//!  4 decide     at the primary key: its intents become versions at c, with the record
-//!  5 resolve    the other intents, behind the acknowledgement; then the record is forgotten
+//!  1 prewrite   intents in all written ranges, in parallel, each naming the primary key
+//!  2 timestamp  take the commit timestamp c once all intents are written
+//!  3 validate   no read span has a newer version up to c, or another transaction's intent
+//!  4 decide     write the record at the primary key; that range's intents become versions at c
+//!  5 resolve    the other intents, after the acknowledgement; then remove the record
 //! ```
 //!
-//! Where nothing is to be validated, the first step is all that is waited for (an *async commit*): each
-//! range takes a timestamp under the latches of its prewrite, the largest of them is c, and the decision
-//! is recorded behind the acknowledgement. What does not fit into memory is written piece by piece
-//! ([`super::large`]).
+//! With nothing to validate, the client waits only for step 1 (*async commit*): each range takes a timestamp
+//! under its prewrite latches, the largest is c, and the record is written after the acknowledgement. Spilled
+//! writes are prewritten in batches ([`super::large`]).
 //!
-//! Invariant: c is taken when all intents of the transaction are applied, or latched. So of two
-//! transactions the one with the larger timestamp validates when the intents of the other are in
-//! place, and meets them or what they have become.
-//! Invariant: whoever waits for another transaction here waits for an older one; a younger one that
-//! is in the way is rolled back through its primary key, unless it has committed. So there is no
-//! cycle.
-//! Invariant: an async commit has happened when all of its intents are there. From its first prewrite on
-//! every error is looked up, a conflict too: where it asked again after an answer was lost, others may
-//! have found it complete meanwhile, and it may have met its own versions.
+//! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
+//! larger timestamp sees the other's intents or versions when it validates.
+//! Invariant: a commit waits only for older transactions. It rolls back a conflicting younger one through its
+//! primary key, unless that has committed (wound-wait). So there is no cycle.
+//! Invariant: an async commit is committed once all its intents are written. After the first prewrite, any
+//! error requires a lookup of the outcome, even a conflict: a retried prewrite can conflict with its own
+//! versions if recovery has completed the commit meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +49,7 @@ use crate::txn::rests::RestsOn;
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.
 const ASYNC_KEYS_MAX: usize = 256;
 
-/// What a transaction writes.
+/// The write set of a transaction.
 pub(super) enum Written {
     /// All of it is in memory.
     Small(Arc<Writes>),
@@ -61,8 +58,8 @@ pub(super) enum Written {
 }
 
 impl Written {
-    /// The key at which the transaction is to be decided: the first that has room for its record. Of what is in
-    /// files it must be the first of all.
+    /// The primary key: the first key short enough for a record. For spilled writes it must be the very first
+    /// key.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] when there is none.
@@ -82,7 +79,7 @@ impl Written {
         Ok(primary)
     }
 
-    /// All of it, if intents can decide it by being there: each of its keys then has room for a record.
+    /// The writes, if eligible for an async commit: few keys, each short enough for a record.
     fn by_presence(&self) -> Option<&Arc<Writes>> {
         let Self::Small(writes) = self else {
             return None;
@@ -99,7 +96,7 @@ impl Written {
     }
 }
 
-/// What a transaction writes in one range.
+/// The writes of a transaction to one range.
 pub(super) struct Part {
     route: Route,
     writes: Arc<Writes>,
@@ -117,28 +114,26 @@ impl Part {
     }
 }
 
-/// A commit over several ranges on its way. When it is dropped, whatever it has left behind is
-/// cleared away.
+/// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
 pub(super) struct Commit {
     pub(super) node: Arc<Node>,
     start: Timestamp,
     primary: Bytes,
-    /// Where it may have written intents, by the numbers of the ranges; none before it begins to.
+    /// The spans that may contain its intents, by range id; empty before the first prewrite.
     spans: Mutex<BTreeMap<u64, Span>>,
-    /// Its keys in the range of the primary one.
+    /// Its keys in the range of the primary key.
     home: Mutex<Arc<[Bytes]>>,
     /// How it ended, once that is known here.
     ending: Option<Ending>,
-    /// It has committed by the presence of its intents, and no record says so.
+    /// It is a successful async commit whose record is not written yet.
     unrecorded: bool,
 }
 
-/// Commits a transaction whose writes lie in more than one range, or whose reads lie elsewhere than
-/// its writes, and returns its timestamp.
+/// Commits a transaction whose reads and writes span several ranges, and returns its commit timestamp.
 ///
 /// # Errors
-/// [`Error::Conflict`] when another transaction was in the way; [`Error::Ambiguous`] when the
-/// decision was proposed and nobody can be asked what became of it.
+/// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
+/// proposed and its outcome cannot be determined.
 pub(super) async fn commit(
     node: &Arc<Node>,
     start: Timestamp,
@@ -158,7 +153,7 @@ pub(super) async fn commit(
     commit.run(written, reads, rests_on).await
 }
 
-/// Parts writes by the ranges that hold them.
+/// Groups writes by range.
 pub(super) fn parts(node: &Node, writes: &Writes) -> Result<Vec<Part>, Refusal> {
     let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
     let mut current: Option<(Route, Span)> = None;
@@ -196,8 +191,8 @@ impl Commit {
         rests_on: Option<RestsOn>,
     ) -> Result<Timestamp, Error> {
         let changes_catalog = written.changes_catalog()?;
-        // Where the catalog has changed it must be validated. That one has to do so because of a change
-        // of this moment is left to chance: then it is a conflict.
+        // A known catalog change needs validation, which rules out an async commit. A change that this node
+        // has not seen yet makes the async commit fail with a conflict.
         let announced = Timestamp(self.node.announced.load(Ordering::Relaxed));
         let is_quiet = rests_on
             .as_ref()
@@ -248,7 +243,7 @@ impl Commit {
         }
     }
 
-    /// An async commit: when all intents are there, it has happened.
+    /// Async commit: the transaction is committed once all intents are written.
     async fn commit_by_presence(
         &self,
         writes: &Writes,
@@ -273,7 +268,7 @@ impl Commit {
         let node = &self.node;
         #[cfg(test)]
         let early = node.timestamps.now().await?;
-        // Before the decision nothing is open: what is not decided can be rolled back.
+        // No error before the decision is ambiguous: the transaction can still be rolled back.
         match written {
             Written::Small(writes) => {
                 let prewritten = || self.prewrite_all(writes, &DecidedBy::Record);
@@ -292,7 +287,7 @@ impl Commit {
                 }
             }
         }
-        // Invariant: only now.
+        // Invariant: the commit timestamp is taken only after all intents are written.
         let moment = commit_moment(written.changes_catalog()?, &*node.timestamps).await?;
         let commit = moment.at;
         #[cfg(test)]
@@ -326,7 +321,7 @@ impl Commit {
             .await
     }
 
-    /// Writes all intents; returns the largest of their timestamps, of an async commit.
+    /// Writes all intents. For an async commit, returns the largest of their timestamps.
     async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Refusal> {
         let parts = parts(&self.node, writes)?;
         self.note(&parts);
@@ -383,7 +378,7 @@ impl Commit {
         }
     }
 
-    /// What became of a commit whose outcome is open; `error` if it has not happened.
+    /// Determines the outcome of an ambiguous commit; returns `error` if it did not commit.
     async fn look_up(&mut self, error: Error) -> Result<Timestamp, Error> {
         match self.node.push(&self.primary, self.start, Push::End).await {
             Ok(Status::Ended(ending)) => self.end(ending).map_err(|conflict| match error {
@@ -397,7 +392,7 @@ impl Commit {
 
 enum Never {}
 
-/// Says now and then, for ever, that the transaction lives.
+/// Sends transaction heartbeats until dropped.
 async fn say_so(node: &Node, primary: &Bytes, start: Timestamp) -> Never {
     loop {
         node.runtime.sleep(SAYS_SO).await;

@@ -1,4 +1,4 @@
-//! Transactions over several ranges, also such as nobody brings to an end.
+//! Multi-range transactions, including abandoned ones.
 
 #![expect(
     clippy::disallowed_methods,
@@ -41,7 +41,7 @@ fn intent_based_on(base: Timestamp) -> WriteEntry {
     }
 }
 
-/// Writes an intent, and no more, as a gateway does that then disappears.
+/// Writes only an intent, like a gateway that crashes after its prewrite.
 async fn leave_intent_of(
     db: &Db,
     start: Timestamp,
@@ -64,7 +64,7 @@ async fn leave_intent_of(
     }
 }
 
-/// One of a transaction that is decided by a record.
+/// The same for a plain two-phase commit.
 async fn leave_intent(db: &Db, start: Timestamp, primary: &str, name: &str) -> Result<(), Error> {
     let left = leave_intent_of(db, start, primary, name, DecidedBy::Record);
     left.await.map(|_| ())
@@ -79,7 +79,7 @@ async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
     decided.await.unwrap()
 }
 
-/// Waits until nothing is left of transactions that have ended.
+/// Waits until all intents and records are cleaned up.
 async fn nothing_is_left(db: &Db) {
     let left = || {
         let replicas = db.node().replicas();
@@ -101,7 +101,7 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
     for (name, value) in [("a", "1"), ("i", "2"), ("x", "3"), ("y", "4")] {
         put(&db, name, value).await;
     }
-    // Intents in the way: of nobody any more in the middle of a range, and of a younger transaction.
+    // Blocking intents: abandoned ones in the middle of a range, and one of a younger transaction.
     let (gone, reader) = (begin(&db).await.start_timestamp(), begin(&db).await);
     for name in ["b", "y"] {
         leave_intent(&db, gone, "b", name).await.unwrap();
@@ -131,7 +131,7 @@ async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
     for (name, changes, writes) in [("x", false, 1), ("y", true, 2)] {
         let (start, other) = (begin(&db).await, begin(&db).await);
-        // What is announced and not committed costs the round, and no more.
+        // A catalog change that is announced but fails costs only the extra round.
         other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
         other.get(&key("a")).await.unwrap();
         start.require_catalog();
@@ -225,7 +225,7 @@ async fn a_transaction_that_nobody_ends_is_rolled_back_for_good() {
     let start = db.now().await.unwrap();
     leave_intent(&db, start, "a", "a").await.unwrap();
     leave_intent(&db, start, "a", "x").await.unwrap();
-    // A reader of before it does not wait.
+    // A later reader waits for the heartbeat timeout, then rolls the transaction back.
     let began = tokio::time::Instant::now();
     let reader = begin(&db).await;
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
@@ -239,7 +239,7 @@ async fn a_transaction_that_nobody_ends_is_rolled_back_for_good() {
     assert_eq!(get(&begin(&db).await, "a").await, None);
 }
 
-/// Below the safe point the record of a rollback may be gone, and nobody need write another.
+/// Below the safe point a rollback record may be gone, and no new one is needed.
 #[tokio::test(start_paused = true)]
 async fn below_the_safe_point_a_rollback_needs_no_record() {
     let db = split_at(&["h"]).await;
@@ -258,7 +258,7 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
     nothing_is_left(&db).await;
 }
 
-/// A row that was read and deleted since may have left no trace: who writes it must not bring it back.
+/// The tombstone of a row deleted since the read may have been collected; a write must not resurrect the row.
 #[tokio::test(start_paused = true)]
 async fn what_rests_on_less_than_is_kept_is_not_written() {
     let db = split_at(&["m"]).await;
@@ -280,7 +280,7 @@ async fn a_transaction_that_is_decided_is_seen_at_once_and_whole() {
     let Ending::Committed(commit) = decide(&db, start, "a").await else {
         panic!("it commits");
     };
-    // Again, as after an answer that was lost.
+    // Retry, as after a lost response.
     assert_eq!(decide(&db, start, "a").await, Ending::Committed(commit));
     let began = tokio::time::Instant::now();
     let after = begin(&db).await;
@@ -317,7 +317,7 @@ async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
-    // The future is dropped after so many polls.
+    // The future is dropped after `polls` polls.
     for polls in 0..40 {
         let db = split_at(&["h"]).await;
         let txn = begin(&db).await;
@@ -345,7 +345,7 @@ async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
     }
 }
 
-/// What decides an async commit that writes "a", its primary key, and "x".
+/// An async commit that writes "a", its primary key, and "x".
 fn by_presence() -> DecidedBy {
     DecidedBy::Presence {
         others: Arc::from([key("x")]),
@@ -372,7 +372,7 @@ async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there
     nothing_is_left(&db).await;
 }
 
-/// The answer to its gateway is lost, which asks again.
+/// The gateway retries after a lost response.
 #[tokio::test(start_paused = true)]
 async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gateway() {
     let db = split_at(&["h"]).await;
@@ -411,7 +411,7 @@ async fn an_async_commit_of_which_something_is_missing_never_happens() {
         assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
         assert_eq!(get(&begin(&db).await, missing).await, None);
     }
-    // It is what was written at the missing key that stands against it.
+    // Only the rollback record at the missing key blocks the late intent.
     let start = db.now().await.unwrap();
     let left = leave_intent_of(&db, start, "a", "a", by_presence());
     left.await.unwrap();

@@ -1,4 +1,4 @@
-//! What a transaction holds.
+//! The internal state of a transaction.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
 use crate::txn::rests::RestsOn;
 
-/// The value of a key, if that is known without looking for it; it may have none.
+/// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
 
 pub(super) struct Saved {
@@ -34,22 +34,22 @@ pub(super) struct Saved {
 
 pub(super) struct State {
     pub(super) read: Timestamp,
-    /// What was announced last when the read timestamp was handed out.
+    /// The last announced catalog change as of the read timestamp.
     pub(super) announced: Timestamp,
-    /// What it rests on in the catalog.
+    /// Its catalog dependencies.
     pub(super) rests_on: Option<RestsOn>,
     pub(super) writes: WriteBuffer,
     pub(super) private: PrivateBuffers,
-    /// How large they were, in pieces, when [`Txn::make_room`](super::Txn::make_room) was called last.
+    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::make_room`](super::Txn::make_room).
     pub(super) pieces: usize,
     pub(super) saved: Vec<Saved>,
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
-    /// Keys that this transaction has locked in ranges that are led here, in order.
+    /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,
-    /// It has locked many rows at once in ranges that are led here.
+    /// It holds compressed locks at local leaders.
     pub(super) many_locks: bool,
-    /// Ranges that are led elsewhere, in which it may have locks.
+    /// Ranges with remote leaders in which it may hold locks.
     pub(super) away: Vec<Route>,
     pub(super) unwritten: Unwritten,
     pub(super) ahead: Ahead,
@@ -59,14 +59,14 @@ pub(super) struct State {
     pub(super) finished: bool,
 }
 
-/// Keys that are remembered for not being there: those that were locked last. It only spares looks.
+/// Maximum number of recently locked keys cached as absent. The cache only saves lookups.
 const UNWRITTEN_MAX: usize = 32_768;
 
-/// Keys that had no version at all when they were locked, which is after the read timestamp: so
-/// there is nothing to be read, and what is written there replaces nothing.
+/// Keys that had no version when they were locked, which is after the read timestamp. Reads of them find
+/// nothing, and writes replace nothing.
 #[derive(Default)]
 pub(super) struct Unwritten {
-    /// The read timestamp. When that moves, all this is forgotten.
+    /// The read timestamp for which `keys` is valid.
     pub(super) read: Timestamp,
     pub(super) keys: BTreeSet<Bytes>,
 }
@@ -86,7 +86,7 @@ impl Unwritten {
 }
 
 impl State {
-    /// The read timestamp moves, unless it is there already.
+    /// Advances the read timestamp to `moment`, if that is later.
     pub(super) fn move_to(&mut self, moment: Moment) {
         if moment.at > self.read {
             (self.read, self.announced) = (moment.at, moment.announced);
@@ -101,21 +101,21 @@ impl State {
         }
     }
 
-    /// Nothing more is done, and nothing was written.
+    /// Finishes the transaction and discards its writes.
     pub(super) fn end(&mut self) {
         self.finished = true;
         self.saved.clear();
         self.writes = WriteBuffer::default();
     }
 
-    /// Locks are about to be taken in a range that is led elsewhere.
+    /// Registers a range with a remote leader before locks are taken there.
     pub(super) fn note_away(&mut self, route: &Route) {
         if !self.away.iter().any(|known| known.range() == route.range()) {
             self.away.push(route.clone());
         }
     }
 
-    /// What is done rests on the catalog as of the read timestamp.
+    /// Records a dependency on the catalog as of the read timestamp.
     pub(super) fn rest_on_catalog(&mut self) {
         let read = self.read;
         let rests_on = self.rests_on.get_or_insert_with(|| RestsOn::new(read));
@@ -126,18 +126,17 @@ impl State {
 pub(super) struct Inner {
     pub(super) node: Arc<Node>,
     pub(super) options: TxnOptions,
-    /// Its identity.
+    /// The start timestamp, which is its id.
     pub(super) start: Timestamp,
-    /// By what name it has its locks: its identity, or that of the first of those that it was begun again
-    /// for.
+    /// The owner id of its locks: `start` or, after a restart, that of the first attempt.
     pub(super) holder: Timestamp,
-    /// What is entered among the active transactions of the node.
+    /// The timestamp registered among the node's active transactions.
     pub(super) entered: Timestamp,
     /// Whether reads are noted for validation.
     pub(super) validates: bool,
-    /// Whether they are for now, though the isolation level does not ask for it.
+    /// Whether reads are temporarily validated regardless of the isolation level.
     pub(super) validates_now: AtomicBool,
-    /// It reads what was long enough ago for any replica to have it.
+    /// The read timestamp is old enough for follower reads.
     pub(super) reads_past: bool,
     pub(super) asked: AskedRanges,
     pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
@@ -153,7 +152,7 @@ impl Inner {
         self.options.read_only || self.options.as_of.is_some()
     }
 
-    /// Gives back all locks.
+    /// Releases all locks.
     pub(super) fn release_all(&self, keys: &[Bytes], many: bool, away: &[Route]) {
         if many {
             self.disperse();
@@ -165,7 +164,7 @@ impl Inner {
     }
 }
 
-/// Locks that are given back when this is dropped, also when a commit is given up.
+/// Releases locks on drop, even if a commit is cancelled.
 pub(super) struct HeldLocks<'a> {
     inner: &'a Inner,
     keys: Vec<Bytes>,
@@ -193,15 +192,15 @@ impl<'a> HeldLocks<'a> {
         }
     }
 
-    /// The leader of a range has ended those there with the commit.
+    /// Records that the leader of `range` released its locks with the commit.
     pub(super) fn ended_in(&mut self, range: u64) {
-        // He knows them by the identity of what has committed.
+        // The leader releases by start timestamp, which misses the locks of a restarted transaction.
         if self.inner.holder == self.inner.start {
             self.away.retain(|away| away.range() != range);
         }
     }
 
-    /// Gives them to a transaction that has none yet.
+    /// Transfers the locks to a transaction that has none yet.
     pub(super) fn put_into(mut self, state: &mut State) {
         state.locks = std::mem::take(&mut self.keys);
         state.many_locks = std::mem::take(&mut self.many);

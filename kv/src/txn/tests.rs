@@ -132,7 +132,7 @@ async fn write_skew_is_prevented_when_serializable_only() {
 
 #[tokio::test]
 async fn without_validation_write_skew_is_found() {
-    // The planted bug: if this test could not see it, the one above would prove nothing.
+    // Injects the bug, to show that the previous test can detect it.
     let db = Db::in_memory();
     db.node().replicas()[1]
         .skip_validation
@@ -185,14 +185,14 @@ async fn what_writes_rest_on_is_validated_at_every_level() {
         change_catalog(&db, "2").await;
         assert!(is_conflict(writer.commit().await), "{level:?}");
 
-        // A catalog that did not change stands in nobody's way.
+        // An unchanged catalog causes no conflict.
         let writer = begin_at(&db, level).await;
         writer.require_catalog();
         writer.put(key("row"), "y".into()).unwrap();
         put(&db, "other", "x").await;
         writer.commit().await.unwrap();
 
-        // Nor does one of which other rows have changed than the writer uses.
+        // Nor does a change to catalog rows that the writer does not use.
         for (row, conflicts) in [("mine", true), ("other", false)] {
             let writer = begin_at(&db, level).await;
             writer.require_catalog();
@@ -211,7 +211,7 @@ async fn what_writes_rest_on_is_validated_at_every_level() {
             );
         }
 
-        // A row that appears in what was read while reads were validated.
+        // A phantom in a span that was scanned with validation on.
         let builder = begin_at(&db, level).await;
         builder.validate_reads(true);
         let seen = rows(&builder, ScanOptions::default()).await.len();
@@ -223,7 +223,7 @@ async fn what_writes_rest_on_is_validated_at_every_level() {
     }
 }
 
-/// Begins a transaction; whether it is known what it sees of the catalog, and what.
+/// The cached catalog value that is valid for a new transaction, if any.
 async fn recalled(db: &Db, remembered: &Remembered<String>) -> Option<String> {
     let txn = begin(db).await;
     remembered.recall(&txn).map(|what| (*what).clone())
@@ -240,7 +240,7 @@ async fn what_was_read_of_the_catalog_serves_until_it_changes() {
     put(&db, "row", "x").await;
     assert_eq!(recalled(&db, &remembered).await.as_deref(), Some("1"));
 
-    // Whoever changes it sees its own; the others see what was, until it is committed.
+    // The changing transaction bypasses the cache; others use it until the commit.
     let changer = begin(&db).await;
     changer
         .put(keys::CATALOG_VERSION.into(), "2".into())
@@ -251,12 +251,12 @@ async fn what_was_read_of_the_catalog_serves_until_it_changes() {
     assert_eq!(recalled(&db, &remembered).await, None);
     assert!(remembered.recall(&old).is_some());
 
-    // What began before and rests on it cannot write any more; what only reads can.
+    // Older transactions that depend on the catalog can commit only if they write nothing.
     old.put(key("row"), "y".into()).unwrap();
     assert!(is_conflict(old.commit().await));
     assert!(reader.commit().await.is_ok());
 
-    // A change that failed is told of as well, and does no harm.
+    // A failed change also invalidates the cache, but causes no conflict.
     let (loser, rest) = (begin(&db).await, begin(&db).await);
     remembered.note(&rest, Arc::new("2".to_owned()));
     loser.put(keys::CATALOG_VERSION.into(), "3".into()).unwrap();
@@ -427,7 +427,7 @@ async fn locking_a_newer_row_moves_the_snapshot_if_nothing_else_changed() {
     put(&db, "a", "1").await;
     put(&db, "r", "1").await;
     let wait = LockWait::Wait(None);
-    // Its first statement, which need not be announced: what it has read itself is run again.
+    // The first statement needs no `begin_statement`; its own reads are discarded for the rerun.
     let first = begin(&db).await;
     let before = first.read_timestamp();
     assert_eq!(get(&first, "a").await.unwrap(), "1");
@@ -451,7 +451,7 @@ async fn locking_a_newer_row_moves_the_snapshot_if_nothing_else_changed() {
         let locked = txn.lock(&[key("a")], LockStrength::Update, wait).await;
         assert_eq!(is_conflict(locked), changed);
     }
-    // Beside others everything it has read counts.
+    // With concurrent statements, all reads are validated.
     let beside = begin(&db).await;
     beside.begin_statement(true).await.unwrap();
     assert!(get(&beside, "a").await.is_some());
@@ -536,7 +536,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
 async fn a_read_only_transaction_commits_without_work_and_without_a_switch() {
     let db = Db::in_memory();
     put(&db, "a", "1").await;
-    // Answered when it is committed, and seen at once when it is applied.
+    // A commit is acknowledged before apply; this read waits for the apply.
     let applied = db.begin(TxnOptions::default()).await.unwrap();
     assert!(applied.get(&key("a")).await.unwrap().is_some());
     let options = TxnOptions {
@@ -584,7 +584,7 @@ async fn after_shutdown_nothing_hangs() {
     );
 }
 
-/// What was read is checked in every range that holds a part of it.
+/// Reads are validated in every range that they span.
 #[tokio::test]
 async fn a_refresh_looks_at_all_ranges() {
     let db = split_at(["h", "p"]);

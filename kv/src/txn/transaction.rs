@@ -1,5 +1,5 @@
-//! [`Txn`]: a transaction, its life but for what it reads ([`super::read`]), locks ([`super::lock`]) and
-//! commits ([`super::commit`]).
+//! [`Txn`]: begin, statements, writes and savepoints. Reads, locks and the commit are in [`super::read`],
+//! [`super::lock`] and [`super::commit`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,19 +27,18 @@ use crate::txn::reads::ReadSet;
 use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
 
-/// Reads as of so long ago are answered by replicas that do not lead.
+/// Minimum age of a read timestamp for follower reads.
 const NEAR_AFTER_MS: u64 = 100;
 
 /// A transaction. Clones are handles of the same transaction; it is rolled back when the last one
 /// is dropped uncommitted.
 ///
-/// Cancellation: dropping the future of any method but [`Self::commit`] leaves the transaction as
-/// it was, save that it may hold locks that it asked for. Dropping a running commit leaves its
-/// outcome open.
+/// Cancellation: dropping the future of any method but [`Self::commit`] leaves the transaction unchanged,
+/// except that it may hold the requested locks. Dropping a running commit leaves its outcome unknown.
 #[derive(Clone)]
 pub struct Txn {
     pub(super) inner: Arc<Inner>,
-    /// Its own writes that this handle sees; `None`: all of them.
+    /// The buffered writes that this handle sees; `None` for all.
     pub(super) seen: Option<Arc<(WriteView, PrivateRows)>>,
     /// Reads through this handle are validated, where those of the transaction are.
     pub(super) is_validated: bool,
@@ -82,13 +81,13 @@ impl Txn {
         Ok(txn)
     }
 
-    /// A transaction like this one, which is over with this, in its place: it has its locks, and did none
-    /// of its writes. So after a conflict the rows that were locked are as they were then.
+    /// Ends this transaction and starts a new one with its options and locks but none of its writes. The
+    /// locked rows therefore stay unchanged for the retry after a conflict.
     pub async fn begin_again(&self) -> Result<Self, Error> {
         let (node, holder) = (&self.inner.node, self.inner.holder);
         let txn = Self::begin(node, self.inner.options.clone()).await?;
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
-        // Whoever holds locks is open.
+        // The lock owner must stay registered as open.
         node.holding.enter(|| Some(holder));
         inner.holder = holder;
         let mut old = self.inner.state.lock();
@@ -102,9 +101,9 @@ impl Txn {
         })
     }
 
-    /// A transaction that only reads, as of a timestamp that another one of this cluster reads at:
-    /// it does a part of that one's work. The other one keeps the timestamp from being collected on
-    /// its node, this one does on this node. It may note what it reads, for the other one to validate.
+    /// A read-only transaction that does part of another transaction's work, at that one's read timestamp.
+    /// Each protects the timestamp from garbage collection on its own node. With `notes_reads` it records its
+    /// reads for the other to validate.
     pub(crate) fn begin_at(node: &Arc<Node>, at: Timestamp, notes_reads: bool) -> Self {
         node.active.enter(|| Some(at));
         let options = TxnOptions {
@@ -118,7 +117,7 @@ impl Txn {
         txn
     }
 
-    /// A transaction whose timestamp was entered among those that are read at.
+    /// Builds a transaction whose timestamp is already registered as active.
     fn begun(node: &Arc<Node>, options: TxnOptions, moment: Moment, reads_past: bool) -> Self {
         let (start, announced) = (moment.at, moment.announced);
         if announced < Timestamp::MAX && announced.0 > node.announced.load(Ordering::Relaxed) {
@@ -165,8 +164,8 @@ impl Txn {
         }
     }
 
-    /// A handle that sees what the transaction has written up to now, and nothing that it writes later:
-    /// a statement can read on through it while it writes.
+    /// A handle that sees the transaction's writes so far but no later ones, so a statement can keep reading
+    /// while it writes.
     pub fn as_written(&self) -> Self {
         let mut state = self.inner.state.lock();
         let seen = (state.writes.view(), state.private.view());
@@ -177,7 +176,7 @@ impl Txn {
         }
     }
 
-    /// Its own write of a key, as this handle sees it. A private key always has one.
+    /// The buffered write of a key, as this handle sees it. A private key always has one.
     pub(super) fn own_write(&self, state: &State, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
         let private = match (private_index(key), self.seen.as_deref()) {
             (None, Some((seen, _))) => return seen.get(key),
@@ -188,7 +187,7 @@ impl Txn {
         Ok(private.transpose()?.flatten().or(Some(private_write(None))))
     }
 
-    /// Its own writes that may lie in a span, as this handle sees them.
+    /// The buffered writes that may lie in a span, as this handle sees them.
     pub(super) fn own_writes(&self, state: &mut State, span: &Span) -> WriteView {
         let private = match (private_index(&span.start), self.seen.as_deref()) {
             (None, Some((seen, _))) => return seen.clone(),
@@ -199,7 +198,7 @@ impl Txn {
         private.unwrap_or_default()
     }
 
-    /// Its identity: the timestamp with which it began.
+    /// The start timestamp, which identifies the transaction.
     pub fn start_timestamp(&self) -> Timestamp {
         self.inner.start
     }
@@ -223,10 +222,10 @@ impl Txn {
         }
     }
 
-    /// Begins a statement: at READ COMMITTED the read timestamp moves to now. Call it before every
-    /// statement but the first at every isolation level: what the statement reads is given up when
-    /// [`Self::lock`] moves the read timestamp and the statement is run again; but not when it runs
-    /// `beside_others`, earlier statements that read yet: their reads cannot be told from its own.
+    /// Begins a statement; at READ COMMITTED this advances the read timestamp. Call it before every statement
+    /// but the first, at every isolation level, so that the statement's reads can be discarded when
+    /// [`Self::lock`] forces a rerun. With `beside_others`, earlier statements are still reading; the reads
+    /// cannot be separated, so all are kept.
     pub async fn begin_statement(&self, beside_others: bool) -> Result<(), Error> {
         let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted
             && self.inner.options.as_of.is_none();
@@ -250,11 +249,11 @@ impl Txn {
         Ok(())
     }
 
-    /// Moves the read timestamp to now, if nothing has changed of what was read; says whether it did.
-    /// For who has waited for something else than a row, and wants to see what was done meanwhile.
-    /// Call it after [`Self::begin_statement`].
+    /// Refreshes the read timestamp if the reads are unchanged; returns whether it did. Lets a caller that
+    /// waited for something other than a row lock see the commits made meanwhile. Call it after
+    /// [`Self::begin_statement`].
     pub async fn catch_up(&self) -> Result<bool, Error> {
-        // What was read must be known, or the snapshot stays one.
+        // A refresh needs a read set to validate.
         if !self.inner.validates {
             return Ok(false);
         }
@@ -265,9 +264,8 @@ impl Txn {
         }
     }
 
-    /// When the catalog is read that this transaction sees, for what was read of it before to serve
-    /// again ([`super::Remembered`]). That counts as a read. `None` when the transaction itself has
-    /// changed the catalog.
+    /// The timestamp for catalog cache lookups ([`super::Remembered`]); counts as a catalog read. `None` if
+    /// the transaction itself has changed the catalog.
     pub(super) fn catalog_moment(&self) -> Option<Moment> {
         let mut state = self.inner.state.lock();
         if state.finished || !matches!(state.writes.get(keys::CATALOG_VERSION), Ok(None)) {
@@ -282,54 +280,54 @@ impl Txn {
         })
     }
 
-    /// Makes the commit depend on the catalog: whatever the isolation level, it fails with
-    /// [`Error::Conflict`] if another transaction has changed the catalog after the read timestamp of
-    /// this moment. For what is written rests on it, though no row that was read shows that.
+    /// Makes the commit depend on the catalog: at any isolation level it fails with [`Error::Conflict`] if
+    /// the catalog changes after the current read timestamp. Writes depend on the schema even though the read
+    /// set does not show that.
     pub fn require_catalog(&self) {
         if !self.inner.is_read_only() {
             self.inner.state.lock().rest_on_catalog();
         }
     }
 
-    /// Says of which rows of the catalog the current statement depends: changes of others are no
-    /// conflict for it then.
+    /// Declares the catalog rows that the current statement depends on; changes to other rows then do not
+    /// conflict.
     ///
-    /// Invariant: all that it reads or writes is as these rows say.
+    /// Invariant: these rows describe everything that the statement reads or writes.
     pub fn rest_on(&self, rows: &[Key]) {
         if let Some(rests_on) = &mut self.inner.state.lock().rests_on {
             rests_on.say(rows);
         }
     }
 
-    /// A transaction that reads what this one does, but for its own writes, and nobody validates that. For
-    /// what the caller validates in another way.
+    /// A read-only transaction at the same read timestamp, without this one's writes. Its reads are not
+    /// validated: the caller must do that by other means.
     pub fn beside(&self) -> Self {
         Self::begin_at(self.node(), self.read_timestamp(), false)
     }
 
-    /// From now on, or until it is turned off, all reads are validated at commit, also at the
-    /// isolation levels that do not ask for it. For reads that constraints and indexes rest on.
+    /// While on, all reads are validated at commit, at any isolation level. For reads that constraints and
+    /// indexes depend on.
     pub fn validate_reads(&self, on: bool) {
         let on = on && !self.inner.is_read_only();
         self.inner.validates_now.store(on, Ordering::Relaxed);
     }
 
-    /// Whether what it reads is noted, to be validated at commit.
+    /// Whether reads are recorded for validation at commit.
     pub fn notes_reads(&self) -> bool {
         self.is_validated && self.inner.notes_reads()
     }
 
-    /// Whose its locks are.
+    /// The owner of its locks.
     pub(super) fn owner(&self) -> Owner {
         self.inner.owner()
     }
 
-    /// The ranges that are led elsewhere in which it may have locks.
+    /// The ranges with remote leaders in which it may hold locks.
     pub(super) fn ranges_away(&self) -> Vec<Route> {
         self.inner.state.lock().away.clone()
     }
 
-    /// The node that holds it.
+    /// Its gateway node.
     pub(super) fn node(&self) -> &Arc<Node> {
         &self.inner.node
     }
@@ -349,8 +347,8 @@ impl Txn {
         self.write(key, Some(value))
     }
 
-    /// Buffers a deletion. Stores of earlier versions may have keys that are too long for [`Self::put`]: those
-    /// can be deleted, too.
+    /// Buffers a deletion. Also accepts keys that are too long for [`Self::put`], which older releases may
+    /// have written.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] when there can be no such key.
@@ -374,7 +372,7 @@ impl Txn {
             return Err(Error::Finished);
         }
         let bytes = state.writes.bytes() + WriteBuffer::cost(&key, value.as_ref());
-        // Whoever writes much makes room, long before this.
+        // Bulk writers call `make_room`, which spills well below this limit.
         let limit = self.inner.node.config.txn_bytes_max.saturating_mul(2);
         if bytes > limit {
             return Err(Error::TooLarge { bytes, limit });
@@ -389,9 +387,8 @@ impl Txn {
         state.writes.put(key, write)
     }
 
-    /// Moves its writes to the disk when they are more than it may have in memory. To be called now and
-    /// then by whatever writes much. It also waits here while the store falls behind: writes that come
-    /// faster than they can be merged would stall all others.
+    /// Spills the writes to disk if they exceed the memory limit. Bulk writers must call this regularly. It
+    /// also waits while compaction is behind, which would otherwise stall all writers.
     ///
     /// # Errors
     /// [`Error::DiskFull`].
@@ -420,11 +417,11 @@ impl Txn {
         Ok(())
     }
 
-    /// Moves all of its writes to the disk.
+    /// Spills all buffered writes to disk.
     pub(crate) async fn spill(&self) -> Result<(), Error> {
         let view = {
             let mut state = self.inner.state.lock();
-            // Only spares looks for keys that were inserted.
+            // Safe to drop: this cache only saves lookups of inserted keys.
             state.unwritten = Unwritten::default();
             state.writes.view()
         };
@@ -436,7 +433,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Writes what a view has in memory to a file.
+    /// Writes the in-memory layers of a view to a file.
     async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
         let (scratch, written) = (Arc::clone(&self.inner.node.scratch), view.clone());
         let write = move || Run::write(&*scratch, written.layers().1);
@@ -462,8 +459,8 @@ impl Txn {
         Savepoint(id)
     }
 
-    /// Takes back all writes since the savepoint, which stays usable, and gives back the locks
-    /// taken since; those in ranges that are led elsewhere stay until the end.
+    /// Undoes all writes since the savepoint, which stays usable, and releases the locks taken since.
+    /// Compressed locks and locks at remote leaders stay until the transaction ends.
     pub fn rollback_to(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
@@ -483,8 +480,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Takes back all writes since the savepoint, and forgets it; the locks stay: for a statement that is
-    /// to run again.
+    /// Undoes all writes since the savepoint and releases the savepoint, but keeps the locks, for a statement
+    /// rerun.
     pub fn unwrite(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
