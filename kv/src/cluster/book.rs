@@ -1,4 +1,4 @@
-//! [`Book`]: what a node remembers of the others.
+//! [`Book`]: a node's cached view of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use pontoon_raft::{LogPosition, NodeId, Peer, Place};
 use crate::cluster::row::{NodeState, NodeStatus, View, decode_row, encode_row};
 use crate::error::Error;
 
-/// The newest [`View`] that a node was given, and where everybody is.
+/// The newest [`View`] that this node has received, and the RPC address of each node.
 #[derive(Debug, Default)]
 pub struct Book {
     view: RwLock<View>,
     addresses: RwLock<BTreeMap<NodeId, String>>,
-    /// Where some node of the cluster was said to be, whichever it is.
+    /// Seed addresses, whose node ids are unknown.
     seeds: RwLock<Vec<String>>,
 }
 
 impl Book {
-    /// Takes over a view if it is newer. Returns whether something durable has changed: who belongs
-    /// to the cluster, where they are, or the members of range 1.
+    /// Installs a view if it is newer. Returns whether state that must be persisted has changed:
+    /// the node rows, which include addresses, or the members of range 1.
     pub fn learn(&self, view: View) -> bool {
         let mut known = self.view.write();
         if view.revision <= known.revision {
@@ -28,7 +28,7 @@ impl Book {
         }
         let rows = |view: &View| -> Vec<_> { view.nodes.iter().map(|n| n.row.clone()).collect() };
         let changed = view.system != known.system || rows(&view) != rows(&known);
-        // A row that has not changed may be older than what the node said itself meanwhile.
+        // An unchanged row may be older than an address that the node has since reported directly.
         let moved = |node: &&NodeStatus| {
             let row = &node.row;
             let known = known.nodes.iter().map(|known| &known.row);
@@ -43,28 +43,28 @@ impl Book {
         changed
     }
 
-    /// The encoding of what is worth remembering over a restart.
+    /// Encodes the view, to be persisted across restarts.
     pub fn encode(&self) -> Result<Bytes, Error> {
         encode_row(&*self.view.read())
     }
 
-    /// Takes over what [`Self::encode`] wrote before a restart.
+    /// Restores the view that [`Self::encode`] wrote before a restart.
     pub fn recall(&self, stored: &[u8]) -> Result<(), Error> {
         let mut view: View = decode_row(stored)?;
-        // Whatever the coordinator says now is newer.
+        // Any view from the coordinator supersedes the restored one.
         view.revision = (0, 1);
         self.learn(view);
         Ok(())
     }
 
-    /// The place of a node.
+    /// The node id and store id of a node.
     pub fn place(&self, node: NodeId) -> Option<Place> {
         let view = self.view.read();
         let mut places = view.nodes.iter().map(|known| known.row.place);
         places.find(|place| place.node == node)
     }
 
-    /// The highest number of a node.
+    /// The highest node id.
     pub fn highest_node(&self) -> NodeId {
         let view = self.view.read();
         let numbers = view.nodes.iter().map(|known| known.row.place.node);
@@ -76,27 +76,27 @@ impl Book {
         self.view.read().clone()
     }
 
-    /// Notes where a node is, as it says itself.
+    /// Records the address that a node reports for itself.
     pub fn note(&self, node: NodeId, address: String) {
         self.addresses.write().insert(node, address);
     }
 
-    /// Notes where some node of the cluster may be, for when none is where it was.
+    /// Sets the seed addresses, the fallback when all known addresses are stale.
     pub fn note_seeds(&self, addresses: Vec<String>) {
         *self.seeds.write() = addresses;
     }
 
-    /// What was noted by [`Self::note_seeds`].
+    /// The addresses set by [`Self::note_seeds`].
     pub fn seeds(&self) -> Vec<String> {
         self.seeds.read().clone()
     }
 
-    /// Where other nodes reach a node, `host:port`.
+    /// The RPC address of a node, `host:port`.
     pub fn address(&self, node: NodeId) -> Option<String> {
         self.addresses.read().get(&node).cloned()
     }
 
-    /// Number of nodes that hold replicas.
+    /// Number of nodes with the `data` role, excluding decommissioned ones.
     pub fn data_nodes(&self) -> usize {
         let view = self.view.read();
         view.nodes
@@ -105,7 +105,7 @@ impl Book {
             .count()
     }
 
-    /// Whether a node holds replicas by its role, as far as is known.
+    /// Whether a node has the `data` role; true for an unknown node.
     pub fn holds_data(&self, node: NodeId) -> bool {
         let view = self.view.read();
         let mut rows = view.nodes.iter().map(|known| &known.row);
@@ -118,32 +118,32 @@ impl Book {
         self.view.read().system.clone()
     }
 
-    /// The entry that made the members of range 1 its members.
+    /// The log position of range 1's membership entry.
     pub fn system_position(&self) -> Option<LogPosition> {
         self.view.read().system_position
     }
 
-    /// Who coordinates, as far as is known.
+    /// The last known coordinator.
     pub fn coordinator(&self) -> Option<NodeId> {
         let view = self.view.read();
         (view.revision > (0, 0)).then_some(view.coordinator)
     }
 
-    /// Whether the node has left the cluster for good.
+    /// Whether the node is decommissioned.
     pub fn is_gone(&self, node: NodeId) -> bool {
         let view = self.view.read();
         let mut rows = view.nodes.iter().map(|known| &known.row);
         rows.any(|row| row.place.node == node && row.state == NodeState::Gone)
     }
 
-    /// The nodes that were heard of lately.
+    /// The nodes with a recent heartbeat.
     pub fn alive(&self) -> Vec<NodeId> {
         let view = self.view.read();
         let alive = view.nodes.iter().filter(|known| known.alive);
         alive.map(|known| known.row.place.node).collect()
     }
 
-    /// Whether the node was heard of lately; one that nobody knows is not.
+    /// Whether the node has a recent heartbeat; false for an unknown node.
     pub fn is_alive(&self, node: NodeId) -> bool {
         let view = self.view.read();
         view.nodes

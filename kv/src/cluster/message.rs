@@ -1,4 +1,4 @@
-//! What nodes ask each other, beside the messages of their Raft groups.
+//! Requests and responses between nodes, other than Raft messages.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,105 +17,106 @@ use crate::routing::{Request, Response};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// A question to a node. New ones are appended at the end: their order is their encoding.
+/// A request to a node. Append new variants at the end: the variant index is part of the encoding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Call {
-    /// To a range.
+    /// A request to a range.
     Range {
         /// The range.
         range: u64,
-        /// Who asks.
+        /// The sending node.
         from: NodeId,
-        /// What it is asked.
+        /// The request.
         request: Request,
     },
-    /// For timestamps; the coordinator has them.
+    /// Requests timestamps from the coordinator.
     Now {
-        /// How many.
+        /// Number of timestamps.
         count: u32,
     },
-    /// A new node asks to belong to the cluster.
+    /// A new node's request to join the cluster.
     Join(Candidate),
-    /// A node lives; the coordinator keeps the roll.
+    /// A node's heartbeat to the coordinator.
     Heartbeat(Report),
-    /// To hold a replica: an empty one is opened, unless one is waiting there already.
+    /// Creates an empty replica, unless the node already has one that awaits a snapshot.
     Open(Opening),
-    /// To give up a replica that is not a member of its range any more.
+    /// Removes a replica that is no longer a member of its range.
     Close {
         /// The range.
         range: u64,
         /// The replica.
         replica: ReplicaId,
-        /// The entry that set a membership without it.
+        /// The log position of a membership entry that excludes it.
         membership: Option<LogPosition>,
     },
-    /// To change the members of a range that the node leads.
+    /// Changes the membership, leader or bounds of a range that the node leads.
     Change(Change),
-    /// For the cluster as the coordinator sees it; a node that is not the coordinator asks it.
+    /// Requests the cluster overview; other nodes forward this to the coordinator.
     Look,
-    /// What the operator wants of a node.
+    /// Sets a node's lifecycle state on behalf of an operator.
     Want {
         /// The node.
         node: NodeId,
-        /// What it is to do.
+        /// Its new state.
         state: NodeState,
     },
-    /// To hand over what the node leads.
+    /// Transfers leadership of all ranges away from the node.
     Drain,
-    /// A [`Self::Heartbeat`] that was passed on, and is passed on no further.
+    /// A forwarded [`Self::Heartbeat`], which is not forwarded again.
     PassedOn(Report),
-    /// To have a range frozen, durably.
+    /// Waits until the node's replica of a range is durably frozen for a merge.
     Settle(Absorbable),
-    /// Whether a range has become a part of another, as far as the node knows.
+    /// Asks whether the node knows that a range was merged into another.
     IsAbsorbed {
         /// The range.
         range: u64,
     },
-    /// A new node asks to belong to a cluster whose nodes have certificates. Answered above the
-    /// store, which knows nothing of certificates.
+    /// A new node's request to join a cluster that uses node certificates. Handled above the store,
+    /// which knows nothing of certificates.
     JoinByToken {
         /// The node.
         candidate: Candidate,
         /// The secret of its join token.
         secret: Secret,
-        /// What it wants a certificate for.
+        /// Its certificate signing request.
         request: Bytes,
     },
-    /// To let a node in that has the secret of this hash.
+    /// Stores a join token, identified by the hash of its secret.
     KeepToken {
         /// SHA-256 of the secret.
         hash: TokenHash,
-        /// For so long.
+        /// The token's time to live.
         ttl_ms: u64,
     },
-    /// What an operator wants of a range; the coordinator sees to it. A move has only begun when
-    /// it is answered.
+    /// An operator's request to the coordinator to change a range. For a move, the response only
+    /// means that it is scheduled.
     WantRange(RangeWish),
-    /// For what has changed of the cluster's metadata; the coordinator answers, and others name
-    /// it.
+    /// Requests changes to the cluster metadata. Other nodes redirect this to the coordinator.
     Watch(Watching),
-    /// Like [`Self::Now`], for one timestamp of a commit of which everybody is to hear.
+    /// Like [`Self::Now`], for one commit timestamp that the oracle then announces with every later
+    /// timestamp, so that all nodes notice a catalog change.
     Announce,
-    /// Which of these transactions are open on the node.
+    /// Asks which of these transactions are open on the node.
     OpenTxns(Vec<Timestamp>),
-    /// Who keeps a transaction of the node, or another one of its session, waiting for a row lock.
+    /// Requests the blockers of one of the node's transactions, or of another one in its session.
     BlockersOf(Owner),
-    /// For the row locks that somebody waits for, in the ranges that the node leads.
+    /// Requests the contended row locks in the ranges that the node leads.
     Locks,
-    /// How long the coordinator has not heard of a node.
+    /// Asks the coordinator for the time since a node's last heartbeat.
     SilenceOf(NodeId),
-    /// The row locks of a range that the node is about to lead.
+    /// Transfers the row locks of a range to the node that is about to lead it.
     Inherit {
         /// The range.
         range: u64,
         /// The locks.
         locks: MovedLocks,
     },
-    /// For the oldest timestamp that a transaction of the node reads at.
+    /// Requests the oldest read timestamp of the node's transactions.
     OldestRead,
-    /// For the ranges that the node leads and that have no intent of a transaction from before this.
+    /// Requests the ranges that the node leads and that hold no intent of a transaction started
+    /// before this timestamp.
     SettledBefore(Timestamp),
-    /// To give up all versions of keys that nobody reads from a timestamp on.
+    /// Discards all versions of keys that are no longer read from a timestamp on.
     Discard {
         /// The keys.
         span: Span,
@@ -124,14 +125,14 @@ pub enum Call {
     },
     /// The disk of a node is full: leaders refuse rows for it, and the coordinator moves its replicas away.
     Full(NodeId),
-    /// Its reserve is gone too, and its replicas take no entries.
+    /// A node's disk reserve is used up too, and its replicas accept no log entries.
     Exhausted(NodeId),
 }
 
 /// SHA-256 of the secret of a join token.
 pub type TokenHash = [u8; 32];
 
-/// What must not be shown.
+/// Secret bytes, redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub Bytes);
 
@@ -141,16 +142,16 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Why a node is not let in, whenever it asks.
+/// Why a join request is rejected permanently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Denial {
-    /// Nothing may be told about why: whoever asks has not shown that he may ask.
+    /// The token is invalid. No detail is given, because the caller is not authenticated.
     #[error("the join token is not valid: it was used, or it has expired")]
     Token,
-    /// It was a node of the cluster, and has left.
+    /// The node was decommissioned.
     #[error("{0} has left the cluster for good")]
     Gone(NodeId),
-    /// It has a number, and not of this cluster.
+    /// The node has an id from another cluster.
     #[error("the data directory belongs to a node of another cluster")]
     Foreign,
 }
@@ -162,14 +163,14 @@ pub struct Overview {
     pub view: View,
     /// The ranges, in the order of their keys.
     pub ranges: Vec<RangeReport>,
-    /// Ranges that are not as they should be though nothing can be done about it, and why.
+    /// Misplaced ranges that the planner cannot repair, with the reason.
     pub stuck: Vec<(u64, String)>,
-    /// What the coordinator has begun and not heard the end of.
+    /// Range changes in progress.
     pub moves: Vec<Move>,
 }
 
 impl Overview {
-    /// The keys of which no leader has reported lately.
+    /// The key spans that no recent leader report covers.
     pub fn gaps(&self) -> Vec<Span> {
         let mut gaps = Vec::new();
         let mut from = keys::system_span().start;
@@ -190,7 +191,7 @@ impl Overview {
         gaps
     }
 
-    /// Of how many of the reported ranges a node is a member.
+    /// Number of reported ranges with a member on `node`.
     pub fn memberships_of(&self, node: NodeId) -> usize {
         let is_member = |range: &&RangeReport| {
             let mut places = range.membership.members.values();
@@ -200,63 +201,63 @@ impl Overview {
     }
 }
 
-/// A change of the members of a range that is under way.
+/// A range change in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Move {
     /// The range.
     pub range: u64,
     /// What changes.
     pub what: Alteration,
-    /// Why, in plain words.
+    /// A human-readable reason.
     pub why: String,
 }
 
-/// A new node, as it introduces itself.
+/// A node that requests to join.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Candidate {
-    /// Where and what it is; its number is filled in by the cluster.
+    /// Its node row; the cluster assigns the node id.
     pub row: NodeRow,
 }
 
-/// A replica that a node shall hold.
+/// A request to create a replica on a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Opening {
-    /// The range as its leader knows it.
+    /// The leader's descriptor of the range.
     pub descriptor: Descriptor,
-    /// The number of the replica.
+    /// The replica id.
     pub replica: ReplicaId,
 }
 
-/// A change of the members of a range, or of its bounds.
+/// A change of a range's membership, leader or bounds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// The range.
     pub range: u64,
-    /// The entry that set the membership which the change is meant for.
+    /// The log position of the membership entry that the change is conditional on.
     pub membership: Option<LogPosition>,
     /// What changes.
     pub what: Alteration,
 }
 
-/// What changes about a range. New ones are appended at the end: their order is their encoding.
+/// The kind of range change. Append new variants at the end: the variant index is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Alteration {
-    /// A new member that receives the log and does not vote.
+    /// Adds a learner on the node.
     Add(NodeId),
-    /// Exactly these members vote from now on; who voted and is not among them leaves.
+    /// Makes exactly these members the voters; other former voters leave the range.
     Voters(BTreeSet<ReplicaId>),
-    /// A member without a vote leaves.
+    /// Removes a learner.
     Remove(ReplicaId),
-    /// Another member leads.
+    /// Transfers leadership to the member.
     Lead(ReplicaId),
-    /// The range behind it becomes a part of it.
+    /// Merges the right neighbour, which has this id, into the range.
     Absorb(u64),
-    /// Its keys from this one on become a range of their own.
+    /// Splits the range at this key.
     Split(Bytes),
 }
 
 impl Alteration {
-    /// The change in words, for a range with these members.
+    /// Describes the change for humans; `membership` maps replicas to nodes.
     pub fn describe(&self, membership: &Membership) -> String {
         let node = |replica: &ReplicaId| {
             let place = membership.members.get(replica);
@@ -276,74 +277,74 @@ impl Alteration {
     }
 }
 
-/// What an operator wants of a range.
+/// An operator's request to change a range.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RangeWish {
     /// The range.
     pub range: u64,
-    /// The entry that set the members which the operator has seen.
+    /// The log position of the membership entry that the operator saw.
     pub membership: Option<LogPosition>,
-    /// What is wanted.
+    /// The requested change.
     pub what: Wanted,
 }
 
-/// What is wanted of a range.
+/// A range change that an operator can request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Wanted {
-    /// A replica on one node in place of that on another.
+    /// Moves a replica between nodes.
     Move {
-        /// Where it is.
+        /// The source node.
         from: NodeId,
-        /// Where it shall be.
+        /// The target node.
         to: NodeId,
     },
-    /// The replica on that node leads.
+    /// Transfers leadership to the replica on the node.
     Lead(NodeId),
-    /// The range behind it becomes a part of it.
+    /// Merges the right neighbour, which has this id, into the range.
     Absorb(u64),
 }
 
-/// What a node is told that was let in.
+/// The response to a successful join request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Joined {
-    /// The cluster.
+    /// The cluster id.
     pub cluster: u64,
-    /// The number of the new node.
+    /// The id of the new node.
     pub node: NodeId,
-    /// The cluster as it is.
+    /// The current cluster view.
     pub view: View,
 }
 
-/// The answer to a [`Call`].
+/// The response to a [`Call`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// To [`Call::Range`].
     Range(Response),
-    /// To [`Call::Now`]: the first of those asked for, the others follow it. To [`Call::Announce`].
+    /// To [`Call::Now`]: the first of the consecutive timestamps. Also to [`Call::Announce`].
     Now(Moment),
     /// To [`Call::Join`].
     Joined(Joined),
     /// To [`Call::Heartbeat`].
     View(View),
-    /// To everything else.
+    /// To any request without a result.
     Done,
-    /// To [`Call::Open`]: the number of the replica that is there now.
+    /// To [`Call::Open`]: the id of the replica that the node now holds.
     Opened(ReplicaId),
-    /// To [`Call::Open`]: the replica was closed there for good.
+    /// To [`Call::Open`]: the node has removed this replica permanently.
     Closed,
     /// To [`Call::Look`].
     Overview(Overview),
-    /// To [`Call::Drain`]: how many ranges the node leads yet.
+    /// To [`Call::Drain`]: the number of ranges that remain to be transferred.
     Drained(u64),
     /// To [`Call::IsAbsorbed`].
     Absorbed(bool),
     /// To [`Call::JoinByToken`].
     Certified {
-        /// What [`Self::Joined`] says.
+        /// As in [`Self::Joined`].
         joined: Joined,
         /// The certificate of the node.
         certificate: Bytes,
-        /// That of the authority which has signed it.
+        /// The certificate of the signing CA.
         authority: Bytes,
     },
     /// To [`Call::Join`] and [`Call::JoinByToken`].
@@ -352,7 +353,7 @@ pub enum Answer {
     Watched(Watched),
     /// To [`Call::OpenTxns`].
     OpenTxns(Vec<Timestamp>),
-    /// To [`Call::BlockersOf`]; `None` when nobody waits.
+    /// To [`Call::BlockersOf`]; `None` when the session is not waiting.
     Blocked(Option<Blocked>),
     /// To [`Call::Locks`].
     Locks(Vec<LockInfo>),
@@ -360,7 +361,7 @@ pub enum Answer {
     Silence(u64),
     /// To [`Call::OldestRead`]; `None` when there is no such transaction.
     OldestRead(Option<Timestamp>),
-    /// To [`Call::SettledBefore`]: the keys of those ranges.
+    /// To [`Call::SettledBefore`]: the spans of those ranges.
     Settled(Vec<Span>),
     /// To [`Call::Discard`]: whether it is done on the node.
     Discarded(bool),
@@ -369,9 +370,9 @@ pub enum Answer {
 /// A session that waits for a row lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Blocked {
-    /// The transaction with which it waits.
+    /// The waiting transaction.
     pub waiter: Owner,
-    /// Who is in the way.
+    /// The transactions that block it.
     pub by: Vec<Owner>,
 }
 
@@ -382,26 +383,26 @@ pub struct RangeReport {
     pub descriptor: Descriptor,
     /// Its members.
     pub membership: Membership,
-    /// Whether that is settled: committed, no other is under way, and the range is not about to
-    /// become a part of another.
+    /// Whether the membership is stable: it is committed, not a joint configuration, and the range
+    /// is not frozen for a merge.
     pub settled: bool,
     /// The leader.
     pub leader: Peer,
-    /// Members, and how many entries their logs are behind, as far as the leader knows.
+    /// Each member's replication lag in log entries, if the leader knows it.
     pub behind: Vec<(ReplicaId, Option<u64>)>,
-    /// Bytes that it holds, roughly; 0: that is not known.
+    /// Approximate size in bytes; 0 if unknown.
     pub bytes: u64,
-    /// Requests a second to its leader.
+    /// Requests per second at the leader.
     pub requests: u64,
-    /// From which node most of them come.
+    /// The node that sends most of the requests.
     pub user: Option<User>,
-    /// The term in which it leads.
+    /// The leader's term.
     pub term: u64,
 }
 
-/// Asks a node to be let into its cluster, in the way that the nodes of the cluster want.
+/// Sends join requests, with the authentication that the cluster requires.
 pub trait Joining: Send + Sync {
-    /// Asks the node at an address, `host:port`, once.
+    /// Sends one join request to `address` (`host:port`), without retries.
     fn ask(
         &self,
         address: String,
@@ -409,13 +410,13 @@ pub trait Joining: Send + Sync {
     ) -> BoxFuture<'static, Result<Joined, NotJoined>>;
 }
 
-/// Why a node was not let in, as a sentence.
+/// Why a join attempt failed, with a message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotJoined {
-    /// It may be later, or by another node.
+    /// Transient: a retry may succeed, at this address or another.
     Yet(String),
-    /// Nothing at this address will ever let it in; another address may.
+    /// Permanent for this address; another address may succeed.
     Here(String),
-    /// It makes no sense to ask again.
+    /// Permanent for all addresses.
     Ever(String),
 }

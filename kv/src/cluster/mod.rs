@@ -1,15 +1,15 @@
-//! The cluster as its nodes know it: who belongs to it, where they are, and who lives.
+//! Cluster metadata and messages: node membership, addresses and liveness.
 //!
 //! ```text
-//! new node --Join--> any node             a row in the system range, and a number
-//! node --Heartbeat(Report)--> coordinator (leader of range 1)      keeps the roll, plans
-//!      <------View-----------             who is where, who lives, where range 1 is
+//! new node --Join--> any node             a row in the system range, and a node id
+//! node --Heartbeat(Report)--> coordinator (leader of range 1)      tracks liveness, plans
+//!      <------View-----------             node addresses, liveness, members of range 1
 //! coordinator --Open, Change, Close--> nodes                       moves replicas
 //! ```
 //!
-//! What is durable are the rows of the system range; a [`Book`] is what a node remembers of them, so
-//! that it finds the others again after a restart. Who lives is not durable: a new coordinator takes
-//! everybody for alive until it has listened for as long as a node may be silent.
+//! The durable state is the rows of the system range. Each node persists a cached copy, its
+//! [`Book`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
+//! every node as live until one heartbeat timeout has passed.
 
 mod book;
 mod message;
@@ -28,5 +28,5 @@ pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, NoConstraint, RETENTION_MIN_MS, Rule, Rules};
 pub(crate) use search::Search;
 pub use watch::{Metadata, Topic, WatchEvent, Watched, WatchedKind, Watching};
-// What reports and overviews are made of.
+// Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};

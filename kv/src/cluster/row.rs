@@ -1,4 +1,4 @@
-//! What is known of a node and of the cluster.
+//! Node rows, heartbeat reports and the cluster view, with their encoding.
 
 use std::fmt;
 
@@ -11,17 +11,17 @@ use crate::cluster::RangeReport;
 use crate::error::Error;
 use crate::keys::Malformed;
 
-/// What a node does.
+/// The roles of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Roles {
     /// It holds replicas.
     pub data: bool,
-    /// It answers SQL.
+    /// It serves SQL clients.
     pub query: bool,
 }
 
 impl fmt::Display for Roles {
-    /// As they are given to a node that starts.
+    /// Formats the roles as on the command line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match (self.data, self.query) {
             (true, true) => "data,query",
@@ -41,43 +41,43 @@ impl Default for Roles {
     }
 }
 
-/// What the operator wants of a node.
+/// A node's lifecycle state, set by the operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum NodeState {
-    /// To work.
+    /// In service.
     #[default]
     Active,
-    /// To give up its replicas, for good.
+    /// Being decommissioned: its replicas move to other nodes.
     Leaving,
-    /// It has left; its number is never used again.
+    /// Decommissioned; its id is never reused.
     Gone,
 }
 
 /// A node, as a row of the system range.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// Drawn by chance when its store was made: whoever joins twice is one node.
+    /// A random id drawn when the store is created; it makes join requests idempotent.
     pub birth: u64,
-    /// Its number and that of its store.
+    /// Its node id and store id.
     pub place: Place,
-    /// Where other nodes reach it, `host:port`.
+    /// Its RPC address, `host:port`.
     pub rpc: String,
-    /// Where SQL clients reach it; empty when they do not.
+    /// Its SQL address; empty if it serves no SQL clients.
     pub sql: String,
-    /// Where its admin pages are.
+    /// The address of its admin pages.
     pub admin: String,
-    /// Where it stands, from the widest to the narrowest: `region=eu`, `zone=a`.
+    /// Its locality, from the widest tier to the narrowest: `region=eu`, `zone=a`.
     pub locality: Vec<(String, String)>,
-    /// What it does.
+    /// Its roles.
     pub roles: Roles,
-    /// The version of its program.
+    /// Its software version.
     pub version: String,
-    /// What the operator wants of it.
+    /// Its lifecycle state.
     pub state: NodeState,
 }
 
 impl NodeRow {
-    /// The locality as it is given to a node that starts.
+    /// Formats the locality as on the command line.
     pub fn locality_text(&self) -> String {
         let places = self.locality.iter();
         let places: Vec<String> = places
@@ -89,14 +89,13 @@ impl NodeRow {
 
 const FORMAT: u8 = 1;
 
-/// The encoding of a row of the system range, or of what a node remembers of the cluster: the format
-/// and the value.
+/// Encodes a row of the system range, or the cached cluster view: a format byte, then the value.
 pub(crate) fn encode_row(value: &impl Serialize) -> Result<Bytes, Error> {
     let encoded = postcard::to_extend(value, vec![FORMAT]).map_err(|_| Malformed)?;
     Ok(encoded.into())
 }
 
-/// Reads what [`encode_row`] wrote, and returns what stands behind it.
+/// Decodes the output of [`encode_row`], and also returns the trailing bytes.
 pub(super) fn decode_row_of<T: DeserializeOwned>(from: &[u8]) -> Result<(T, &[u8]), Error> {
     match from.split_first() {
         Some((&FORMAT, rest)) => Ok(postcard::take_from_bytes(rest).map_err(|_| Malformed)?),
@@ -104,39 +103,39 @@ pub(super) fn decode_row_of<T: DeserializeOwned>(from: &[u8]) -> Result<(T, &[u8
     }
 }
 
-/// Reads what [`encode_row`] wrote.
+/// Decodes the output of [`encode_row`].
 pub(crate) fn decode_row<T: DeserializeOwned>(from: &[u8]) -> Result<T, Error> {
     decode_row_of(from).map(|(value, _)| value)
 }
 
-/// What a node has, and how much of it is used.
+/// A node's disk capacity and usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Usage {
-    /// Bytes of its file system; 0 when that is not known.
+    /// Size of its file system; 0 if unknown.
     pub disk_bytes: u64,
-    /// Bytes that are free there.
+    /// Free space on the file system.
     pub free_bytes: u64,
     /// Bytes of its data.
     pub data_bytes: u64,
 }
 
-/// What a node tells the coordinator again and again.
+/// The payload of a node's heartbeat to the coordinator.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// Where and what it is.
+    /// Its identity, addresses and roles.
     pub row: NodeRow,
-    /// What it has.
+    /// Its disk usage.
     pub usage: Usage,
-    /// The replicas that it holds, and whether they have their keys.
+    /// Its replicas: range, replica id, and whether the replica is initialized with data.
     pub replicas: Vec<(u64, ReplicaId, bool)>,
     /// The ranges that it leads.
     pub leads: Vec<RangeReport>,
-    /// It is about to stop, and wants to lead nothing.
+    /// It is draining and must not be given leaderships.
     pub stopping: bool,
 }
 
 impl Report {
-    /// Whether a later report says the same, but for how full the node is.
+    /// Whether a later report equals this one, ignoring disk usage.
     pub fn still_holds(&self, later: &Self) -> bool {
         let Self {
             row,
@@ -159,13 +158,13 @@ impl Report {
 /// A node as the coordinator sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Where and what it is.
+    /// Its identity, addresses and roles.
     pub row: NodeRow,
-    /// It was heard of lately.
+    /// It has a recent heartbeat.
     pub alive: bool,
-    /// It is about to stop.
+    /// It is draining before a shutdown.
     pub stopping: bool,
-    /// What it has.
+    /// Its disk usage.
     pub usage: Usage,
     /// Number of replicas that it holds.
     pub replicas: u64,
@@ -176,15 +175,15 @@ pub struct NodeStatus {
 /// The cluster as the coordinator sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct View {
-    /// Who sees it so; nobody in a view that was never given.
+    /// The coordinator that produced the view; zero in the default view.
     pub coordinator: NodeId,
-    /// The term in which it coordinates, and a number that grows within it.
+    /// The coordinator's term, and a counter that increases within the term.
     pub revision: (u64, u64),
-    /// The nodes, in the order of their numbers.
+    /// The nodes, ordered by id.
     pub nodes: Vec<NodeStatus>,
     /// The members of range 1.
     pub system: Vec<Peer>,
-    /// The entry that made them its members.
+    /// The log position of range 1's membership entry.
     pub system_position: Option<LogPosition>,
 }
 
@@ -194,7 +193,7 @@ mod tests {
 
     use super::*;
 
-    /// As the first version with nodes wrote it: rows have had roles from the beginning.
+    /// A node row in the oldest stored format, which already includes roles.
     const STORED: &[u8] = &[
         FORMAT, 7, 2, 2, 3, b'a', b':', b'1', 0, 0, 0, 1, 0, 3, b'0', b'.', b'1', 0,
     ];

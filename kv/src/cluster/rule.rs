@@ -1,10 +1,10 @@
-//! Rules of placement: what somebody wants of the replicas of some keys, in place of what holds for
-//! all ([`Wishes`](crate::placement::Wishes)).
+//! Placement rules: per-table overrides of the cluster-wide placement settings
+//! ([`Wishes`](crate::placement::Wishes)).
 //!
-//! Each is a row of the system range ([`keys::placement_rule_key`]), written by the transaction that
-//! changes the table, and read by the coordinator with what else it reads in a round. A rule holds for
-//! ranges that lie within its keys; so ranges are split at the bounds of [`Rules`], and no two become
-//! one across them.
+//! Each rule is a row of the system range ([`keys::placement_rule_key`]), written by the
+//! transaction that changes the table and read by the coordinator with the other metadata in each
+//! round. A rule applies to ranges that lie within its span, so ranges are split at the bounds of
+//! [`Rules`] and never merged across them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,17 +18,17 @@ use crate::error::Error;
 use crate::keys::{self, Malformed};
 use crate::txn::Span;
 
-/// What must hold of the locality of a node: all of these.
+/// Locality tiers, all of which a node must match.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Constraint(Vec<(String, String)>);
 
-/// Why a text is no [`Constraint`].
+/// An error from parsing a [`Constraint`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoConstraint {
-    /// A part of it is not of the form.
+    /// A tier is not of the form `key=value`.
     #[error("{0:?} is not of the form key=value, as in region=eu,zone=a")]
     Form(String),
-    /// A node cannot be in two places.
+    /// A key appears twice.
     #[error("{0:?} is named twice")]
     Twice(String),
 }
@@ -36,7 +36,7 @@ pub enum NoConstraint {
 impl FromStr for Constraint {
     type Err = NoConstraint;
 
-    /// Reads `region=eu,zone=a`.
+    /// Parses `region=eu,zone=a`.
     fn from_str(text: &str) -> Result<Self, NoConstraint> {
         let mut all: Vec<(String, String)> = Vec::new();
         for part in text.split(',') {
@@ -72,21 +72,21 @@ impl Constraint {
     }
 }
 
-/// What somebody wants of the replicas of some keys.
+/// The placement and retention settings of a key span.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Rule {
-    /// Replicas of a range, an odd number; `None`: as many as others have.
+    /// The replication factor, an odd number; `None` for the cluster default.
     pub replicas: Option<u8>,
-    /// Which nodes may hold one.
+    /// Restricts the nodes that may hold a replica.
     pub constraint: Option<Constraint>,
-    /// Which of those should lead.
+    /// The leader preference among those nodes.
     pub leaders: Option<Constraint>,
-    /// How long replaced versions are kept; `None`: as long as others are.
+    /// How long replaced versions are kept; `None` for the cluster default.
     #[serde(skip)]
     pub retention_ms: Option<u64>,
 }
 
-/// No rule has versions kept for less than this: what is undecided of transactions rests on them.
+/// The minimum retention of a rule: the outcome of unresolved transactions depends on old versions.
 pub const RETENTION_MIN_MS: u64 = 600_000;
 
 impl Rule {
@@ -96,13 +96,13 @@ impl Rule {
         constraint.is_none_or(|constraint| constraint.holds(node))
     }
 
-    /// Whether a node may lead, as far as there is a choice.
+    /// Whether a node matches the leader preference.
     pub fn prefers(&self, node: &NodeRow) -> bool {
         let leaders = self.leaders.as_ref();
         leaders.is_none_or(|leaders| leaders.holds(node))
     }
 
-    /// How many nodes work and may hold a replica, and how many of those should lead.
+    /// Counts the live, active nodes that may hold a replica, and the preferred leaders among them.
     pub fn able(&self, nodes: &[NodeStatus]) -> (usize, usize) {
         let works = |status: &&NodeStatus| {
             let row = &status.row;
@@ -113,7 +113,7 @@ impl Rule {
         (able.len(), lead.count())
     }
 
-    /// The row of the system range.
+    /// Encodes the rule as a row of the system range.
     ///
     /// # Errors
     /// [`Error::Storage`] when it cannot be encoded.
@@ -125,7 +125,7 @@ impl Rule {
         Ok([&row[..], &ms.to_be_bytes()].concat().into())
     }
 
-    /// Reads what [`Self::encode`] wrote.
+    /// Decodes the output of [`Self::encode`].
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, Error> {
         let (rule, rest): (Self, _) = decode_row_of(stored)?;
         let retention_ms = match rest {
@@ -139,13 +139,12 @@ impl Rule {
     }
 }
 
-/// All rules, by the keys for which they hold.
+/// All rules, ordered by span.
 #[derive(Clone, Debug, Default)]
 pub struct Rules(Vec<(Span, Rule)>);
 
 impl FromIterator<(u32, Rule)> for Rules {
-    /// The rules of tables. Where one is like that of the keys before it the two are one: nothing
-    /// need part them.
+    /// Collects per-table rules. Adjacent tables with equal rules share a span, so they need no split.
     fn from_iter<T: IntoIterator<Item = (u32, Rule)>>(rules: T) -> Self {
         let rules = rules.into_iter();
         let mut all: Vec<_> = rules
@@ -164,15 +163,14 @@ impl FromIterator<(u32, Rule)> for Rules {
 }
 
 impl Rules {
-    /// The rule for all keys of a range.
+    /// The rule that covers all of `span`.
     pub fn of(&self, span: &Span) -> Option<&Rule> {
         let holds = |(of, _): &&(Span, Rule)| of.covers(span);
         self.0.iter().find(holds).map(|(_, rule)| rule)
     }
 
-    /// How long replaced versions of a range are kept, in milliseconds, where `usual` is how long that is
-    /// without a rule: as long as one of its tables wants it. What describes the tables is kept for as
-    /// long as any of them.
+    /// The retention of a range in milliseconds: the longest among its tables, with `usual` as the
+    /// default. The catalog is retained as long as any table.
     pub(crate) fn retention_ms(&self, span: &Span, usual: u64) -> u64 {
         if let Some(own) = self.of(span).and_then(|rule| rule.retention_ms) {
             return own;
@@ -186,19 +184,19 @@ impl Rules {
         wanted.fold(usual, u64::max)
     }
 
-    /// Whether a rule for keys of a range says how long their history is kept.
+    /// Whether a rule that overlaps `span` sets a retention.
     pub(crate) fn keeps_history(&self, span: &Span) -> bool {
         let mut touched = self.0.iter().filter(|(of, _)| of.common(span).is_some());
         touched.any(|(_, rule)| rule.retention_ms.is_some())
     }
 
-    /// A key within a range with which another should begin, since its rule is another.
+    /// A rule boundary strictly inside `span`, at which the range should be split.
     pub(crate) fn part(&self, span: &Span) -> Option<&Bytes> {
         let inner = |key: &&Bytes| span.start < **key && **key < span.end;
         self.bounds().find(inner)
     }
 
-    /// Whether the keys before `key` have another rule than those from it on.
+    /// Whether `key` is a rule boundary.
     pub(crate) fn parts(&self, key: &Bytes) -> bool {
         self.bounds().any(|bound| bound == key)
     }

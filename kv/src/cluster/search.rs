@@ -1,4 +1,4 @@
-//! [`Search`]: whom to take for the coordinator.
+//! [`Search`]: coordinator discovery.
 
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
@@ -6,15 +6,15 @@ use pontoon_raft::NodeId;
 use crate::cluster::Book;
 use crate::routing::Whom;
 
-/// Looks for the coordinator, for all of a node that wants something of it.
+/// Chooses the node to try as the coordinator; shared by all callers on this node.
 ///
-/// The belief comes first: who answered, who was named, or who leads range 1 by what its replica
-/// here has heard. When that fails, everybody else takes a turn, and at last the addresses that the
-/// node was started with: whatever it remembers may be out of date, and whoever is called at one of
-/// them learns where this node is.
+/// The presumed coordinator is tried first: the last node that responded, the target of a redirect,
+/// or the leader hint of the local replica of range 1. If that fails, the members of range 1 are
+/// tried round-robin, then the seed addresses: all cached addresses may be stale, and a call to a
+/// seed also gives it this node's address.
 ///
-/// Invariant: as long as nobody answers, everybody is asked; no belief is asked twice in a row
-/// without news.
+/// Invariant: until one responds, every candidate is tried; a failed node is not presumed to be the
+/// coordinator again without new information.
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     state: Mutex<State>,
@@ -23,15 +23,15 @@ pub(crate) struct Search {
 #[derive(Debug, Default)]
 struct State {
     believed: Option<NodeId>,
-    /// What the replica of range 1 said last.
+    /// The last leader hint from the local replica of range 1.
     hint: Option<NodeId>,
-    /// Counts those who were asked in vain.
+    /// The round-robin position; it advances on failed attempts.
     turn: usize,
 }
 
 impl Search {
-    /// Whom to ask now; `None` when there is nobody. `hint` leads range 1 by what its replica on
-    /// this node has heard. `leave_out` has been asked already.
+    /// The next candidate, if any. `hint` is the leader hint of the local replica of range 1;
+    /// `leave_out` has been tried already.
     pub(crate) fn next(
         &self,
         hint: Option<NodeId>,
@@ -43,8 +43,8 @@ impl Search {
             state.believed = hint;
         }
         state.hint = hint;
-        // Nobody else can be blamed for a belief that is not asked: it would stay, and keep the
-        // turn from going on.
+        // A presumed coordinator that is skipped never fails, so it would stay and stall the
+        // round-robin.
         if leave_out.is_some() && state.believed == leave_out {
             state.believed = None;
         }
@@ -61,14 +61,14 @@ impl Search {
         all.get(state.turn % all.len().max(1)).cloned()
     }
 
-    /// This node has answered as the coordinator.
+    /// Records that `node` responded as the coordinator.
     pub(crate) fn found(&self, node: NodeId) {
         let mut state = self.state.lock();
         state.believed = Some(node);
         state.turn = 0;
     }
 
-    /// Whoever was asked is not the coordinator, but may have named one.
+    /// Records that `asked` is not the coordinator, and its redirect target, if any.
     pub(crate) fn sent_on(&self, asked: &Whom, named: Option<NodeId>) {
         self.failed(asked);
         if named.is_some() {
@@ -78,12 +78,12 @@ impl Search {
         }
     }
 
-    /// Whoever was asked has not answered.
+    /// Records that `asked` did not respond.
     pub(crate) fn failed(&self, asked: &Whom) {
         let mut state = self.state.lock();
         match (state.believed, asked) {
             (Some(believed), Whom::Node(asked)) if believed == *asked => state.believed = None,
-            // Somebody has found another one meanwhile.
+            // Another caller has found a different coordinator meanwhile.
             (Some(_), _) => {}
             (None, _) => state.turn = state.turn.wrapping_add(1),
         }
@@ -115,7 +115,7 @@ mod tests {
         book
     }
 
-    /// Asks `times` times, in vain.
+    /// Makes `times` failed attempts and returns their targets.
     fn ask_in_vain(
         search: &Search,
         book: &Book,
@@ -135,17 +135,17 @@ mod tests {
         let search = Search::default();
         let known = book(&[1, 2, 3], &["seed"]);
         search.found(NodeId(2));
-        // A replica that hears nothing goes on to believe in its leader.
+        // An isolated replica keeps its stale leader hint.
         let hint = Some(NodeId(1));
         let asked = ask_in_vain(&search, &known, hint, 5);
         assert_eq!(asked, ["n1", "n1", "n2", "seed", "n1"]);
-        // A node that was killed as soon as it had joined knows nobody.
+        // A node that was killed right after joining knows no members.
         let asked = ask_in_vain(&Search::default(), &book(&[], &["a", "b"]), hint, 4);
         assert_eq!(asked, ["n1", "n1", "a", "b"]);
         assert!(ask_in_vain(&Search::default(), &book(&[3], &[]), None, 2).is_empty());
     }
 
-    /// The coordinator of before, cut off from the others, believes in itself.
+    /// A partitioned former coordinator still presumes that it is the coordinator.
     #[test]
     fn a_node_that_believes_in_itself_asks_everybody_else() {
         let search = Search::default();
@@ -162,16 +162,16 @@ mod tests {
         let next = |hint| search.next(hint, &known, None);
         search.found(NodeId(2));
         assert_eq!(next(None), Some(Whom::Node(NodeId(2))));
-        // An election that the own replica has heard of.
+        // The local replica reports a new leader.
         assert_eq!(next(Some(NodeId(3))), Some(Whom::Node(NodeId(3))));
         search.sent_on(&Whom::Node(NodeId(3)), Some(NodeId(1)));
         assert_eq!(next(Some(NodeId(3))), Some(Whom::Node(NodeId(1))));
-        // What an old question comes to changes nothing.
+        // The failure of an older request changes nothing.
         search.failed(&Whom::Node(NodeId(2)));
         assert_eq!(next(Some(NodeId(3))), Some(Whom::Node(NodeId(1))));
     }
 
-    /// Two nodes that name each other cannot keep a node from asking the others.
+    /// Redirects between two nodes do not keep the others from being tried.
     #[test]
     fn being_sent_back_and_forth_ends() {
         let search = Search::default();

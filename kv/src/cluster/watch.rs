@@ -1,12 +1,11 @@
-//! What may be watched of the cluster's metadata, and how changes of it are told.
+//! The topics, requests and events of cluster metadata watches.
 //!
 //! ```text
 //! Watching(topics, since) --> Watched(revision, changes) --> Watching(topics, revision) --> ...
 //! ```
 //!
-//! A revision is a timestamp of the cluster: the commits at or below it have been seen. Whoever asks
-//! again from the revision that he was told misses nothing and hears nothing twice, whichever node
-//! answers.
+//! A revision is a cluster timestamp: all commits at or below it have been delivered. A watcher
+//! that resumes from its last revision gets every change exactly once, whichever node responds.
 
 use std::fmt;
 
@@ -21,16 +20,17 @@ use crate::routing::Address;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// A kind of metadata. Join tokens and the certificate authority are none: they are secret.
+/// A kind of watchable metadata. Join tokens and the certificate authority are secret and have no
+/// topic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Topic {
-    /// The nodes of the cluster: who and where they are, and what the operator wants of them.
+    /// Node rows: identity, addresses and lifecycle state.
     Nodes,
-    /// Where ranges are.
+    /// Range addresses: bounds and members.
     Ranges,
     /// Cluster settings.
     Settings,
-    /// Where ranges shall begin because somebody wants it so.
+    /// Explicitly requested split keys.
     Splits,
     /// Placement rules of tables.
     Rules,
@@ -46,7 +46,7 @@ impl Topic {
         Self::Rules,
     ];
 
-    /// Its name, as people and programs give it.
+    /// The topic's name in user-facing interfaces.
     pub fn name(self) -> &'static str {
         match self {
             Self::Nodes => "nodes",
@@ -86,43 +86,42 @@ impl fmt::Display for Topic {
     }
 }
 
-/// A question for what has changed.
+/// A watch request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watching {
-    /// Of what.
+    /// The topics to watch.
     pub topics: Vec<Topic>,
-    /// Since when: the revision of the last answer. Zero asks for the rows as they are.
+    /// The revision of the last response. Zero requests a snapshot of the current rows.
     pub since: Timestamp,
-    /// How long the answer may wait for the first change.
+    /// How long the request may wait for the first change.
     pub wait_ms: u32,
 }
 
-/// What has changed.
+/// A watch response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watched {
-    /// Every commit at or below it has been told now.
+    /// Every commit at or below this revision has now been delivered.
     pub revision: Timestamp,
-    /// What the events are.
+    /// Whether the events are changes or a snapshot.
     pub kind: WatchedKind,
-    /// The events: changes in the order of their commits, or rows in the order of their keys.
-    /// There may be none.
+    /// Changes in commit order, or rows in key order. May be empty.
     pub events: Vec<WatchEvent>,
 }
 
-/// What an answer to a watch holds.
+/// The kind of events in a watch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum WatchedKind {
-    /// All changes from the revision that was asked for up to that of the answer.
+    /// All changes after the request's revision, up to the response's.
     Changes,
-    /// All rows as of the revision: nothing had been seen before.
+    /// The initial snapshot: all rows as of the revision.
     Rows,
-    /// All rows as of the revision, in place of what was seen: the changes since are not known any
-    /// more, or never were.
+    /// A snapshot that replaces the watcher's state, because the requested revision is
+    /// garbage-collected or unknown.
     Compacted,
 }
 
 impl WatchedKind {
-    /// Its name, as people and programs read it.
+    /// The kind's name in user-facing interfaces.
     pub fn name(self) -> &'static str {
         match self {
             Self::Changes => "changes",
@@ -135,19 +134,19 @@ impl WatchedKind {
 /// A row that was written or deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WatchEvent {
-    /// The commit that did.
+    /// The commit timestamp.
     pub revision: Timestamp,
-    /// What it is about.
+    /// The row's topic.
     pub topic: Topic,
     /// The key of the row within its topic.
     pub key: Bytes,
-    /// The row now, `None` when it was deleted.
+    /// The new value; `None` for a deletion.
     pub value: Option<Bytes>,
-    /// The row before, `None` when there was none or it is not told.
+    /// The previous value; `None` if there was none or it is not reported.
     pub old: Option<Bytes>,
 }
 
-/// A row of metadata, read.
+/// A decoded metadata row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Metadata {
     /// Of [`Topic::Nodes`].
@@ -156,7 +155,7 @@ pub enum Metadata {
     Range(Address),
     /// Of [`Topic::Settings`].
     Setting(String),
-    /// Of [`Topic::Splits`]: the key at which a range shall begin.
+    /// Of [`Topic::Splits`]: the split key.
     Split(Bytes),
     /// Of [`Topic::Rules`].
     Rule(Rule),
@@ -171,8 +170,8 @@ impl WatchEvent {
         }
     }
 
-    /// What the row is about: the number of a node, the first key of a range in hexadecimal, the
-    /// name of a setting, the key of a split, the number of the table that has a rule.
+    /// Identifies the row: a node id, a range's start key in hexadecimal, a setting name, a split
+    /// key, or a rule's table id.
     pub fn id(&self) -> String {
         match self.topic {
             Topic::Nodes => match self.key.as_ref().try_into().map(u64::from_be_bytes) {
@@ -188,7 +187,7 @@ impl WatchEvent {
         }
     }
 
-    /// The table that has the rule which this is about.
+    /// The table id of a rule event.
     ///
     /// # Errors
     /// [`Error::Storage`] when the key is damaged.
@@ -197,7 +196,7 @@ impl WatchEvent {
         Ok(table.map_err(|_| keys::Malformed)?)
     }
 
-    /// The row now.
+    /// Decodes the new value.
     ///
     /// # Errors
     /// [`Error::Storage`] when it is damaged.
@@ -205,7 +204,7 @@ impl WatchEvent {
         self.read(self.value.as_ref())
     }
 
-    /// The row before.
+    /// Decodes the previous value.
     ///
     /// # Errors
     /// [`Error::Storage`] when it is damaged.
@@ -228,7 +227,7 @@ impl WatchEvent {
 }
 
 impl Metadata {
-    /// The row as JSON, for people and programs. Names stay; new ones may come.
+    /// The row as JSON. Field names are stable; new fields may be added.
     pub fn to_json(&self) -> serde_json::Value {
         match self {
             Self::Node(row) => node_json(row),
@@ -287,7 +286,7 @@ fn range_json(address: &Address) -> serde_json::Value {
     })
 }
 
-/// A key in hexadecimal, as PostgreSQL writes bytes.
+/// Formats a key in PostgreSQL's `bytea` hex format.
 fn key_text(key: &[u8]) -> String {
     let digits = key.iter().map(|byte| format!("{byte:02x}"));
     digits.fold("\\x".to_owned(), |text, digits| text + &digits)
