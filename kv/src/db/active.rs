@@ -8,7 +8,7 @@ use crate::timestamp::Timestamp;
 
 /// The timestamps that garbage collection must not pass.
 ///
-/// A transaction is entered in the same critical section in which it gets its timestamp, so that
+/// A transaction is registered in the same critical section in which it gets its timestamp, so that
 /// the safe point never overtakes one that is about to begin.
 #[derive(Debug, Default)]
 pub struct ActiveTxns {
@@ -16,7 +16,7 @@ pub struct ActiveTxns {
 }
 
 impl ActiveTxns {
-    /// Enters the timestamp that `take` returns.
+    /// Registers the timestamp that `take` returns.
     pub fn enter(&self, take: impl FnOnce() -> Option<Timestamp>) -> Option<Timestamp> {
         let mut open = self.open.lock();
         let at = take()?;
@@ -24,7 +24,7 @@ impl ActiveTxns {
         Some(at)
     }
 
-    /// Takes back one entry of `at`.
+    /// Removes one registration of `at`.
     pub fn leave(&self, at: Timestamp) {
         let mut open = self.open.lock();
         if let Some(count) = open.get_mut(&at) {
@@ -35,13 +35,13 @@ impl ActiveTxns {
         }
     }
 
-    /// The oldest entry, or what `now` returns when there is none.
+    /// The oldest registered timestamp, or the result of `now` if there is none.
     pub fn oldest(&self, now: impl FnOnce() -> Option<Timestamp>) -> Option<Timestamp> {
         let open = self.open.lock();
         open.keys().next().copied().or_else(now)
     }
 
-    /// Whether a transaction that has entered with this timestamp is open.
+    /// Whether an open transaction is registered with this timestamp.
     pub fn has(&self, at: Timestamp) -> bool {
         self.open.lock().contains_key(&at)
     }

@@ -1,4 +1,4 @@
-//! What a store is told when it is opened.
+//! The store's configuration.
 
 use bytes::Bytes;
 use pontoon_raft::Timing;
@@ -9,20 +9,20 @@ use crate::range::Descriptor;
 use crate::storage::FjallConfig;
 use crate::txn::Span;
 
-/// What a store is told when it is opened.
+/// The settings with which a store is opened.
 #[derive(Clone, Debug)]
 pub struct DbConfig {
     /// Memory and threads of the engine.
     pub engine: FjallConfig,
     /// Timers of the Raft groups.
     pub timing: Timing,
-    /// A range that nobody has used for so long sends nothing any more; 0: none ever does.
+    /// A range that is idle for this long stops sending Raft messages; 0 disables quiescence.
     pub quiesce_after_ms: u64,
     /// Bytes of writes that a transaction may buffer.
     pub txn_bytes_max: usize,
     /// How long replaced versions are kept.
     pub retention_ms: u64,
-    /// How often old versions are looked for.
+    /// The interval between garbage collection passes.
     pub gc_interval_ms: u64,
     /// How often applied data is made durable, so that log can be purged.
     pub persist_interval_ms: u64,
@@ -30,27 +30,25 @@ pub struct DbConfig {
     pub patience_ms: u64,
     /// Bytes of the newest entries that each Raft log keeps although they are applied.
     pub log_bytes_kept: u64,
-    /// Bytes of a file of the Raft log.
+    /// Size of a Raft log segment file.
     pub log_segment_bytes: u64,
-    /// Keys at which what SQL transactions touch is parted into ranges when a cluster is founded, in
-    /// order. None: one range.
+    /// Sorted keys at which the user keyspace is split at cluster bootstrap. Empty for one range.
     pub founding_splits: Vec<Bytes>,
-    /// Bytes of rows above which a range is split. The larger, the fewer transactions write to two of
-    /// them, which costs several times as much.
+    /// The size of a range's rows above which it is split. Larger ranges mean fewer multi-range
+    /// commits, which cost several times as much.
     pub split_bytes: u64,
-    /// Requests a second above which a range is split, when its load can be parted; 0: none is.
+    /// Requests per second above which a range is split, if a split divides its load; 0 disables this.
     pub split_requests: u64,
     /// How many replicas ranges have, and when they are replaced.
     pub placement: Wishes,
-    /// Bytes of the disk that commits leave free; `None`: by the size of the file system.
+    /// Disk space that commits leave free; `None` derives it from the file system size.
     pub disk_reserve_bytes: Option<u64>,
     /// Called before a replica allocates its Raft group.
     pub before_replica: fn(),
 }
 
 impl DbConfig {
-    /// The ranges that a cluster is founded with: that of its metadata, and those of everything
-    /// else.
+    /// The ranges created at cluster bootstrap: the system range, then the user ranges.
     pub(crate) fn founding_ranges(&self) -> Vec<Descriptor> {
         let user = keys::user_span();
         let splits = self.founding_splits.iter();
@@ -77,9 +75,9 @@ impl DbConfig {
             .collect()
     }
 
-    /// Makes what lies on the disk for a while smaller on a small file system: 1/16 of it for each
-    /// Raft log and 1/128 for one of its files, 1/8 for the journal of the engine, 1/64 for a memtable
-    /// (merges take several).
+    /// Scales transient disk usage down to a small file system: 1/16 of it per Raft log, 1/128 per
+    /// log segment, 1/8 for the engine's journal, 1/64 per memtable (a compaction needs several
+    /// times that).
     pub(crate) fn fit(&mut self, volume_bytes: u64) {
         let fit = |now: &mut u64, part: u64, least: u64| {
             *now = (*now).min((volume_bytes / part).max(least));
@@ -107,7 +105,7 @@ impl Default for DbConfig {
             log_segment_bytes: 16 << 20,
             founding_splits: Vec::new(),
             split_bytes: 512 << 20,
-            // A few processors' worth. Parts cost every transaction that touches both.
+            // A few processors' worth. A split slows every transaction that touches both halves.
             split_requests: 10_000,
             placement: Wishes::default(),
             disk_reserve_bytes: None,

@@ -1,14 +1,14 @@
-//! Giving up all versions of some keys at once, for a disk that is short of room.
+//! Discards all versions of a key span at once, to free space on a nearly full disk.
 //!
-//! A delete keeps the row as history, so it takes room. [`Db::discard`] writes nothing for a row:
+//! A delete keeps the row as history, so it uses space. [`Db::discard`] writes nothing per row:
 //!
-//! 1. It waits until no range has an intent from before. The versions and records that are given up could
-//!    be what decides its transaction.
-//! 2. The keys get ranges of their own, which stay apart from their neighbours.
-//! 3. The safe point of those ranges rises, so that older reads fail with [`Error::HistoryGone`].
-//! 4. Each replica that has applied that removes its versions ([`super::reclaim`]).
+//! 1. It waits until no range has an older intent, whose outcome could depend on the discarded
+//!    versions and transaction records.
+//! 2. The span is split into its own ranges, which are not merged with their neighbours.
+//! 3. The safe point of those ranges advances, so that older reads fail with [`Error::HistoryGone`].
+//! 4. Each replica that has applied the safe point removes its versions ([`super::reclaim`]).
 //!
-//! Each step may be repeated, by any node.
+//! Each step is idempotent, and any node may run it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +34,9 @@ impl Db {
         self.node().holds_bytes(span.clone(), least).await
     }
 
-    /// Goes a step towards giving up all versions of `span`; returns whether all nodes have done so. The caller
-    /// repeats it, and ensures that no transaction that began at `at` or later uses these keys.
+    /// Advances the discarding of `span` by one step; returns whether all nodes have finished. The
+    /// caller repeats the call, and ensures that no transaction that began at `at` or later uses
+    /// these keys.
     ///
     /// The bounds of the span stay bounds of ranges until [`Self::unwant_splits`]: a merge would raise the
     /// safe point of the neighbour.
@@ -75,7 +76,7 @@ fn cover_all_keys(mut spans: Vec<Span>) -> bool {
 }
 
 impl Node {
-    /// The answers of this node and of all others that are not gone; `None` for one that gives none.
+    /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
     async fn ask_all(self: &Arc<Self>, call: Call) -> Vec<Option<Answer>> {
         let view = self.view();
         let rows = view.nodes.iter().map(|node| &node.row);
@@ -109,7 +110,7 @@ impl Node {
 
     async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
         let before = replica.state().descriptor();
-        // Intents that were acknowledged are applied after this.
+        // Once this returns, all acknowledged intents are applied.
         replica.close_upto(&*self.timestamps).await.ok()?;
         let intents = replica.state().intents.older_than(at, 1).ok()?;
         let is_same = replica.state().descriptor().generation == before.generation;

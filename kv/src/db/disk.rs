@@ -1,4 +1,4 @@
-//! Looking at the disk a few times a second, so that commits are refused before it is full.
+//! Samples free disk space a few times a second, so that commits are rejected before the disk is full.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use crate::db::node::Node;
 use crate::storage::{BallastMove, Room, Sample, Volume};
 
-/// How often the disk is looked at.
+/// The sampling interval.
 const EVERY: Duration = Duration::from_millis(100);
-/// And while so much more is free than must be that nobody can fill it within this.
+/// The sampling interval while there is too much free space to fill in that time.
 const EVERY_FAR: Duration = Duration::from_millis(1_000);
-/// So many bytes are far from full.
+/// The free space above the floor at which the longer interval applies.
 const FAR_BYTES: u64 = 8 << 30;
 
-/// Runs for as long as the node lives.
+/// Samples the disk until the node is dropped.
 pub(super) async fn watch(node: Weak<Node>, volume: Arc<dyn Volume>) {
     loop {
         let Some(strong) = node.upgrade() else { return };
@@ -28,7 +28,7 @@ pub(super) async fn watch(node: Weak<Node>, volume: Arc<dyn Volume>) {
 }
 
 impl Node {
-    /// Takes a sample of the disk and does what follows from it.
+    /// Samples the disk, then adjusts the ballast file, log truncation and full-disk notices.
     pub(crate) async fn look_at_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
@@ -48,7 +48,7 @@ impl Node {
             };
             move_ballast(&room, &*volume, room.observe(sample));
         };
-        // Gone only when the runtime is shutting down.
+        // Returns `None` only when the runtime is shutting down.
         let _ = self.runtime.blocking(look).await;
         self.host.keep_logs_short(self.room.stats().is_short);
         if self.room.is_low() {
@@ -69,7 +69,7 @@ fn move_ballast(room: &Room, volume: &dyn Volume, what: BallastMove) {
             tracing::warn!("the disk is full: the node uses the last of its reserve")
         }
         Ok(()) => tracing::debug!(bytes, "made the ballast file"),
-        // Without it commits leave as much more free; it is tried again at the next look.
+        // Without the ballast, commits leave that much more free; the next sample retries.
         Err(error) => tracing::debug!(%error, bytes, "could not change the ballast file"),
     }
 }

@@ -1,4 +1,4 @@
-//! [`RangeFigures`]: how the ranges of a node are, in numbers.
+//! [`RangeFigures`]: metrics of a node's ranges.
 
 use crate::cluster::RangeReport;
 use crate::counter::Histogram;
@@ -7,34 +7,32 @@ use crate::placement::has_caught_up;
 use crate::range::StoredBytes;
 use crate::storage::Space;
 
-/// How the ranges of a node are, in numbers, for monitoring.
+/// Metrics of a node's ranges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RangeFigures {
     /// Replicas on the node.
     pub replicas: usize,
-    /// Those that lead their ranges.
+    /// Replicas that are leaders.
     pub leaders: usize,
-    /// Those of ranges that nobody uses, which send nothing.
+    /// Replicas of idle ranges, which send no Raft messages.
     pub quiescent: usize,
-    /// Those that neither lead with a majority nor have heard a leader lately: nothing is written
-    /// there.
+    /// Replicas that neither lead with a quorum nor have recent leader contact, so they take no writes.
     pub without_quorum: usize,
-    /// Members of the ranges that the node leads, here and elsewhere, whose logs are far behind or
-    /// of which that is not known.
+    /// Members, on any node, of the ranges that this node leads whose lag is large or unknown.
     pub behind: usize,
-    /// Requests a second to the ranges that the node leads.
+    /// Requests per second to the ranges that the node leads.
     pub requests: u64,
     /// Bytes of the ranges that the node leads, roughly.
     pub bytes: u64,
 }
 
 impl Node {
-    /// How long the commits of this node's transactions have taken, those that write nothing left out.
+    /// Commit latencies of this node's transactions, excluding read-only ones.
     pub fn commit_times(&self) -> &Histogram {
         &self.commit_times
     }
 
-    /// The files of all replicas on this node.
+    /// The size of the data files of all replicas on this node.
     pub fn file_bytes(&self) -> StoredBytes {
         StoredBytes {
             rows: self.engine.file_bytes(Space::Kv),
@@ -42,7 +40,7 @@ impl Node {
         }
     }
 
-    /// How the ranges of this node are.
+    /// Collects the metrics of this node's ranges.
     pub fn range_figures(&self) -> RangeFigures {
         let (replicas, led) = (self.replicas(), self.report().leads);
         let behind = |range: &RangeReport| {

@@ -1,9 +1,9 @@
-//! Garbage collection as a background job: moves the safe point of the ranges that this node
-//! leads, and removes what lies below the safe point from every replica on this node.
+//! The MVCC garbage collection task: advances the safe point of the ranges that this node leads,
+//! and removes obsolete versions below the safe point from every local replica.
 //!
-//! What an open transaction may read stays, however long it takes and on whatever node it is: each pass
-//! asks the others for their oldest one. Of a node that does not answer nothing is known; should
-//! history be removed that one of its transactions needs, that one is told so when it reads.
+//! Versions that an open transaction on any node may read are kept, however old it is: each pass
+//! asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored; if one of
+//! their transactions needs removed history, its read fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -20,23 +20,23 @@ use crate::range::{Body, RangeState, Replica};
 use crate::routing::plain;
 use crate::timestamp::Timestamp;
 
-/// Entries looked at while applies are kept out.
+/// Entries scanned per step, during which applies may be blocked.
 const STEP_ENTRIES: usize = 512;
 
-/// What was done about a range.
+/// The garbage collection state of a range.
 #[derive(Debug, Default)]
 struct Passed {
-    /// The number of its changes at the last pass.
+    /// The range's change count at the last pass.
     changes: u64,
-    /// When it was first found at rest with changes since then.
+    /// When it was first found quiescent with changes since that pass.
     rests_since: Option<Duration>,
-    /// When a pass last met changes, if what they replaced has not expired since.
+    /// When a pass last found changes, until the versions that they replaced expire.
     changed_at: Option<Duration>,
 }
 
 impl Passed {
-    /// Whether there may be something to collect. A range at rest is woken for it only when what it
-    /// was changed by is older than what is kept.
+    /// Whether there may be garbage. A quiescent range is woken only when its changes are older
+    /// than the retention `kept`.
     fn is_due(&mut self, replica: &Replica, now: Duration, kept: Duration) -> bool {
         let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
         if changed && replica.group().is_quiescent() {
@@ -54,7 +54,7 @@ impl Passed {
     }
 }
 
-/// Runs for as long as the node lives.
+/// Runs garbage collection passes until the node is dropped.
 pub(super) async fn keep_clean(node: Weak<Node>) {
     let mut passed: BTreeMap<u64, Passed> = BTreeMap::new();
     loop {
@@ -64,7 +64,7 @@ pub(super) async fn keep_clean(node: Weak<Node>) {
         drop(strong);
         runtime.sleep(every).await;
         let Some(strong) = node.upgrade() else { return };
-        // Removal writes first and frees later.
+        // Removal writes tombstones before it frees any space.
         if strong.room.is_tight() {
             continue;
         }
@@ -82,7 +82,7 @@ pub(super) async fn keep_clean(node: Weak<Node>) {
             if !passed.is_due(&replica, strong.runtime.monotonic(), kept) {
                 continue;
             }
-            // Who does not lead only removes what lies below the safe point.
+            // A follower does not advance the safe point, so it need not ask other nodes.
             let elsewhere = match elsewhere {
                 Some(known) => known,
                 None if !replica.leads() => Timestamp::ZERO,
@@ -91,7 +91,7 @@ pub(super) async fn keep_clean(node: Weak<Node>) {
             if let Err(error) = strong.collect(&replica, elsewhere).await {
                 tracing::debug!(%error, "garbage collection has to wait");
             }
-            // The safe point itself is a change.
+            // Advancing the safe point counts as a change too.
             passed.changes = replica.state().changes.load(Ordering::Acquire);
             passed.rests_since = None;
         }
@@ -116,8 +116,8 @@ impl Node {
         oldest
     }
 
-    /// Moves the safe point of a range, if this node leads it, but not above `elsewhere`, and removes
-    /// what lies below. Returns how many entries were removed.
+    /// Advances a range's safe point, at most to `elsewhere`, if this node leads it, and removes
+    /// the garbage below the safe point. Returns the number of removed entries.
     pub(crate) async fn collect(
         &self,
         replica: &Replica,
@@ -128,7 +128,7 @@ impl Node {
             let now = self.timestamps.now().await?;
             let kept = self.retention_ms(&replica.state().descriptor().span);
             let kept = now.millis().saturating_sub(kept);
-            // Invariant: the safe point never passes a timestamp that is read at.
+            // Invariant: the safe point never passes an active read timestamp.
             let oldest = oldest.unwrap_or(Timestamp::ZERO).min(elsewhere);
             let safe_point = Timestamp::from_millis(kept).min(oldest);
             if safe_point > replica.state().safe_point() {
@@ -152,14 +152,14 @@ impl Node {
     }
 }
 
-/// Removes garbage among the next entries; returns how much, and where to go on.
+/// Removes garbage among the next entries; returns the count and the resume key.
 fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>), Error> {
-    // Most steps find nothing, and those do not keep applies out.
+    // Scan without the lock first: most steps find nothing and need not block applies.
     let found = find_garbage(state, from.as_deref())?;
     if found.batch.is_empty() {
         return Ok((0, found.next));
     }
-    // Invariant: what is removed was found under the lock.
+    // Invariant: only garbage found under the lock is removed.
     let _gate = state.writes.lock();
     let found = find_garbage(state, from.as_deref())?;
     let removed = found.batch.len();
@@ -170,7 +170,7 @@ fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>
 }
 
 fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgress, Error> {
-    // From when it is frozen on, its rows may be another's at any moment.
+    // A frozen range's rows may pass to another range by a merge at any moment.
     let descriptor = state.descriptor();
     if descriptor.frozen.is_some() {
         return Ok(mvcc::GcProgress::default());

@@ -1,4 +1,4 @@
-//! [`Db`]: what the layer above holds of the store.
+//! [`Db`]: the handle through which the layer above uses the store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl HostEvents for LogFailure {
     }
 }
 
-/// A node of its own, in memory, on the runtime of the caller.
+/// Starts a standalone in-memory node on the caller's runtime.
 pub(crate) async fn start_in_memory(
     config: DbConfig,
     disk: Option<(Arc<dyn Volume>, Reserve)>,
@@ -94,8 +94,8 @@ impl Db {
         })
     }
 
-    /// Opens the store in a directory as a part of a cluster: a new one founds it, or joins it, and
-    /// then waits until somebody lets it in.
+    /// Opens the store in a directory as a cluster node. A new store bootstraps a cluster, or joins
+    /// one and waits until it is admitted.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -142,43 +142,43 @@ impl Db {
         Txn::begin(&self.node, options).await
     }
 
-    /// Begins a transaction that only reads, as of a timestamp that a transaction on another node
-    /// reads at; it may note what it reads, for that one to validate.
+    /// Begins a read-only transaction at the read timestamp of a transaction on another node. With
+    /// `notes_reads` it records its read set, for that transaction to validate.
     pub fn read_for_another(&self, at: Timestamp, notes_reads: bool) -> Txn {
         Txn::begin_at(self.node(), at, notes_reads)
     }
 
-    /// A timestamp not below any that was handed out before the call.
+    /// A timestamp not below any issued before the call.
     pub async fn now(&self) -> Result<Timestamp, Error> {
         self.node.timestamps.now().await
     }
 
-    /// Figures for monitoring.
+    /// Metrics of the store.
     pub fn stats(&self) -> DataStats {
         self.node.stats()
     }
 
-    /// How the disk stands.
+    /// Disk space metrics.
     pub fn room(&self) -> RoomStats {
         self.node.room.stats()
     }
 
-    /// Room on the disk of the data directory for what does not fit into memory.
+    /// Scratch space in the data directory, for data that spills from memory.
     pub fn scratch(&self) -> Arc<dyn Scratch> {
         Arc::clone(&self.node.scratch)
     }
 
-    /// Whether there are ranges that other nodes lead, or may be.
+    /// Whether other nodes may lead ranges; false for a standalone store.
     pub fn has_others(&self) -> bool {
         self.node.peers.is_some()
     }
 
-    /// The node below.
+    /// The underlying node.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Stops the node in good order. Transactions that are still open fail.
+    /// Shuts the node down gracefully. Transactions that are still open fail.
     pub async fn shutdown(&self) -> Result<(), Error> {
         self.node.shutdown().await
     }

@@ -1,5 +1,5 @@
-//! What a node does about intents: those in somebody's way, those of transactions that are over,
-//! and those that nobody has met for long. Row locks that are left are looked after with them.
+//! Intent resolution: for intents that block a request, that belong to finished transactions, or
+//! that are abandoned. The same background task releases abandoned row locks.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -18,37 +18,38 @@ use crate::routing::plain;
 use crate::timestamp::Timestamp;
 use crate::txn::{Span, after};
 
-/// How long to wait for an intent to go before its transaction is asked for again, in the end.
+/// The maximum backoff between status checks of a blocking intent's transaction.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// The same at first: most are about to go.
+/// The initial backoff; most intents are about to be resolved.
 const ASK_AGAIN_FIRST: Duration = Duration::from_millis(2);
-/// Entries by which one request may end intents.
+/// The maximum number of log entries that one resolve request proposes.
 const ENTRIES_AT_ONCE: usize = 16;
-/// How often a node looks for intents and records that are left.
+/// The interval between sweeps for abandoned intents and transaction records.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Intents and records that have been there for so long are left: something is done about them.
+/// The age at which the sweep handles an intent or a transaction record.
 const LEFT: Duration = Duration::from_secs(10);
-/// Transactions and records that are looked at in one range at a time.
+/// The maximum number of transactions, and of records, per range and sweep.
 const LOOKED_AT_MAX: usize = 256;
 
-/// What somebody wants of the transaction of an intent in the way.
+/// How a blocked request pushes the transaction of an intent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wish {
-    /// He wants to know what was committed up to then; [`Timestamp::MAX`]: the intent must be gone.
+    /// The request needs all commits up to this timestamp; with [`Timestamp::MAX`], the intent must
+    /// be resolved.
     pub(crate) upto: Timestamp,
-    /// It shall be rolled back unless it has committed.
+    /// Aborts the transaction unless it has committed.
     pub(crate) force: bool,
 }
 
 impl Node {
-    /// Waits until an intent is in nobody's way, or sees to that: by how its transaction ended, when it
-    /// has, or by rolling it back, when nobody has heard of it for long or `wish` asks for it.
+    /// Waits until an intent no longer blocks the request. Resolves the intent if its transaction
+    /// has ended, and aborts the transaction if its heartbeat has expired or `wish` forces that.
     pub(crate) async fn settle(&self, foreign: &Foreign, wish: Wish) -> Result<(), Error> {
         let mut again = ASK_AGAIN_FIRST;
         loop {
             let routed = || async { self.route(&foreign.key) };
             let route = self.while_ranges_move(routed).await.map_err(plain)?;
-            // What a replica knows that does not lead may be old.
+            // A follower's state may be stale.
             let leading = route.held().filter(|held| held.leadership().is_some());
             if let Some(held) = leading
                 && !held.state().intents.has(&foreign.key, foreign.start)?
@@ -69,9 +70,9 @@ impl Node {
         }
     }
 
-    /// Asks how the transaction of an intent stands, and makes way where that can be done now: its
-    /// intents from this one on are ended, as many as so many `entries` hold, or the range is told that
-    /// it commits later. Returns whether that was done.
+    /// Pushes an intent's transaction once and, if possible, unblocks the request: resolves its
+    /// intents from this key on, in at most `entries` log entries, or tells the range that it
+    /// commits after `wish.upto`. Returns whether it did either.
     async fn make_way(&self, foreign: &Foreign, wish: Wish, entries: usize) -> Result<bool, Error> {
         let Foreign {
             key,
@@ -86,8 +87,8 @@ impl Node {
         };
         let status = self.push(primary, *start, push).await.map_err(certain)?;
         let ending = match status.of_met() {
-            // Invariant: it takes its commit timestamp after this answer, and `upto` is one from before
-            // the question.
+            // Invariant: the transaction takes its commit timestamp after this response, and `upto`
+            // was issued before the request.
             Status::Open if only_reads => None,
             Status::Ended(Ending::Committed(at)) if wish.upto < at => None,
             Status::Ended(ending) => Some(ending),
@@ -113,10 +114,10 @@ impl Node {
         Ok(true)
     }
 
-    /// Finds out whether an async commit has happened, and has it decided so.
+    /// Recovers an async commit: probes its keys to determine the outcome, and records that.
     ///
-    /// Invariant: an intent that was found is there until the transaction is decided, and of one that
-    /// was not found it is certain that it will never come. So all who look find the same.
+    /// Invariant: an intent that a probe finds stays until the transaction is decided, and a
+    /// missing one can never be written afterwards. So all recoveries reach the same outcome.
     pub(crate) async fn gather(
         &self,
         primary: &Bytes,
@@ -158,9 +159,9 @@ impl Node {
         recorded.await.map(Status::Ended)
     }
 
-    /// Records that a transaction has committed, unless it has been rolled back, and says how it ended.
-    /// `home` are keys in the range of the primary one, that among them, whose intents become versions at
-    /// once; the others are left to be resolved, in `spans`.
+    /// Records a transaction as committed unless it was rolled back, and returns the outcome.
+    /// `home` holds the primary key and other keys in its range, whose intents are resolved
+    /// immediately; the intents in `spans` are resolved later.
     pub(crate) async fn record_commit(
         &self,
         primary: &Bytes,
@@ -182,8 +183,8 @@ impl Node {
         self.while_ranges_move(decided).await.map_err(plain)
     }
 
-    /// Does something again and again while intents are in its way of transactions that may have
-    /// committed up to `upto`.
+    /// Retries `what` while ranges move, or while it is blocked by intents of transactions that may
+    /// have committed at or before `upto`.
     pub(crate) async fn settling<T, F>(
         &self,
         upto: Timestamp,
@@ -208,8 +209,8 @@ impl Node {
         }
     }
 
-    /// Checks in each range that nothing of what was read there was written up to `upto`, for the
-    /// transaction `own`.
+    /// Validates the read set of transaction `own`, range by range: no key that it read may have
+    /// been written since, up to `upto`.
     ///
     /// Invariant: every part of every read is checked in the range that holds it.
     pub(crate) async fn validate(
@@ -243,8 +244,8 @@ impl Node {
         Ok(())
     }
 
-    /// Clears away what a transaction has left: ends it if it has not ended, resolves its intents in
-    /// `spans` and, if it committed, forgets its record.
+    /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`
+    /// and, if it committed, deletes its record.
     pub(crate) async fn conclude(
         &self,
         primary: &Bytes,
@@ -256,7 +257,7 @@ impl Node {
             Some(ending) => ending,
             None => match self.push(primary, start, Push::End).await?.of_met() {
                 Status::Ended(ending) => ending,
-                // Such a push ends it.
+                // `Push::End` always ends the transaction.
                 _ => return Ok(()),
             },
         };
@@ -278,7 +279,7 @@ impl Node {
         Ok(())
     }
 
-    /// Looks after what is left in all ranges.
+    /// Sweeps all local ranges for abandoned intents and transaction records.
     async fn clear_all(&self, looks: &mut Looks) -> Result<(), Error> {
         let mut replicas = self.replicas();
         replicas.retain(|replica| {
@@ -299,8 +300,8 @@ impl Node {
         Ok(())
     }
 
-    /// Looks after what transactions that began before `before` have left in a range, if this node
-    /// leads it.
+    /// Cleans up the intents and records of transactions started before `before`, if this node
+    /// leads the range.
     async fn clear(&self, replica: &Replica, before: Timestamp) -> Result<(), Error> {
         if !replica.leads() || replica.state().is_frozen() {
             return Ok(());
@@ -310,7 +311,7 @@ impl Node {
             force: false,
         };
         for foreign in replica.state().intents.older_than(before, LOOKED_AT_MAX)? {
-            // The transaction may live; then it is asked again at the next look.
+            // If the transaction is still live, the next sweep checks it again.
             self.make_way(&foreign, gone, ENTRIES_AT_ONCE).await?;
         }
         let safe_point = replica.state().safe_point();
@@ -321,7 +322,7 @@ impl Node {
                     self.conclude(&primary, start, Some(record.outcome), spans)
                         .await?;
                 }
-                // No intent that comes late is admitted below the safe point.
+                // Below the safe point late intents are rejected even without the record.
                 Ending::RolledBack if start < safe_point => self.forget(&primary, start).await?,
                 _ => {}
             }
@@ -330,13 +331,13 @@ impl Node {
     }
 }
 
-/// When it was looked, and the timestamp of then. (Timestamps alone stand still while the clock of
-/// the coordinator is behind that of the one before.)
+/// The monotonic time and cluster timestamp of recent sweeps. Timestamps alone cannot measure age:
+/// they stall while the coordinator's clock is behind its predecessor's.
 #[derive(Debug, Default)]
 struct Looks(VecDeque<(Duration, Timestamp)>);
 
 impl Looks {
-    /// Notes a look. What began before the timestamp that is returned has been there for [`LEFT`].
+    /// Records a sweep. Transactions started before the returned timestamp are at least [`LEFT`] old.
     fn note(&mut self, at: Duration, now: Timestamp) -> Timestamp {
         let Self(looks) = self;
         looks.push_back((at, now));
@@ -350,7 +351,8 @@ impl Looks {
     }
 }
 
-/// What is unknown of the end of other transactions' intents leaves nothing open in one's own.
+/// Maps an ambiguous error to a definite one: an unknown result of resolving another transaction's
+/// intents does not make the caller's outcome unknown.
 pub(crate) fn certain(error: Error) -> Error {
     match error {
         Error::Ambiguous => Error::Unavailable {
@@ -360,7 +362,7 @@ pub(crate) fn certain(error: Error) -> Error {
     }
 }
 
-/// Parts reads into what lies in `span` and what does not.
+/// Splits reads into the parts inside and outside `span`.
 fn part(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
     let (mut here, mut elsewhere) = (Vec::new(), Vec::new());
     for ReadEntry { span: read, at } in reads {
@@ -371,7 +373,7 @@ fn part(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) 
     (here, elsewhere)
 }
 
-/// Runs for as long as the node lives.
+/// Sweeps for abandoned intents and row locks until the node is dropped.
 pub(super) async fn keep_settled(node: Weak<Node>) {
     let mut looks = Looks::default();
     loop {

@@ -1,18 +1,18 @@
-//! Row locks beyond one range: circles of transactions that wait for each other, locks whose
-//! transaction is over, and what is shown of them.
+//! Row locks across ranges: distributed deadlock detection, cleanup of abandoned locks, and lock
+//! listings.
 //!
 //! ```text
 //!  T1 (node 1) --waits for row a--> leader of a: held by T2 --node 2: T2 waits for row b--> ...
 //! ```
 //!
-//! A session waits for one lock at a time, with one of its transactions, and its node knows for which;
-//! the leader of the range knows who is in the way. So a circle is followed step by step from each
-//! transaction that waits.
-//! Invariant: a circle that is found is one. Whoever was seen to wait at a later step was open, and
-//! could give nothing back, at all steps before. So the transactions of a session that are over are in
-//! nobody's way, though their locks may still be on the way back.
-//! Of those that wait in a circle the transaction that began last gives up: everybody who looks finds
-//! the same one.
+//! A session waits for one lock at a time, in one of its transactions. Its node knows the lock, and
+//! the range's leader knows the blockers, so each waiter can follow the wait-for graph edge by
+//! edge.
+//!
+//! Invariant: every detected cycle is a real deadlock. A transaction seen waiting at a later step
+//! was open, and could release nothing, at all earlier steps. A session's finished transactions
+//! therefore do not count as blockers, though the release of their locks may be in flight. The
+//! victim is the youngest waiter in the cycle, so all detectors choose the same one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -30,17 +30,17 @@ use crate::keys::lasting_lock_name;
 use crate::routing::{Request, Response, Whom};
 use crate::timestamp::Timestamp;
 
-/// How long another node may take to say what it knows.
+/// Timeout for a request to another node.
 const ANSWER: Duration = Duration::from_secs(1);
-/// Transactions that one look for a deadlock goes to. Those who wait behind many are not followed
-/// further: the circle is found by others of it.
+/// The maximum number of transactions that one deadlock search visits. If a search stops here,
+/// other members of the cycle find it.
 const FOLLOWED_MAX: usize = 256;
-/// So long after its start a node looks for what its earlier lives have left.
+/// The delay after startup before a node removes the session locks of its earlier runs.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
-/// Rows whose locks a node shows of a range.
+/// The maximum number of locked rows listed per range.
 const SHOWN_MAX: usize = 1_000;
 
-/// A circle as PostgreSQL words it: each waits for the end of the next one's transaction.
+/// Formats a wait-for cycle as PostgreSQL does: each process waits for the next one's transaction.
 fn detail(circle: &[Owner]) -> String {
     let mut detail = String::new();
     let next = circle.iter().skip(1).chain(circle.first());
@@ -56,16 +56,16 @@ fn detail(circle: &[Owner]) -> String {
 }
 
 impl Node {
-    /// Looks whether a transaction of this node, which waits for a lock, waits for itself.
+    /// Searches for a wait-for cycle through a waiting local transaction.
     ///
     /// # Errors
-    /// [`Error::Deadlock`] when it does and began last of all in the circle.
+    /// [`Error::Deadlock`] if there is one and `waiter` is its youngest transaction.
     pub(crate) async fn look_for_deadlock(&self, waiter: Owner) -> Result<(), Error> {
         let Some(first) = self.blockers_of(&waiter).await else {
             return Ok(());
         };
         let mut seen = BTreeSet::from([waiter.txn]);
-        // The way from it, and for each step who else is in the way there.
+        // Depth-first search: the current path, and the unvisited blockers at each step.
         let mut way = vec![waiter];
         let mut open = vec![first.by];
         while let Some(next) = open.last_mut() {
@@ -74,7 +74,7 @@ impl Node {
                 way.pop();
                 continue;
             };
-            // The lock of one that is over is on its way back.
+            // A finished transaction's lock is already being released.
             if blocker.is_one_with(&waiter) && self.is_open(blocker.txn) {
                 if way.iter().all(|other| other.txn <= waiter.txn) {
                     let detail = detail(&way);
@@ -93,8 +93,8 @@ impl Node {
         Ok(())
     }
 
-    /// Who keeps a transaction waiting, or another one of its session; `None` when it does not wait, or
-    /// that cannot be said.
+    /// The blockers of a transaction, or of another one in its session; `None` if it is not waiting
+    /// or the lookup fails.
     async fn blockers_of(&self, owner: &Owner) -> Option<Blocked> {
         if owner.node == self.id() {
             return self.blockers_of_own(owner).await;
@@ -105,7 +105,7 @@ impl Node {
         }
     }
 
-    /// The same for a transaction of this node.
+    /// Like `blockers_of`, for a transaction of this node.
     pub(crate) async fn blockers_of_own(&self, owner: &Owner) -> Option<Blocked> {
         let (waiter, what) = self.waits.of(owner).filter(|_| self.is_open(owner.txn))?;
         let key = match what {
@@ -131,9 +131,9 @@ impl Node {
         self.runtime.timeout(ANSWER, called).await?.ok()
     }
 
-    /// Ends the locks of transactions of other nodes that are over, or whose node says nothing; and
-    /// those of ranges that are led elsewhere by now. It may end those of one that lives: then the
-    /// commit finds what the lock would have prevented.
+    /// Releases the locks of remote transactions that have finished or whose node does not respond,
+    /// and all locks in ranges that this node no longer leads. If a live transaction loses a lock,
+    /// commit validation detects any resulting conflict.
     pub(super) async fn end_locks_left(&self) {
         let mut replicas = self.replicas();
         let mut guests: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
@@ -149,7 +149,7 @@ impl Node {
             !here.is_empty()
         });
         for (node, mut txns) in guests {
-            // Those of this node asked for them where the range was led before.
+            // Local transactions appear here if they acquired their locks on a previous leader.
             if node == self.id() {
                 txns.retain(|txn| !self.is_open(*txn));
             }
@@ -169,7 +169,7 @@ impl Node {
         }
     }
 
-    /// The locks that somebody waits for, in the ranges that this node leads.
+    /// The contended locks in the ranges that this node leads.
     pub(super) fn locks_here(&self) -> Vec<LockInfo> {
         let mut led = self.replicas();
         led.retain(|replica| self.leads(replica));
@@ -177,8 +177,7 @@ impl Node {
         led.iter().flat_map(of).collect()
     }
 
-    /// The row locks that somebody waits for, in the whole cluster, without those at nodes that do
-    /// not answer; and before them all lasting locks.
+    /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
     pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
         let mut lasting = self.lasting_locks().boxed().await.unwrap_or_else(|error| {
             tracing::warn!("pg_locks leaves out advisory locks: {error}");
@@ -208,7 +207,7 @@ impl Node {
     }
 }
 
-/// Removes once what lasting locks have left behind whose holders are no more.
+/// Removes the entries of session locks whose holders no longer exist, once after startup.
 pub(super) async fn forget_old_ones(node: Weak<Node>) {
     loop {
         let Some(strong) = node.upgrade() else { return };

@@ -10,9 +10,10 @@ use crate::db::node::Node;
 
 /// The interval between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Less waits for the next flush.
+/// Less stale memory than this is left for the next flush.
 const STALE_BYTES_MIN: u64 = 8 << 20;
-/// An engine whose stale bytes change by more between two checks is written to, and flushes soon.
+/// A larger change in stale bytes between checks means that the engine takes writes and will flush
+/// soon.
 const STEADY_BYTES_MAX: u64 = 1 << 20;
 
 impl Node {
@@ -32,7 +33,7 @@ impl Node {
     }
 }
 
-/// Runs for as long as the node lives.
+/// Checks the memtables periodically until the node is dropped.
 pub(super) async fn maintain_memtables(node: Weak<Node>) {
     let mut stale_before = 0;
     while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {

@@ -1,7 +1,7 @@
-//! Merging of ranges: one absorbs the range behind it ([`crate::range`]).
+//! Range merges: the right range is frozen, then merged into its left neighbour ([`crate::range`]).
 //!
-//! Whoever leads the range before it drives that; when it fails on the way, or dies, the frozen range
-//! itself finds out what became of it, and serves again when it was not absorbed.
+//! The leader of the left range drives the merge. If it fails or dies midway, the frozen range
+//! determines the outcome itself, and resumes serving if the merge was aborted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -20,17 +20,17 @@ use crate::range::{Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Repl
 use crate::routing::{Route, Whom, plain};
 use crate::txn::Span;
 
-/// How long the nodes of the members may take to have a range frozen durably.
+/// Timeout for each member to freeze its replica durably.
 const SETTLING: Duration = Duration::from_secs(2);
-/// How often a node looks whether a range is frozen there yet.
+/// The poll interval while waiting for the local replica to freeze.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
-/// How often a node looks for ranges that have been frozen, or without a leader, for long.
+/// The interval between checks for ranges that stay frozen or leaderless.
 const EVERY: Duration = Duration::from_millis(500);
-/// The leader of a range that is frozen for so long asks what became of it.
+/// The leader of a range that is frozen for this long queries the outcome of the merge.
 const ASKED_AFTER: Duration = Duration::from_secs(1);
-/// And every other replica after this, as it may have no leader.
+/// The same delay for the other replicas, since the range may have no leader.
 const ASKED_BY_ALL_AFTER: Duration = Duration::from_secs(4);
-/// A replica that knows of no leader for so long asks whether its range was absorbed.
+/// A replica that is leaderless for this long asks whether its range was merged away.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 
 fn refuse(message: impl Into<String>) -> Refusal {
@@ -39,7 +39,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
     })
 }
 
-/// What names the attempt to absorb a range, while that is frozen.
+/// Identifies the merge attempt of a frozen range.
 fn attempt(of: &Descriptor) -> Option<Renounce> {
     of.frozen.as_ref().map(|frozen| Renounce {
         start: frozen.start.clone(),
@@ -54,12 +54,12 @@ fn nodes(membership: &Membership) -> BTreeSet<NodeId> {
 }
 
 impl Db {
-    /// Has the range that begins with `key` become a part of the one before it. Nothing is done, and
-    /// that is no error, when no range begins there.
+    /// Merges the range that starts at `key` into its left neighbour. Does nothing if no range
+    /// starts there.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when they cannot be one range now: their replicas are on different
-    /// nodes or being moved, or they are too large together.
+    /// [`Error::Unavailable`] if they cannot be merged now: their replicas are on different nodes
+    /// or being moved, or their combined size is too large.
     pub async fn merge_at(&self, key: &Bytes) -> Result<(), Error> {
         let node = self.node();
         let before = Span {
@@ -95,8 +95,8 @@ impl Db {
 }
 
 impl Node {
-    /// Has a range that this node leads absorb the range `right` behind it. `only_if` names the
-    /// membership for which that was decided. The caller keeps other changes of the range away.
+    /// Merges the range `right` into `left`, which this node leads. `only_if` identifies the
+    /// membership that the merge was planned for. The caller excludes other changes of `left`.
     pub(super) async fn absorb(
         &self,
         left: &Replica,
@@ -106,7 +106,7 @@ impl Node {
         let members = left.steady_members()?;
         let span = left.state().descriptor().span;
         let position = members.position.filter(|position| {
-            // An operator does not know it, and takes the members that there are.
+            // A manual merge has no expected membership and accepts the current one.
             only_if.is_none_or(|only_if| only_if == *position)
         });
         let position = position.ok_or_else(|| refuse("the members of the range have changed"))?;
@@ -120,7 +120,7 @@ impl Node {
         if left.state().range == SYSTEM_RANGE || span.end >= keys::user_span().end {
             return Err(refuse("the range has to stay as it is"));
         }
-        // What is reported of their sizes may be old, and is nothing after a restart.
+        // Reported sizes may be stale, and are zero after a restart.
         let bytes = self.bytes_of(left).await? + self.bytes_of(&other).await?;
         if bytes > self.config.split_bytes / 2 {
             return Err(refuse(format!("{bytes} bytes are too many for one range")));
@@ -130,8 +130,7 @@ impl Node {
             start: span.start,
         };
         let route = Route::Held(other);
-        // What it is asked may have been heard though there is no answer; then it finds out by
-        // itself that it is to serve again.
+        // The freeze may take effect although its response is lost; the range then unfreezes itself.
         let absorbable = self.freeze(&route, &frozen).await?;
         let absorbed = self.absorb_frozen(left, &absorbable, &members, position);
         let absorbed = absorbed.await;
@@ -195,19 +194,19 @@ impl Node {
         Ok(self.sync_engine().await?)
     }
 
-    /// Finds out what became of a range that is frozen, and has it serve again if it was not
-    /// absorbed.
+    /// Determines the outcome of a frozen range's merge, and unfreezes the range if the merge is
+    /// aborted.
     async fn decide_on(&self, route: &Route, attempt: &Renounce) -> Result<Fate, Error> {
         let fate = self.fate(attempt).await?;
         if fate == Fate::Renounced {
-            // Invariant: a range is thawed only after it was renounced.
+            // Invariant: a range is unfrozen only after its merge was aborted.
             let thawed = self.thaw(route, attempt.generation).await;
             thawed.map_err(plain)?;
         }
         Ok(fate)
     }
 
-    /// Sees to a replica whose range has been frozen for long.
+    /// Recovers a replica that has been frozen for too long.
     async fn see_to_frozen(&self, replica: &Arc<Replica>, of: &Descriptor) -> Result<(), Error> {
         let (Some(attempt), Some(frozen)) = (attempt(of), &of.frozen) else {
             return Ok(());
@@ -215,7 +214,7 @@ impl Node {
         if !replica.leads() {
             if self.fate(&attempt).await? == Fate::Absorbed && self.ranges.of(frozen.into).is_none()
             {
-                // The replica that was to absorb it here has left.
+                // The local replica of the left range, which would have applied the merge, was removed.
                 self.close_absorbed_elsewhere(of.range).await?;
             }
             return Ok(());
@@ -224,8 +223,8 @@ impl Node {
         self.decide_on(&route, &attempt).await.map(|_| ())
     }
 
-    /// Sees to a replica that has had no leader for long: asks the other members whether its range
-    /// has become a part of another while it was away.
+    /// Recovers a replica that has been leaderless for too long: asks the other members whether the
+    /// range was merged away meanwhile.
     async fn see_to_lost(&self, replica: &Replica) -> Result<(), Error> {
         let (Some(peers), range) = (&self.peers, replica.state().range) else {
             return Ok(());
@@ -244,12 +243,12 @@ impl Node {
     }
 }
 
-/// Since when something has been so, by range.
+/// When a condition was first seen, per range.
 #[derive(Default)]
 struct Since(BTreeMap<u64, (u64, Duration)>);
 
 impl Since {
-    /// How long a range has been so, in this generation of it.
+    /// Returns how long the condition has held in the range's current generation.
     fn note(&mut self, of: &Descriptor, now: Duration) -> Duration {
         let entry = self.0.entry(of.range).or_insert((of.generation, now));
         if entry.0 != of.generation {
@@ -263,7 +262,7 @@ impl Since {
     }
 }
 
-/// Sees to ranges that were frozen and left so, for as long as the node lives.
+/// Recovers from interrupted merges until the node is dropped.
 pub(super) async fn keep_decided(node: Weak<Node>) {
     let (mut frozen, mut lost) = (Since::default(), Since::default());
     loop {

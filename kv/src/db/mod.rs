@@ -1,5 +1,4 @@
-//! A node's part of the store: its engine, its Raft host, its ranges, its oracle, and the tasks
-//! that look after them.
+//! A node's part of the store: its engine, Raft host, ranges, timestamp oracle and background tasks.
 //!
 //! ```text
 //! Db ---- begin() ----> Txn (crate::txn)
@@ -7,13 +6,13 @@
 //!  Node                  v                   v
 //!   |-- OracleService (leader of range 1) -- Replica 1    system range
 //!   |-- ActiveTxns                           Replica 2..  ranges of user keys
-//!   \-- tasks: make data durable, refill the window, collect garbage, end intents that are left,
-//!             look at the disk
+//!   \-- tasks: sync data, refill the timestamp window, collect garbage, resolve abandoned intents,
+//!             monitor free disk space
 //! ```
 //!
-//! A cluster is founded with range 1 (its metadata) and range 2 (everything that SQL transactions
-//! touch), or several of the latter ([`DbConfig::founding_splits`]). A range is found by its bounds
-//! ([`crate::range::HeldRanges`]). Reads, their validation and commits go over any number of ranges.
+//! A cluster starts with range 1 (its metadata) and range 2 (all user keys), or several user ranges
+//! ([`DbConfig::founding_splits`]). A range is found by its bounds ([`crate::range::HeldRanges`]).
+//! Reads, read validation and commits may span any number of ranges.
 
 mod active;
 mod cluster;

@@ -1,4 +1,4 @@
-//! [`Node`]: assembly and life of what a node holds of the store.
+//! [`Node`]: the components of a node's store, and their startup and shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -34,50 +34,50 @@ use crate::txn::{Entry, TxnOptions};
 /// The range of cluster metadata.
 pub(crate) const SYSTEM_RANGE: u64 = 1;
 
-/// How a node stands to the ranges that a cluster begins with.
+/// A node's role in bootstrapping the cluster's initial ranges.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Founding {
-    /// It founds them with these members. Of a new cluster one node does.
+    /// It initializes them with these members. One node of a new cluster does this.
     Found(Vec<Peer>),
-    /// It is one of the members, and waits to be told.
+    /// It is one of the members, and waits for the leader to contact it.
     Member,
-    /// It has nothing to do with them.
+    /// It takes no part in the bootstrap.
     Nothing,
 }
 
-/// What a node is made of.
+/// The dependencies from which a node is built.
 pub struct NodeParts {
     /// Settings.
     pub config: DbConfig,
-    /// Where data is kept.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// Where Raft logs are kept.
+    /// The Raft log storage.
     pub log: Arc<dyn LogEngine>,
-    /// Where snapshots that are received wait.
+    /// Storage for incoming snapshots.
     pub spool: Arc<dyn SnapshotSpool>,
-    /// How other nodes are reached.
+    /// The transport for Raft messages.
     pub transport: Arc<dyn Transport>,
-    /// Time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// The failure of the disk is told here.
+    /// Receives fatal storage errors.
     pub events: Arc<dyn HostEvents>,
     /// All randomness of the node comes from it.
     pub seed: u64,
-    /// The replica on this node of the ranges that a cluster begins with.
+    /// This node's replica identity in the initial ranges.
     pub me: Peer,
-    /// How the node stands to the ranges that a cluster begins with.
+    /// The node's role in the bootstrap.
     pub founding: Founding,
-    /// Where and what the node is; its place is that of `me`.
+    /// The node's row; its place is taken from `me`.
     pub row: NodeRow,
-    /// The cluster; 0 when it has no number yet.
+    /// The cluster id; 0 if it is not assigned yet.
     pub cluster: u64,
-    /// What is known of the other nodes.
+    /// The cached cluster view.
     pub book: Arc<Book>,
-    /// How requests reach ranges that are led elsewhere. `None`: there is no other node.
+    /// The RPC client for other nodes; `None` on a standalone node.
     pub peers: Option<Arc<dyn Peers>>,
-    /// Where transactions keep what does not fit into memory.
+    /// Scratch space to which large transactions spill.
     pub scratch: Arc<dyn Scratch>,
-    /// The file system that may fill up, and what is kept free on it. `None`: there is no end.
+    /// The file system to monitor and its free-space reserve; `None` for unlimited space.
     pub disk: Option<(Arc<dyn Volume>, Reserve)>,
 }
 
@@ -92,66 +92,66 @@ pub struct Node {
     pub(crate) peers: Option<Arc<dyn Peers>>,
     pub(crate) runtime: Runtime,
     pub(crate) ranges: HeldRanges,
-    /// Ranges that are elsewhere, as far as they were looked for.
+    /// The range cache: addresses of remote ranges that have been looked up.
     pub(crate) away: AwayRanges,
     pub(crate) oracle: Arc<OracleService>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
     pub(crate) book: Arc<Book>,
-    /// Where and what this node is.
+    /// This node's identity, addresses and roles.
     pub(crate) row: Mutex<NodeRow>,
-    /// The cluster; 0 until it has a number.
+    /// The cluster id; 0 until it is assigned.
     pub(crate) cluster: AtomicU64,
     pub(crate) roll: Roll,
-    /// The metadata of the cluster as this node has watched it.
+    /// This node's watched copy of the cluster metadata.
     pub(super) known: Mutex<Known>,
-    /// Bytes of the file system; 0 when that is not known.
+    /// Size of the file system; 0 if unknown.
     pub(crate) volume_bytes: u64,
     /// The node is about to stop.
     pub(crate) stopping: AtomicBool,
-    /// The newest announced commit that a transaction here has been told of.
+    /// The newest catalog change that the oracle has announced to a local transaction.
     pub(crate) announced: AtomicU64,
     pub(crate) active: ActiveTxns,
-    /// Those that only hold locks.
+    /// Open transactions that only hold locks.
     pub(crate) holding: ActiveTxns,
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
-    /// Entries of lasting locks that mean nothing any more.
+    /// Obsolete entries of session locks, to be deleted.
     pub(crate) entries_left: Mutex<BTreeSet<Entry>>,
-    /// How it stands with the coordinator.
+    /// This node's lease with the coordinator.
     pub(super) touch: Mutex<Touch>,
     pub(crate) events: Arc<dyn HostEvents>,
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) room: Arc<Room>,
     pub(super) reclaim: Arc<Reclaim>,
     pub(super) full_nodes: FullNodes,
-    /// How long the commits of transactions that write have taken.
+    /// Commit latencies of write transactions.
     pub(crate) commit_times: Histogram,
     pub(crate) scratch: Arc<dyn Scratch>,
     pub(super) opening: Opening,
     /// Held while a replica is opened or closed.
     pub(super) changing: tokio::sync::Mutex<()>,
-    /// A fault that the simulator must find: commits over several ranges take their timestamps
-    /// before their intents are in place.
+    /// Injected fault that the simulator must detect: multi-range commits take their timestamps
+    /// before their intents are written.
     #[cfg(test)]
     pub(crate) early_timestamps: AtomicBool,
-    /// Another: ranges are absorbed before they are frozen on all nodes.
+    /// Injected fault: ranges are merged before they are frozen on all nodes.
     #[cfg(test)]
     pub(crate) skip_settling: AtomicBool,
-    /// One of the others.
+    /// Selects one of the remaining injected faults.
     #[cfg(test)]
     pub(crate) planted: crate::range::planted::Planted,
-    /// Another: who watches the metadata listens for changes only after he has read it.
+    /// Injected fault: a metadata watch subscribes to changes only after its read.
     #[cfg(test)]
     pub(crate) subscribes_late: AtomicBool,
-    /// Not a fault: a range that was absorbed is closed so many milliseconds later.
+    /// Not a fault: delays the closing of a merged-away range.
     #[cfg(test)]
     pub(crate) closes_late_ms: AtomicU64,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// The last: the directory is locked until it is closed, and the log lies in there too.
+    /// Dropped last: it holds the lock on the data directory, which also contains the log.
     pub(crate) engine: Arc<dyn Engine>,
 }
 
-/// Figures for monitoring.
+/// Metrics of a node's store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DataStats {
     /// Bytes of data on disk.
@@ -162,7 +162,7 @@ pub struct DataStats {
     pub locked_rows: usize,
     /// Commits that wait or are under way.
     pub latched_requests: usize,
-    /// Writes of transactions over several ranges that are not resolved yet.
+    /// Unresolved intents of multi-range transactions.
     pub intents: usize,
 }
 
@@ -183,7 +183,7 @@ impl Node {
         if let Some(half @ 1..) = parts.config.quiesce_after_ms.checked_div(2) {
             host_config.supervise_ms = host_config.supervise_ms.min(half);
         }
-        // Room for keys and headers beside the values that the limit counts.
+        // Allow for keys and headers on top of the values that the limit counts.
         let command_bytes = parts.config.txn_bytes_max.saturating_mul(2).max(1 << 20);
         host_config.command_bytes_max = command_bytes.min(COMMAND_BYTES_MAX);
         host_config.log_bytes_kept = parts.config.log_bytes_kept;
@@ -197,7 +197,7 @@ impl Node {
             parts.seed,
         );
         let host = host.map_err(|error| open_error(&error))?;
-        // What a killed process wrote may not be on disk yet, and is about to be relied on.
+        // Writes of a killed process may still be unsynced; sync them before relying on them.
         let engine = Arc::clone(&parts.engine);
         let spool = Arc::clone(&parts.spool);
         let settle = move || {
@@ -228,13 +228,13 @@ impl Node {
             news,
             before_replica: parts.config.before_replica,
         };
-        // What the store says of a range counts, and what was split off is only there.
+        // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = replicas::stored(&*parts.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
             Stored::Placed(descriptor) => Beginning::Empty(descriptor),
             Stored::Waits(descriptor) => Beginning::Awaits(descriptor),
         });
-        // Before anything is opened: what is opened may replay a split or a merge at once.
+        // Must precede opening any replica, which may immediately replay a split or a merge.
         let mut left = replicas::logs_left(&*parts.engine, &*parts.log)?;
         for beginning in stored.chain(founding.into_iter().map(Beginning::Empty)) {
             let (Beginning::Empty(of) | Beginning::Awaits(of)) = &beginning;
@@ -344,12 +344,12 @@ impl Node {
         Ok(node)
     }
 
-    /// The number of the node.
+    /// The node id.
     pub fn id(&self) -> NodeId {
         self.me.place.node
     }
 
-    /// What this node does.
+    /// This node's roles.
     pub fn roles(&self) -> Roles {
         self.row.lock().roles
     }
@@ -374,19 +374,19 @@ impl Node {
         self.ranges.of(SYSTEM_RANGE)
     }
 
-    /// Makes a replica of range 1 that has come here known to the oracle.
+    /// Registers a new local replica with the oracle if it belongs to range 1.
     pub(super) fn found_system(&self, replica: &Arc<Replica>) {
         if replica.state().range == SYSTEM_RANGE {
             self.oracle.found(Arc::clone(replica));
         }
     }
 
-    /// The replicas on this node, in the order of their numbers.
+    /// The replicas on this node, ordered by range id.
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
         self.ranges.all()
     }
 
-    /// Makes what is applied survive a power failure, and says so to the Raft groups.
+    /// Syncs the applied state and reports the durable positions to the Raft groups.
     pub(crate) async fn persist(&self) -> Result<(), Error> {
         let replicas = self.replicas();
         let applied = |replica: &Arc<Replica>| replica.state().applied().position;
@@ -398,7 +398,7 @@ impl Node {
         Ok(())
     }
 
-    /// Figures for monitoring.
+    /// Metrics of this node's store.
     pub fn stats(&self) -> DataStats {
         DataStats {
             disk_bytes: self.engine.disk_bytes(),
@@ -417,7 +417,7 @@ impl Node {
         }
     }
 
-    /// Where transactions of that kind are entered while they are open.
+    /// The registry for open transactions with these options.
     pub(crate) fn open_as(&self, options: &TxnOptions) -> &ActiveTxns {
         if options.holds_only {
             &self.holding
@@ -436,25 +436,25 @@ impl Node {
         self.active.oldest(|| self.timestamps.try_now())
     }
 
-    /// Stops the tasks and the Raft groups without a word to the disk.
+    /// Stops the tasks and the Raft groups without syncing, as in a crash.
     #[cfg(test)]
     pub(crate) async fn kill(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
             task.abort();
-            // Until then it may hold the node.
+            // The task may hold a reference to the node until it ends.
             let _ = task.await;
         }
         self.host.shutdown().await;
     }
 
-    /// Stops the tasks and the Raft groups, and makes data durable. What was acknowledged is
-    /// durable in any case; this spares the next start a replay.
+    /// Stops the tasks and the Raft groups, and syncs the data. Acknowledged writes are durable in
+    /// any case; the sync avoids a log replay at the next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
             task.abort();
-            // Until then it may hold the node, and with it the directory.
+            // Until the task ends it may hold the node, and with it the directory lock.
             let _ = task.await;
         }
         let host = self.host.clone();
@@ -462,7 +462,7 @@ impl Node {
         let persisted = self.persist().await;
         if persisted.is_ok() && !self.room.stats().refuses {
             let engine = Arc::clone(&self.engine);
-            // Only saves time later: what it would write is in the Raft log and the journal.
+            // Only speeds up the next start: the data is already in the Raft log and the journal.
             if let Some(Err(error)) = self.runtime.blocking(move || engine.flush()).await {
                 tracing::warn!(
                     "the store was not flushed, so the next start takes longer: {error}"

@@ -4,14 +4,14 @@
 //! D/LOCK       held by the running process, with its pid
 //! D/VERSION    the format of the directory
 //! D/raftlog/   the Raft log, synced by its own thread
-//! D/data/      the engine, synced now and then
+//! D/data/      the engine, synced periodically
 //! D/incoming/  snapshots that are being received
-//! D/ballast    room for a full disk (crate::storage::Room)
+//! D/ballast    space to release when the disk is full (crate::storage::Room)
 //! ```
 //!
-//! Invariant: the two directories belong together: the engine knows the id of the store, and the
-//! log refuses another one. A store whose log is damaged, missing or behind its data does not
-//! serve: it may have forgotten votes and acknowledgements.
+//! Invariant: `raftlog` and `data` belong together: the engine holds the store id, and the log
+//! rejects any other id. A store whose log is damaged, missing or behind its data does not serve:
+//! it may have lost votes and acknowledged entries.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -41,7 +41,7 @@ use crate::shell::spool::FileSpool;
 use crate::shell::{DataDirectory, Runtime, abort, random_id};
 use crate::storage::{Engine, FjallEngine, Reserve, Space, Volume, WriteBatch};
 
-/// A node without peers.
+/// The transport of a node without peers.
 pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {
@@ -59,38 +59,38 @@ impl HostEvents for EndProcess {
     }
 }
 
-/// How a store belongs to a cluster, and how the other nodes are reached.
+/// A store's cluster settings, and its connections to the other nodes.
 pub struct Belonging {
-    /// Where and what the node is; its number is filled in.
+    /// The node's row; its id is filled in when the store opens.
     pub row: NodeRow,
-    /// The locality in `row` is a default: a node that has had one keeps that.
+    /// The locality in `row` is only a default: the locality of the last start overrides it.
     pub keeps_locality: bool,
-    /// Nodes that a new store asks to be let in by, `host:port`. None: it founds a cluster.
+    /// The addresses, `host:port`, through which a new store joins. If empty, it bootstraps a cluster.
     pub join: Vec<String>,
-    /// A store that has its number asks as well: it cannot prove any more who it is.
+    /// Joins even if the store has a node id, because it no longer has valid credentials.
     pub rejoin: bool,
-    /// How it asks.
+    /// Sends the join requests.
     pub joining: Arc<dyn Joining>,
     /// Carries the messages of Raft groups.
     pub transport: Arc<dyn Transport>,
-    /// Carries questions.
+    /// Carries all other requests between nodes.
     pub peers: Arc<dyn Peers>,
-    /// What is known of the other nodes; those who carry messages look up addresses in it.
+    /// The cached cluster view, in which the transports look up addresses.
     pub book: Arc<Book>,
-    /// Told the cluster and the number of the node, before it says anything.
+    /// Called with the cluster id and node id before the node sends anything but join requests.
     pub identify: Arc<dyn Fn(u64, NodeId) + Send + Sync>,
 }
 
-/// Who this store is.
+/// The persistent identity of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Identity {
-    /// Its node and number; zeros while it has none.
+    /// Its node id and store id; zero until they are assigned.
     place: Place,
-    /// The cluster.
+    /// The cluster id.
     cluster: u64,
-    /// Drawn by chance when the store was made.
+    /// A random id drawn when the store is created.
     birth: u64,
-    /// It has founded the cluster.
+    /// This store bootstrapped the cluster.
     founder: bool,
 }
 
@@ -119,7 +119,7 @@ impl Identity {
             node: NodeId(number()?),
             store: StoreId(number()?),
         };
-        // Stores of the first days are alone, and have nothing more.
+        // The oldest format ends here; such stores are standalone.
         let Ok(cluster) = number() else {
             return Ok(Self {
                 place,
@@ -141,9 +141,9 @@ impl Identity {
         stored.map(Self::decode).transpose()
     }
 
-    /// Before anything is said or founded under it.
-    /// What is known of the others goes with it: whoever has a number holds replicas soon, and
-    /// finds nobody again without it.
+    /// Persists the identity; must precede its use in any message or bootstrap. The cluster view is
+    /// written in the same batch: a node with an id soon holds replicas, and needs the view to find
+    /// its peers after a restart.
     fn keep(&self, engine: &dyn Engine, book: Option<&Book>) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         if let Some(book) = book {
@@ -154,7 +154,7 @@ impl Identity {
         engine.persist()
     }
 
-    /// Becomes what a cluster has said it is.
+    /// Adopts the ids and the view from a join response.
     fn accept(&mut self, joined: Joined, book: &Book) -> Result<(), Error> {
         let Joined {
             cluster,
@@ -165,7 +165,7 @@ impl Identity {
             node,
             store: StoreId(node.0),
         };
-        // Whoever has a number keeps it: replicas are known by it.
+        // A node id never changes: range memberships refer to it.
         if self.place != Place::default() && (self.place, self.cluster) != (place, cluster) {
             let message = format!("the cluster takes {} for {node}", self.place.node);
             return Err(Error::NotAdmitted { message });
@@ -176,7 +176,7 @@ impl Identity {
         Ok(())
     }
 
-    /// That of a store which begins a cluster.
+    /// The identity of a store that bootstraps a cluster.
     fn founding() -> Self {
         Self {
             place: Place {
@@ -195,10 +195,10 @@ struct Store {
     directory: Arc<DataDirectory>,
     engine: Arc<FjallEngine>,
     volume: Arc<DirectoryVolume>,
-    /// What there is of the file system; zero when that is not known.
+    /// Size of the file system; zero if unknown.
     volume_bytes: u64,
     config: DbConfig,
-    /// Who it is, if it is somebody.
+    /// `None` for a new store.
     identity: Option<Identity>,
 }
 
@@ -225,7 +225,7 @@ fn open_store(path: &Path, mut config: DbConfig) -> Result<Store, Error> {
     })
 }
 
-/// Opens the place for snapshots that are received.
+/// Opens the directory for incoming snapshots.
 fn open_spool(directory: &DataDirectory, reserve: Reserve) -> Result<FileSpool, Error> {
     let path = directory.join("incoming");
     FileSpool::open(&path, reserve.bytes).map_err(|error| Error::Storage {
@@ -233,7 +233,7 @@ fn open_spool(directory: &DataDirectory, reserve: Reserve) -> Result<FileSpool, 
     })
 }
 
-/// Opens the place for what transactions do not keep in memory.
+/// Opens the scratch directory to which transactions spill.
 fn open_scratch(directory: &DataDirectory, reserve: Reserve) -> Result<ScratchDirectory, Error> {
     let path = directory.join("scratch");
     ScratchDirectory::open(&path, reserve.bytes).map_err(|error| Error::Storage {
@@ -282,10 +282,10 @@ fn has_applied(engine: &dyn Engine) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// Asks to be let into a cluster, again and again, for as long as some address may yet answer.
+/// Sends join requests round-robin, retrying while any address may still succeed.
 ///
 /// # Errors
-/// [`Error::NotAdmitted`] when a node answers that it will not, or every address is a wrong one.
+/// [`Error::NotAdmitted`] if the cluster rejects the node, or every address fails permanently.
 async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> Result<(), Error> {
     let mut addresses: VecDeque<String> = with.join.iter().cloned().collect();
     loop {
@@ -353,17 +353,17 @@ fn compare_rows(with: &mut Belonging, last: &NodeRow) {
     }
 }
 
-/// Whether the node holds data by its role.
+/// Whether the node has the `data` role.
 fn with_data(belonging: &Option<Belonging>) -> bool {
     belonging.as_ref().is_none_or(|with| with.row.roles.data)
 }
 
-/// How long a node may take to let another in.
+/// Timeout for a join request.
 const JOIN_ANSWER: Duration = Duration::from_secs(5);
-/// How long to wait before the next is asked.
+/// The delay between join attempts.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Opens the store in a directory, as a part of a cluster or, without others, as one of its own.
+/// Opens the store in a directory, as a cluster node or, without `belonging`, standalone.
 pub(super) async fn open(
     path: &Path,
     config: DbConfig,
@@ -372,7 +372,7 @@ pub(super) async fn open(
     let runtime = Runtime::current()?;
     let path = path.to_path_buf();
     let opened = runtime.blocking(move || open_store(&path, config)).await;
-    // A library that panics at what it reads has told so on standard error.
+    // If a library panics on damaged data, its message is already on standard error.
     let stopping = || Error::Storage {
         message: "reading the store ended unexpectedly; its files may be damaged: check the disk, \
                   then restore the directory or replace the store"
@@ -415,7 +415,7 @@ pub(super) async fn open(
         }
         renew_own_row(&*engine, with, identity.place)?;
     }
-    // Before it asks: whoever asks twice is one node.
+    // Persist `birth` before joining, so that a repeated request is recognized as the same node.
     identity.keep(&*engine, None)?;
     if let Some(with) = &belonging {
         with.book.note_seeds(with.join.clone());

@@ -1,4 +1,5 @@
-//! [`OracleService`]: timestamps from the replica of range 1 that lives on this node.
+//! [`OracleService`]: the timestamp oracle on the local replica of range 1, and the client for a
+//! remote one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +19,7 @@ use crate::routing::{PeerError, Peers, Whom, plain};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 
-/// Changes of leader that a question outlasts.
+/// The maximum number of attempts per request across leader changes.
 const CHANGES_MAX: usize = 8;
 
 fn changes_leaders() -> Error {
@@ -27,7 +28,7 @@ fn changes_leaders() -> Error {
     }
 }
 
-/// Hands out timestamps while this node leads range 1.
+/// Issues timestamps while this node leads range 1.
 pub struct OracleService {
     /// The replica of range 1 on this node, if there is one.
     replica: RwLock<Option<Arc<Replica>>>,
@@ -38,10 +39,10 @@ pub struct OracleService {
     /// The background task was asked to refill.
     asked: AtomicBool,
     ask: Notify,
-    /// A fault that the simulator must find: commits are not announced.
+    /// Injected fault that the simulator must detect: commits are not announced.
     #[cfg(test)]
     pub(crate) silent: AtomicBool,
-    /// Another: what is announced is not replicated, save the first time.
+    /// Injected fault: only the first announcement is replicated.
     #[cfg(test)]
     pub(crate) hasty: AtomicBool,
 }
@@ -68,7 +69,7 @@ impl OracleService {
         &self.window
     }
 
-    /// A replica of range 1 has come here, in place of what was here before.
+    /// Replaces the local replica of range 1.
     pub(super) fn found(&self, replica: Arc<Replica>) {
         *self.replica.write() = Some(replica);
     }
@@ -89,7 +90,7 @@ impl OracleService {
         leadership.is_some()
     }
 
-    /// The node that leads range 1, as its replica here believes.
+    /// The leader hint of the local replica of range 1.
     fn led_by(&self) -> Option<NodeId> {
         let replica = self.replica.read().clone()?;
         replica.group().leader_hint().map(|peer| peer.place.node)
@@ -104,8 +105,8 @@ impl OracleService {
     }
 
     fn take_by<T>(&self, take: impl FnOnce(&Window, u64, u64) -> Option<T>) -> Option<T> {
-        // The check comes after the request. A pause after it is harmless: the window ends below
-        // where a successor begins.
+        // The lease is checked after the request arrives. A pause after the check is harmless: the
+        // window ends below a successor's first timestamp.
         let term = self.replica.read().as_ref()?.leadership()?.term;
         let wall_ms = self.clock.wall_ms();
         let taken = take(&self.window, term, wall_ms)?;
@@ -115,16 +116,16 @@ impl OracleService {
         Some(taken)
     }
 
-    /// As many timestamps as `count` says, all above every one handed out before the call: the one
-    /// returned and those behind it.
+    /// Allocates `count` consecutive timestamps, above all issued before the call, and returns the
+    /// first.
     pub(crate) async fn next_block(&self, count: u32) -> Result<Moment, Error> {
         self.filled(|| self.take_block(count)).await
     }
 
-    /// A timestamp for a commit of which everybody is to hear.
+    /// Allocates a commit timestamp for a catalog change, and announces it with every later timestamp.
     ///
-    /// Invariant: it is replicated by the leadership that hands it out before anybody commits with it,
-    /// so that every later leader tells of it.
+    /// Invariant: it is replicated in the term that issues it before any commit uses it, so that
+    /// every later leader announces it too.
     pub(crate) async fn announced(&self) -> Result<Timestamp, Error> {
         #[cfg(test)]
         if self.silent.load(Ordering::Relaxed) {
@@ -150,9 +151,9 @@ impl OracleService {
         Err(changes_leaders())
     }
 
-    /// What `take` takes from the window, which is refilled when that has no room.
+    /// Runs `take` on the window, refilling the window when it is exhausted.
     async fn filled<T>(&self, take: impl Fn() -> Option<T>) -> Result<T, Error> {
-        // A refill may race with a change of leader; the second one is under the new one.
+        // A refill may race with a leader change; the retry runs in the new term.
         for _ in 0..CHANGES_MAX {
             if let Some(taken) = take() {
                 return Ok(taken);
@@ -173,7 +174,7 @@ impl OracleService {
         }
         let before = replica.state().window.load(Ordering::Acquire);
         let announced = match replica.state().announced.load(Ordering::Acquire) {
-            // Not known: it may have been anything below.
+            // Unknown: it may be any timestamp below the previous bound.
             0 => before,
             announced => announced,
         };
@@ -185,7 +186,7 @@ impl OracleService {
         Ok(())
     }
 
-    /// Refills the window ahead of need, for ever.
+    /// Refills the window before it runs out. Never returns.
     pub(crate) async fn keep_filled(self: Arc<Self>) {
         loop {
             self.ask.notified().await;
@@ -220,9 +221,9 @@ impl TimestampSource for OracleService {
     }
 }
 
-/// How long to wait before the coordinator is looked for again.
+/// The retry delay when no coordinator is found.
 const AGAIN: Duration = Duration::from_millis(20);
-/// Callers who are served by one question.
+/// The maximum number of callers batched into one request.
 const TOGETHER_MAX: usize = 4_096;
 /// How long one node may take to answer.
 const ANSWER: Duration = Duration::from_millis(1_000);
@@ -243,11 +244,11 @@ struct Asking {
     queue: parking_lot::Mutex<Queue>,
 }
 
-/// Those who wait for a timestamp of another node.
+/// Callers that wait for a timestamp from a remote oracle.
 #[derive(Default)]
 struct Queue {
     waiting: Vec<oneshot::Sender<Result<Moment, Error>>>,
-    /// Somebody asks for them.
+    /// A task is serving the queue.
     asked: bool,
 }
 
@@ -291,7 +292,7 @@ impl TimestampSource for ClusterTimestamps {
     }
 
     fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        // Rare enough to be asked for alone.
+        // Too rare to need batching.
         let asked = self.inner.ask(Wanted::Announced);
         asked.map(|answer| Ok(answer?.at)).boxed()
     }
@@ -308,7 +309,7 @@ impl TimestampSource for ClusterTimestamps {
                 !std::mem::replace(&mut queue.asked, true)
             };
             if first {
-                // A task of its own: whoever waits may be dropped, and the others wait on.
+                // A separate task, so that cancelling this caller does not affect the other waiters.
                 let asking = Arc::clone(&self.inner);
                 self.inner.runtime.spawn(asking.serve_all());
             }
@@ -320,12 +321,12 @@ impl TimestampSource for ClusterTimestamps {
     }
 }
 
-/// What is asked of the coordinator.
+/// A request to the oracle.
 #[derive(Clone, Copy)]
 enum Wanted {
-    /// So many timestamps.
+    /// This many consecutive timestamps.
     Block(u32),
-    /// One for a commit of which everybody is to hear.
+    /// One commit timestamp that is announced to all nodes.
     Announced,
 }
 
@@ -336,8 +337,8 @@ fn nobody(reason: &str) -> Error {
 }
 
 impl Asking {
-    /// Asks as long as somebody waits. One question at a time, which serves everybody who came
-    /// before it was sent: the answer is above all that was handed out before.
+    /// Serves the queue until it is empty, one request at a time. A request serves only callers
+    /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
     async fn serve_all(self: Arc<Self>) {
         loop {
             let waiting = {
@@ -353,18 +354,18 @@ impl Asking {
             let count = u32::try_from(waiting.len()).unwrap_or(1);
             let answer = self.ask(Wanted::Block(count)).await;
             for (n, waits) in (0..).zip(waiting) {
-                // Each gets its own: a timestamp is the name of a transaction.
+                // Each caller gets a distinct timestamp, because it is also the transaction id.
                 let own = answer.clone().map(|Moment { at, announced }| Moment {
                     at: Timestamp(at.0 + n),
                     announced,
                 });
-                // It may have been dropped.
+                // The caller may have been cancelled.
                 let _ = waits.send(own);
             }
         }
     }
 
-    /// Timestamps from whoever leads; the first of them.
+    /// Requests timestamps from the leader of range 1, with retries, and returns the first.
     async fn ask(&self, wanted: Wanted) -> Result<Moment, Error> {
         let until = self.runtime.monotonic() + self.patience;
         loop {
@@ -373,7 +374,7 @@ impl Asking {
                 true => Some(here.clone()),
                 false => self.search.next(self.local.led_by(), &self.book, None),
             };
-            // It may be about to lead when there is nobody else.
+            // Without another candidate, this node may be about to become the leader.
             let answer = match whom.unwrap_or(here.clone()) {
                 whom if whom == here => self.ask_here(wanted).await,
                 whom => self.ask_another(whom, wanted).await,

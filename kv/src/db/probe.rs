@@ -1,4 +1,4 @@
-//! Whether this node can read and write, found out by doing it.
+//! Health probes that perform a real read and a real write.
 
 use std::sync::Arc;
 
@@ -10,11 +10,10 @@ use crate::keys;
 use crate::txn::{Txn, TxnOptions};
 
 impl Node {
-    /// Reads what every statement needs first: a timestamp, and the range where the catalog
-    /// begins.
+    /// Takes a timestamp and reads from the catalog's first range, which every statement needs.
     ///
     /// # Errors
-    /// Why that cannot be read; within the patience of the node.
+    /// The error of the read; it waits at most `patience_ms` for a leader.
     pub async fn probe_read(self: &Arc<Self>) -> Result<(), Error> {
         let txn = Txn::begin(self, TxnOptions::default()).await?;
         let read = txn.get(&keys::catalog_prefix()).await;
@@ -22,10 +21,10 @@ impl Node {
         read.map(|_| ())
     }
 
-    /// Writes a row of this node's own into the system range.
+    /// Writes this node's probe row in the system range.
     ///
     /// # Errors
-    /// Why that cannot be written; within the patience of the node.
+    /// The error of the write; it waits at most `patience_ms` for a leader.
     pub async fn probe_write(self: &Arc<Self>) -> Result<(), Error> {
         let txn = Txn::begin(self, TxnOptions::default()).await?;
         let key = keys::probe_key(self.id().0);

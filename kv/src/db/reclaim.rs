@@ -1,5 +1,5 @@
-//! The background jobs that give room back to the file system: that of unused files while the disk runs low,
-//! that of expired history while it is short of room, and that of discarded keys.
+//! Background jobs that return space to the file system: unused files when free space runs low,
+//! expired history when it is nearly gone, and discarded keys.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,34 +15,34 @@ use crate::range::erase;
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// The interval between two collections while room is short.
+/// The interval between garbage collections while space is short.
 const COLLECT_EVERY: Duration = Duration::from_secs(10);
-/// The pause after a collection is at least so many times as long as that was.
+/// The minimum pause after a collection, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 3;
-/// Within this time the disk is looked at, and the ballast is given up if that is needed.
+/// The time that the disk monitor needs to take a sample and, if necessary, release the ballast file.
 const BALLAST_GOES_WITHIN: Duration = Duration::from_millis(500);
 
-/// What the jobs share.
+/// State shared by the jobs.
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
     asked: Mutex<BTreeMap<Span, Timestamp>>,
     wake: Notify,
     trim: Notify,
-    /// The jobs that run.
+    /// Number of running jobs.
     running: AtomicUsize,
-    /// Held while the engine shrinks: the spare room suffices for one rewrite.
+    /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
     shrinking: Mutex<()>,
 }
 
 impl Reclaim {
-    /// Has the versions of a span removed soon, from the replicas that are ready by then.
+    /// Schedules the removal of a span's versions from the replicas that are ready by then.
     pub(super) fn ask_to_erase(&self, span: Span, at: Timestamp) {
         self.asked.lock().insert(span, at);
         self.wake.notify_one();
     }
 
-    /// Has the unused files of the Raft log and of the engine removed soon.
+    /// Schedules the removal of unused Raft log and engine files.
     pub(super) fn ask_to_trim(&self) {
         self.trim.notify_one();
     }
@@ -53,8 +53,8 @@ impl Reclaim {
     }
 }
 
-/// Runs for as long as the node lives. The log and the engine free their files in the course of later writes,
-/// and a full disk admits none.
+/// Removes unused files on request, until the node is dropped. The log and the engine otherwise
+/// free them during later writes, which a full disk rejects.
 pub(super) async fn trim_files(node: Weak<Node>) {
     while let Some(reclaim) = node.upgrade().map(|node| Arc::clone(&node.reclaim)) {
         reclaim.trim.notified().await;
@@ -67,7 +67,7 @@ pub(super) async fn trim_files(node: Weak<Node>) {
     }
 }
 
-/// Runs for as long as the node lives.
+/// Erases discarded spans on request, until the node is dropped.
 pub(super) async fn erase_discarded(node: Weak<Node>) {
     while let Some(reclaim) = node.upgrade().map(|node| Arc::clone(&node.reclaim)) {
         reclaim.wake.notified().await;
@@ -84,14 +84,14 @@ pub(super) async fn erase_discarded(node: Weak<Node>) {
     }
 }
 
-/// Runs for as long as the node lives.
+/// Frees expired history while space is short, until the node is dropped.
 pub(super) async fn while_short(node: Weak<Node>) {
     let mut pause = COLLECT_EVERY;
     while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {
         runtime.sleep(pause).await;
         let Some(node) = node.upgrade() else { return };
         let began = runtime.monotonic();
-        // A program that has taken the reserve would take the ballast too.
+        // Another process that has used up the reserve would use the ballast's space too.
         let room = node.room.stats();
         if room.is_short && !room.is_exhausted {
             match node.with_room(node.free_expired()).await {
@@ -107,7 +107,7 @@ pub(super) async fn while_short(node: Weak<Node>) {
 }
 
 impl Node {
-    /// Runs a job that writes first and frees later, with the ballast's room if it needs that.
+    /// Runs a job that writes before it frees space, releasing the ballast file if necessary.
     ///
     /// # Errors
     /// [`Error::DiskFull`] when even that is too little.

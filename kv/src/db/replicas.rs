@@ -1,8 +1,8 @@
-//! The replicas of a node: opening what the store holds, what is split off and what joins; closing
-//! what is not a member of its range any more.
+//! The lifecycle of a node's replicas: opens stored, split-off and newly added replicas, and closes
+//! and deletes those that have left their range.
 //!
-//! Invariant: a replica number that was closed here for good is never opened here again: the mark of
-//! it is durable before anything of the replica is removed.
+//! Invariant: a closed replica id is never reopened on this node: its tombstone is durable before
+//! any of the replica's data is removed.
 
 use std::sync::Arc;
 #[cfg(test)]
@@ -28,14 +28,14 @@ use crate::shell::Runtime;
 use crate::storage::{Engine, Room, Space, WriteBatch};
 use crate::txn::Span;
 
-/// What it takes to open a replica.
+/// The dependencies for opening a replica.
 #[derive(Clone)]
 pub(super) struct Opening {
     pub(super) host: Host,
     pub(super) engine: Arc<dyn Engine>,
-    /// The replica of the ranges that a cluster begins with.
+    /// This node's replica identity in the cluster's initial ranges.
     pub(super) me: Peer,
-    /// The members to found those ranges with.
+    /// The members with which to bootstrap those ranges.
     pub(super) found: Option<Vec<Peer>>,
     pub(super) patience: Duration,
     pub(super) runtime: Runtime,
@@ -44,16 +44,15 @@ pub(super) struct Opening {
     pub(super) before_replica: fn(),
 }
 
-/// What the store knows of a replica.
+/// The stored state of a replica.
 pub(super) enum Stored {
-    /// The bounds of its range.
+    /// Initialized, with the descriptor of its range.
     Placed(Descriptor),
-    /// It has joined and waits for these bounds.
+    /// Newly added, and waiting for a snapshot with these bounds.
     Waits(Descriptor),
 }
 
-/// The replicas in the store, in the order of their ranges. What was being closed when the node
-/// stopped is closed.
+/// The replicas in the store, ordered by range id, including any whose removal was interrupted.
 pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<Stored>, Error> {
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
@@ -74,20 +73,20 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<Stored>, Error> {
     Ok(found)
 }
 
-/// Reads what [`meta::joined`] names: the replica, and what it waits for.
+/// Decodes the value at [`meta::joined`]: the replica id, and the descriptor that it waits for.
 fn joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
     let replica = stored.try_get_u64().map_err(|_| Malformed)?;
     Ok((ReplicaId(replica), Descriptor::decode(stored)?))
 }
 
-/// The highest replica number that was closed for good.
+/// The range's tombstone: the highest replica id that was closed permanently on this node.
 fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
     let stored = engine.get(Space::Meta, &meta::closed(range))?;
     let number = stored.map(|mut stored| stored.try_get_u64().map_err(|_| Malformed));
     Ok(number.transpose()?.map(ReplicaId))
 }
 
-/// The ranges that were absorbed and have left a log: the store knows nothing of them any more.
+/// The ranges that were merged away but still have a Raft log.
 pub(super) fn logs_left(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
     let mut left = Vec::new();
     for (group, _) in log.groups() {
@@ -108,8 +107,8 @@ fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
         .collect())
 }
 
-/// Opens a replica; `None` when there is none to open: it was closed for good, or the node has seen
-/// a range begin of which it is no member (it learned the one that was split).
+/// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
+/// split-off range because it was only a learner of the parent.
 pub(super) async fn open(
     with: &Opening,
     beginning: Beginning,
@@ -120,13 +119,13 @@ pub(super) async fn open(
     let stored = engine.get(Space::Meta, &meta::joined(range))?;
     let joined = stored.map(|stored| joined(&stored)).transpose()?;
     let founders = engine.get(Space::Meta, &meta::founders(range))?;
-    // Every replica of a range that was split off names the same members, so that it does not
-    // matter who comes to it.
+    // All replicas of a split-off range store the same initial members, so any of them can
+    // initialize the group.
     let founders = founders.as_ref().map(members_of).transpose()?;
     let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == with.me.place).copied();
     let replica = match (&joined, &founders) {
         (Some((replica, _)), _) => *replica,
-        // Invariant: a replica has a number that its range has given it.
+        // Invariant: a replica's id is assigned by its range.
         (None, Some(members)) => match own(members) {
             Some(own) => own.replica,
             None => return Ok(None),
@@ -137,8 +136,8 @@ pub(super) async fn open(
         return Ok(None);
     }
     let state = RangeState::open(Arc::clone(engine), beginning, with.news.clone())?;
-    // The engine was synced before. Without this, a log that was purged would seem to have been
-    // purged above what is durable.
+    // The caller has synced the engine. Otherwise a purged log would appear to be purged beyond the
+    // durable position.
     state.set_durable(state.applied().position);
     let shared = Arc::clone(&state);
     let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
@@ -159,7 +158,7 @@ pub(super) async fn open(
     };
     let group = group.map_err(|error| open_error(&error))?;
     if range == SYSTEM_RANGE {
-        // Its leader coordinates, and everybody asks it twice a second.
+        // Its leader is the coordinator, which every node contacts twice a second.
         group.stay_awake();
     }
     let members = if joined.is_some() {
@@ -183,16 +182,16 @@ pub(super) async fn open(
 }
 
 impl Node {
-    /// Opens a range that was split off from one of this node, unless it is open.
+    /// Opens a range that was split off from a local one, unless it is already open.
     pub(super) async fn open_child(&self, child: Descriptor) -> Result<(), Error> {
         let _one = self.changing.lock().await;
         let range = child.range;
         if self.ranges.of(range).is_some() {
             return Ok(());
         }
-        // Invariant: a replica takes part in its range only when what it begins with is durable.
-        // Otherwise a power failure could leave it with a log and without the rows below it, and
-        // the range that was split may not come back to the split but by a snapshot behind it.
+        // Invariant: a replica joins its Raft group only once its initial data is durable.
+        // Otherwise a power failure could leave a log without the underlying rows, and the parent
+        // might catch up by a later snapshot instead of replaying the split.
         self.sync_engine().await?;
         match open(&self.opening, Beginning::Empty(child)).await? {
             Some(opened) => self.ranges.insert(opened),
@@ -201,22 +200,22 @@ impl Node {
         Ok(())
     }
 
-    /// The keys of a replica have come.
+    /// Registers a replica's key span after its snapshot is installed.
     pub(super) async fn place(&self, range: u64) {
-        // Not while it is being opened: then it is not among the others yet.
+        // Wait until it has finished opening; before that it is not in `ranges`.
         let _one = self.changing.lock().await;
         if let Some(replica) = self.ranges.of(range) {
             self.ranges.insert(replica);
         }
     }
 
-    /// Opens an empty replica, which its leader will fill, and returns its number. When one is here
-    /// already that has nothing yet, it is that one, under the number that it has: it was opened for
-    /// somebody who may yet make it a member.
+    /// Creates an empty replica for the leader to fill, and returns its id; `None` if the id has a
+    /// tombstone. An existing empty replica is reused under its own id, because the change that
+    /// created it may still add it to the range.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when another is here that has been a member, or its keys are those of
-    /// another range here yet. `None` when it was closed here for good.
+    /// [`Error::Unavailable`] if an earlier replica of the range is not removed yet, or another
+    /// local range still holds some of the keys.
     pub(crate) async fn open_member(&self, wanted: &Wanted) -> Result<Option<ReplicaId>, Refusal> {
         let Wanted {
             descriptor,
@@ -245,10 +244,10 @@ impl Node {
             let message = format!("keys of range {range} are held for range {other} yet");
             return Err(refuse(message));
         }
-        // Nothing of what may be left of an earlier one is its.
+        // Remove the leftovers of any earlier replica.
         self.clear_store(range).await?;
         self.remember_joined(*replica, descriptor).await?;
-        // Before it votes or acknowledges anything under this number.
+        // The id must be durable before the replica votes or acknowledges entries.
         self.sync_engine().await?;
         let beginning = Beginning::Awaits(descriptor.clone());
         if let Some(opened) = open(&self.opening, beginning).await? {
@@ -259,7 +258,7 @@ impl Node {
         Ok(Some(*replica))
     }
 
-    /// Remembers that a replica has joined, and what it waits for.
+    /// Stores a new replica's id and the descriptor that it waits for.
     async fn remember_joined(
         &self,
         replica: ReplicaId,
@@ -274,8 +273,7 @@ impl Node {
         self.write_engine(batch).await
     }
 
-    /// Has a replica that has nothing yet wait for later bounds, which may be wider: its range may
-    /// have absorbed another.
+    /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
     async fn claim_instead(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
         let known = held.state().awaited();
         if known.is_none_or(|known| known.generation >= descriptor.generation) {
@@ -293,7 +291,7 @@ impl Node {
         Ok(())
     }
 
-    /// A range has become a part of another: what is left of it here is its log.
+    /// Closes a range after its merge was applied locally, which leaves only its log.
     pub(super) async fn close_absorbed(&self, range: u64) -> Result<(), Error> {
         #[cfg(test)]
         {
@@ -302,15 +300,15 @@ impl Node {
         }
         let _one = self.changing.lock().await;
         self.ranges.remove(range);
-        // Invariant: the log of a range is removed only when the store has it absorbed durably.
-        // Before, the entry that does so may come again, and wants the range as it was.
+        // Invariant: a range's log is removed only once the merge is durable. Until then the merge
+        // entry may be replayed, and needs the range intact.
         self.sync_engine().await?;
         self.destroy_log(range).await?;
-        // What the replica noted of itself meanwhile. Its rows have another owner.
+        // Remove metadata that the replica wrote meanwhile. Its rows now belong to the left range.
         self.clear_store(range).await
     }
 
-    /// A range has become a part of another, which is not here (any more).
+    /// Closes a range that was merged into one without a replica on this node.
     pub(super) async fn close_absorbed_elsewhere(&self, range: u64) -> Result<(), Error> {
         let _one = self.changing.lock().await;
         self.close(range, ReplicaId(NONE_EVER)).await
@@ -323,14 +321,14 @@ impl Node {
         })
     }
 
-    /// Whether a range has become a part of another here.
+    /// Whether this node has recorded that the range was merged away.
     pub(crate) fn is_absorbed(&self, range: u64) -> Result<bool, Error> {
         let closed = closed(&*self.engine, range)?;
         Ok(closed == Some(ReplicaId(NONE_EVER)))
     }
 
-    /// Closes a replica that the entry at `left` has left out of its range, for good. Nothing is
-    /// done when a later one is here, or it knows that it was made a member after that.
+    /// Permanently closes a replica that the membership entry at `left` excludes. Does nothing if a
+    /// newer replica is here, or if the replica is in a membership at least that recent.
     pub(crate) async fn close_member(
         &self,
         range: u64,
@@ -369,7 +367,7 @@ impl Node {
             self.sync_engine().await?;
         }
         if let Some(held) = self.ranges.of(range) {
-            // Whoever reads there yet must not take what is left for what there was.
+            // Reads in progress must not see partially deleted data.
             held.state().withdraw(true);
         }
         self.ranges.remove(range);
@@ -379,7 +377,7 @@ impl Node {
         Ok(())
     }
 
-    /// Removes what a replica that was closed has left in the engine, its keys first.
+    /// Deletes a closed replica from the engine: first its rows, then its metadata.
     async fn clear_store(&self, range: u64) -> Result<(), Error> {
         let stored = self.engine.get(Space::Meta, &meta::descriptor(range))?;
         if let Some(stored) = stored {
@@ -403,10 +401,10 @@ impl Node {
         self.write_engine(batch).await
     }
 
-    /// Closes what was being closed when the node stopped: the ranges that were not opened.
+    /// Completes removals that a restart interrupted; `left` lists the ranges that were not opened.
     ///
-    /// Invariant: they were in the store before any other was opened. What a range that replays its
-    /// log has split off since is not among them, though it is not open yet.
+    /// Invariant: they were in the store before any replica was opened. So a range that log replay
+    /// has split off since is not among them, though it is not open yet.
     pub(super) async fn clear_closed(&self, left: &[u64]) -> Result<(), Error> {
         for range in left {
             self.destroy_log(*range).await?;
@@ -415,7 +413,7 @@ impl Node {
         Ok(())
     }
 
-    /// Writes to the engine, off the threads of the runtime: the write may block.
+    /// Writes to the engine on a blocking thread, since the write may stall.
     pub(crate) async fn write_engine(&self, batch: WriteBatch) -> Result<(), Error> {
         let engine = Arc::clone(&self.engine);
         let written = self.runtime.blocking(move || engine.write(batch)).await;
@@ -433,7 +431,7 @@ impl Node {
     }
 }
 
-/// The parts of a span that no other range than `range` has or waits for in the store.
+/// The parts of a span that no stored range other than `range` holds or waits for.
 fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, Error> {
     let stored = stored(engine)?.into_iter().map(|stored| match stored {
         Stored::Placed(descriptor) | Stored::Waits(descriptor) => descriptor,

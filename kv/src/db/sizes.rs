@@ -1,10 +1,9 @@
-//! Splitting of ranges that have become too large, or are used too much.
+//! Size-based and load-based range splitting.
 //!
-//! Nobody counts bytes exactly as they are written: versions replace each other, and garbage goes.
-//! A range is measured, by reading it once, when enough was written to it since it was measured
-//! last; a small part of its bytes is read for each that is written. After a restart, or when it has
-//! come from elsewhere, nobody knows its size. Whoever leads it then reads as much of it as tells
-//! whether it is small.
+//! Sizes are not tracked exactly, because versions are overwritten and garbage-collected. Instead a
+//! range is scanned once enough has been written since its last measurement, which keeps the bytes
+//! read proportional to the bytes written. After a restart or a move the size is unknown; the
+//! leader then scans only enough to tell whether the range is small.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,20 +19,20 @@ use crate::keys;
 use crate::range::{RangeState, Replica};
 use crate::storage::Space;
 
-/// How often a node looks at the ranges that it leads.
+/// The interval between checks of the ranges that this node leads.
 const EVERY: Duration = Duration::from_millis(1_000);
-/// A range is split that has been used too much for so long.
+/// A range is split after being overloaded for this long.
 const HOT_FOR: Duration = Duration::from_secs(20);
-/// Keys that are remembered while a range is measured, at equal distances.
+/// Evenly spaced candidate split keys recorded per `split_bytes` scanned.
 const MARKS: u64 = 64;
-/// A range is small that has one part in so many of the bytes at which one is split. So much is read
-/// in one round of those whose size nobody knows.
+/// A range is small below `split_bytes / SMALL`. That is also each round's scan budget for ranges
+/// of unknown size.
 const SMALL: u64 = 16;
 
-/// Runs for as long as the node lives.
+/// Splits large and overloaded ranges until the node is dropped.
 pub(super) async fn keep_small(node: Weak<Node>) {
     let mut looked = Duration::ZERO;
-    // Ranges that are used too much, and since when.
+    // Overloaded ranges, and since when.
     let mut hot = BTreeMap::new();
     loop {
         let Some(strong) = node.upgrade() else { return };
@@ -41,7 +40,7 @@ pub(super) async fn keep_small(node: Weak<Node>) {
         drop(strong);
         runtime.sleep(EVERY).await;
         let Some(strong) = node.upgrade() else { return };
-        // With one node there is nowhere to go: parts would only cost.
+        // With one data node the halves cannot move apart, so a split only adds overhead.
         let alone = strong.book.data_nodes() < 2;
         let now = runtime.monotonic();
         let passed = now.saturating_sub(looked);
@@ -105,7 +104,7 @@ impl Node {
 }
 
 impl Node {
-    /// Measures a range that this node leads, if that was never done here; up to what is small.
+    /// Measures a range of unknown size that this node leads, stopping at the small-range threshold.
     async fn know_size(&self, replica: &Replica, read: &mut u64) -> Result<(), Error> {
         let state = Arc::clone(replica.state());
         if state.measured.load(Ordering::Relaxed) || !replica.leads() || state.is_frozen() {
@@ -130,7 +129,7 @@ impl Node {
         limit > 0 && requests > limit && !system && replica.leads()
     }
 
-    /// Splits a range that is used too much where its load can be parted, if it can.
+    /// Splits an overloaded range at the key that divides its load, if there is one.
     async fn part_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
         let state = replica.state();
         let middle = state.load.middle();
@@ -146,7 +145,7 @@ impl Node {
         Db::over(node).split_at(&middle).await
     }
 
-    /// Measures a range and says how many bytes it holds, roughly.
+    /// Scans a range and returns its approximate size in bytes.
     pub(super) async fn bytes_of(&self, replica: &Replica) -> Result<u64, Error> {
         let state = Arc::clone(replica.state());
         let written = state.written.load(Ordering::Relaxed);
@@ -173,7 +172,7 @@ fn measure(state: &RangeState, limit: u64, most: u64) -> Result<Option<Bytes>, E
     let step = (limit / MARKS).max(1);
     let mut marks: Vec<(u64, Bytes)> = Vec::new();
     rows.for_each(&mut |key, value| {
-        // One with no room cannot begin a range.
+        // Skip keys that are too long to be a range's start key.
         if bytes >= next && keys::has_room(key) {
             marks.push((bytes, Bytes::copy_from_slice(key)));
             next = bytes + step;

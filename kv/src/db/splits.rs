@@ -1,4 +1,4 @@
-//! Splitting of ranges: the request, the number of the new range, and its opening on every node.
+//! Range splits: requests the split, allocates the new range id, and opens the new range on every node.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::range::{Descriptor, News, Replica};
 use crate::routing::plain;
 use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
 
-/// How long to wait before the opening of a range is tried again.
+/// The retry delay after a failure to open or close a range.
 const AGAIN: Duration = Duration::from_millis(200);
 /// How long to wait for votes in a range that was split off.
 const CAMPAIGN_AGAIN: Duration = Duration::from_millis(50);
-/// How often they are asked for before that is left to the timeout of the election.
+/// The maximum number of campaigns before falling back to the election timeout.
 const CAMPAIGNS_MAX: u32 = 10;
 
-/// Opens ranges that were split off from those of the node, and finds those whose keys have come,
-/// for as long as it lives.
+/// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
+/// the node is dropped.
 pub(super) async fn hear_news(node: Weak<Node>, mut told: UnboundedReceiver<News>) {
     while let Some(news) = told.recv().await {
         loop {
@@ -51,9 +51,9 @@ pub(super) async fn hear_news(node: Weak<Node>, mut told: UnboundedReceiver<News
 }
 
 impl Node {
-    /// Campaigns for a range that was split off from one that this node leads: whoever wants its keys
-    /// need not wait until an election timeout is over. The other members open it when they have
-    /// applied the split, a little later.
+    /// Campaigns in a range that was split off from one that this node leads, so that requests need
+    /// not wait for an election timeout. Retries, because the other members apply the split a
+    /// little later.
     fn lead_child(&self, child: &Descriptor) {
         let before = |of: &Arc<Replica>| of.state().descriptor().span.end == child.span.start;
         let parent = self.replicas().into_iter().find(before);
@@ -75,7 +75,7 @@ impl Node {
 }
 
 impl Db {
-    /// Has a range begin with `key` from now on, however small it and the one before it are.
+    /// Splits at `key` and pins the boundary, so that the ranges are not merged however small they are.
     pub async fn want_split(&self, key: &Bytes) -> Result<(), Error> {
         self.split_at(key).await?;
         let txn = self.begin(TxnOptions::default()).await?;
@@ -88,13 +88,12 @@ impl Db {
         Ok(())
     }
 
-    /// Ends that ranges shall begin within `span` because somebody wanted it; returns the keys at
-    /// which they were to.
+    /// Unpins the split keys within `span`, and returns them.
     pub async fn unwant_splits(&self, span: &Span) -> Result<Vec<Bytes>, Error> {
         self.unwant_splits_if(span, |_| true).await
     }
 
-    /// [`Self::unwant_splits`] of the keys that `ends` chooses.
+    /// Like [`Self::unwant_splits`], for the keys that match `ends`.
     pub async fn unwant_splits_if(
         &self,
         span: &Span,
@@ -114,8 +113,8 @@ impl Db {
         Ok(wanted)
     }
 
-    /// Parts the range that holds `key`, so that a new one begins there. Nothing is done, and that is no error,
-    /// when a range begins there already.
+    /// Splits the range that holds `key`, so that a new one starts there. Does nothing if a range
+    /// already starts there.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`]
@@ -127,7 +126,7 @@ impl Db {
             if route.span().start == *key {
                 return Ok(());
             }
-            // If somebody else is faster the number is lost, which does not matter.
+            // If a concurrent split wins, the id stays unused, which is harmless.
             let founded = node.config.founding_ranges().len() as u64;
             let child = node.next_number(keys::next_range_key(), founded + 1);
             let child = child.await?;
@@ -137,7 +136,7 @@ impl Db {
     }
 }
 
-/// The keys within `span` with which a range shall begin because somebody wants it.
+/// The pinned split keys within `span`.
 async fn wanted_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
     let rows = Span {
         start: keys::wanted_split_key(&span.start).into(),

@@ -46,7 +46,7 @@ async fn get(db: &Db, name: &str) -> Option<String> {
         .map(|value| String::from_utf8(value.to_vec()).unwrap())
 }
 
-/// Opens a directory when the last task of the node before has let go of it.
+/// Opens a directory, retrying until the previous node's last task has released the lock.
 async fn open_with(path: &Path, config: DbConfig) -> Result<Db, Error> {
     loop {
         match Db::open(path, config.clone()).await {
@@ -80,7 +80,7 @@ async fn a_directory_is_reopened_with_everything_acknowledged() {
         if round % 2 == 0 {
             db.shutdown().await.unwrap();
         } else {
-            // As a killed process: nothing is flushed in good order.
+            // Simulates a killed process: nothing is flushed.
             db.node().kill().await;
         }
         drop(db);
@@ -106,7 +106,7 @@ async fn a_directory_whose_log_was_purged_is_reopened() {
             rows += 1;
             assert!(rows < 100_000, "the log is never purged");
         }
-        // As a killed process.
+        // Simulates a killed process.
         db.node().kill().await;
         drop(db);
     }
@@ -116,7 +116,7 @@ async fn a_directory_whose_log_was_purged_is_reopened() {
     }
 }
 
-/// The same, of a node that syncs often: some of what is killed has been synced.
+/// Opens a node that syncs often, so that a kill leaves some writes synced.
 async fn reopen(path: &Path) -> Db {
     let config = DbConfig {
         patience_ms: 500,
@@ -163,7 +163,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
     for (killed, splits) in [(true, 2), (true, 3), (false, 4)] {
         assert_eq!(db.node().replicas().len(), founded + splits);
         if killed {
-            // As a killed process.
+            // Simulates a killed process.
             db.node().kill().await;
         } else {
             db.shutdown().await.unwrap();
@@ -202,7 +202,7 @@ async fn ranges_that_became_one_are_one_after_a_kill() {
         db.merge_at(&key("t")).await.unwrap();
         put(&db, "m", Some("last")).await;
         if killed {
-            // As a killed process.
+            // Simulates a killed process.
             db.node().kill().await;
         } else {
             db.shutdown().await.unwrap();
@@ -210,7 +210,7 @@ async fn ranges_that_became_one_are_one_after_a_kill() {
         drop(db);
         db = reopen(directory.path()).await;
         assert_eq!(db.node().replicas().len(), founded);
-        // What was interrupted is finished while the store is in use again.
+        // The interrupted cleanup finishes in the background.
         let mut looks = 0..1_000;
         while db.node().log.groups().len() != founded {
             assert!(looks.next().is_some(), "a log was left");
@@ -275,7 +275,7 @@ async fn a_store_without_its_log_does_not_serve() {
         panic!("opened")
     };
     assert!(message.contains("raftlog"), "{message}");
-    // An empty log in its place is no better.
+    // An empty log is rejected too.
     std::fs::create_dir(&log).unwrap();
     let Err(Error::Storage { message }) = open(directory.path()).await else {
         panic!("opened")
@@ -388,7 +388,7 @@ async fn the_past_can_be_read() {
     assert!(ahead.is_err());
 }
 
-/// A disk of which a test says how much is free.
+/// A volume whose free space the test sets.
 #[derive(Default)]
 struct SettableVolume {
     free: AtomicU64,
@@ -428,7 +428,7 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     put(&db, "k", Some("1")).await;
 
     disk.free.store(0, Ordering::SeqCst);
-    // Over many windows of timestamps, which are entries of the log.
+    // Spans many refills of the timestamp window, each of which is a log entry.
     for _ in 0..100 {
         db.node().runtime.sleep(Duration::from_millis(300)).await;
         let txn = db.begin(TxnOptions::default()).await.unwrap();
@@ -448,7 +448,7 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     db.node().runtime.sleep(Duration::from_millis(300)).await;
     put(&db, "k", Some("3")).await;
     assert_eq!(get(&db, "k").await.unwrap(), "3");
-    // One that is too large for what is left, beside one that is not.
+    // A commit that exceeds the remaining space fails, and a small one succeeds.
     disk.free.store(33 * MIB, Ordering::SeqCst);
     db.node().runtime.sleep(Duration::from_millis(300)).await;
     let txn = db.begin(TxnOptions::default()).await.unwrap();

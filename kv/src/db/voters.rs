@@ -1,4 +1,4 @@
-//! [`RangeVoters`]: which nodes vote in which range, as far as one node knows without asking.
+//! [`RangeVoters`]: the voters of each range, from this node's local state.
 
 use pontoon_raft::NodeId;
 
@@ -13,7 +13,7 @@ pub struct RangeVoters {
     pub range: u64,
     /// Its keys.
     pub span: Span,
-    /// One set of voters, or two during an exchange; a write needs a majority of each.
+    /// One set of voters, or two in a joint configuration; a write needs a majority of each.
     pub configs: Vec<Vec<NodeId>>,
 }
 

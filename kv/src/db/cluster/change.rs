@@ -1,7 +1,7 @@
-//! Changes of the members and bounds of ranges, as their leaders carry them out.
+//! Executes changes of a range's membership, leader and bounds on its leader.
 //!
-//! Invariant: a change is made only to the membership that it was decided for.
-//! Invariant: the number of a new replica was never used before, by any range.
+//! Invariant: a change applies only to the membership that it was planned for.
+//! Invariant: a new replica's id has never been used before, in any range.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::routing::{PeerError, Whom, plain};
 
 /// How long a node may take to open a replica.
 const OPENING: Duration = Duration::from_secs(10);
-/// How long a transfer or a change may take.
+/// Timeout for a change of voters.
 const CHANGING: Duration = Duration::from_secs(30);
 
 fn refuse(message: impl Into<String>) -> Refusal {
@@ -28,7 +28,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
 }
 
 impl Node {
-    /// Changes the members of a range that this node leads.
+    /// Applies a change to a range that this node leads.
     pub(super) async fn change(&self, change: Change) -> Result<(), Refusal> {
         let Some(replica) = self.ranges.of(change.range) else {
             return Err(Refusal::Moved);
@@ -36,12 +36,12 @@ impl Node {
         if !replica.leads() {
             return Err(Refusal::Elsewhere(replica.group().leader_hint()));
         }
-        // It may have slept; nobody proposes without a lease.
+        // The range may have been quiescent, and a proposal needs a lease.
         replica.lead().await?;
         let Ok(_one) = replica.state().reshaping.try_lock() else {
             return Err(refuse("the range is being changed"));
         };
-        // Invariant: the members of a frozen range stay.
+        // Invariant: the membership of a range that is frozen for a merge does not change.
         if replica.state().is_frozen() {
             return Err(refuse("the range is about to become a part of another"));
         }
@@ -81,8 +81,8 @@ impl Node {
         Ok(())
     }
 
-    /// Has the replicas closed that are not members any more; whoever does not hear it now is told
-    /// later by the coordinator.
+    /// Asks the nodes of removed members to close their replicas. If a request is lost, the
+    /// coordinator repeats it later.
     fn close_those_who_left(&self, before: &Membership, group: &Group) {
         let status = group.status();
         if !status.membership_committed {
@@ -100,12 +100,12 @@ impl Node {
         }
     }
 
-    /// Has an empty replica opened on a node.
+    /// Asks `node` to create an empty replica.
     async fn prepare_member(&self, replica: &Replica, node: NodeId) -> Result<Peer, Refusal> {
         let status = replica.group().status();
         if status.purged.is_none() {
-            // It would be given the log from the first entry on, which does not say what was
-            // there before it.
+            // The replica would get the log from its first entry instead of a snapshot, and so miss
+            // the range's initial data.
             return Err(refuse(
                 "the log of the range reaches back to its beginning yet",
             ));
@@ -117,7 +117,7 @@ impl Node {
         if !self.book.holds_data(node) {
             return Err(refuse(format!("{node} does not have the role data")));
         }
-        // Founders have the first numbers, of nodes that are all known.
+        // The lowest ids belong to the bootstrap replicas, whose nodes are all known.
         let first = 1 + self.book.highest_node().0.max(FOUNDERS_MAX);
         let number = self.next_number(keys::next_replica_key(), first).await?;
         let opening = Opening {
@@ -144,5 +144,5 @@ impl Node {
     }
 }
 
-/// No cluster is founded with more members.
+/// The maximum number of members at cluster bootstrap.
 const FOUNDERS_MAX: u64 = 100;

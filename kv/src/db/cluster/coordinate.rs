@@ -1,4 +1,5 @@
-//! What the leader of range 1 does for the cluster: it keeps the roll and has replicas moved.
+//! The coordinator, which runs on the leader of range 1: it tracks heartbeats and drives replica
+//! placement.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -15,20 +16,19 @@ use crate::placement::{self, Step};
 use crate::range::Refusal;
 use crate::routing::{PeerError, Whom, mismatch, plain};
 
-/// How often the coordinator looks at the cluster.
+/// The interval between coordinator rounds.
 const EVERY: Duration = Duration::from_millis(500);
-/// And how often it makes a plan though there is no news: time alone makes silent nodes dead ones, and
-/// disks fill up.
+/// The replanning interval when no input has changed: nodes still time out, and disks fill up.
 const PLANNED_ANEW: Duration = Duration::from_secs(2);
-/// How long the coordinator may take to say how the cluster is.
+/// Timeout for a cluster overview request.
 const LOOK: Duration = Duration::from_secs(3);
-/// Changes of members that are begun in one round.
+/// The maximum number of range changes started per round.
 const BEGUN_MAX: usize = 8;
 
-/// A change that has failed for so long is logged. Late reports and restarts cause shorter series.
+/// A change is logged after failing this long. Late reports and restarts cause shorter failure streaks.
 const FAILING_LOGGED: Duration = Duration::from_secs(60);
 
-/// Runs for as long as the node lives.
+/// Runs coordinator rounds until the node is dropped.
 pub(in crate::db) async fn coordinate(node: Weak<Node>) {
     let mut planned = None;
     loop {
@@ -45,11 +45,11 @@ pub(in crate::db) async fn coordinate(node: Weak<Node>) {
     }
 }
 
-/// What the last plan was made from, and when.
+/// The input versions and the time of the last plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Planned {
     term: u64,
-    /// Writes of metadata.
+    /// The count of metadata writes.
     stirred: u64,
     news: u64,
     at: Duration,
@@ -64,7 +64,7 @@ impl Planned {
 }
 
 impl Node {
-    /// Notes what a node reports, and tells it how the cluster is.
+    /// Records a heartbeat and returns the current cluster view.
     pub(super) fn hear_report(&self, report: Report) -> Result<View, Refusal> {
         let (system, leadership) = self.coordinating()?;
         let now = self.runtime.monotonic();
@@ -83,15 +83,15 @@ impl Node {
         };
         let now = self.runtime.monotonic();
         self.roll.begin(leadership.term, now);
-        // Later it hears of itself like of others.
+        // Later reports of this node arrive as ordinary heartbeats.
         if !self.roll.has_heard_of(self.me.place.node) {
             self.roll.note(self.report(), now);
         }
-        // Before it is read.
+        // Sample the counter before reading the metadata, so that no write is missed.
         let stirred = system.state().stirred.count();
         let (mut rows, splits, rules) = self.metadata(&system, leadership.term).await?;
         if !rows.iter().any(|row| row.place == self.me.place) {
-            // The first node of a cluster nobody has let in.
+            // The bootstrap node never joins, so it writes its own row.
             let own = self.row.lock().clone();
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
@@ -138,7 +138,7 @@ impl Node {
         }
         let steps = placement::plan(&picture, &self.config.placement);
         for step in steps.into_iter().take(BEGUN_MAX) {
-            // Without the range in it, the log shows this once a minute.
+            // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(taker) = step.mends_on() {
                 tracing::info!(
                     "{taker} gets replicas that ranges lack; pontoon_internal.moves lists them"
@@ -162,7 +162,7 @@ impl Node {
         Ok(())
     }
 
-    /// What plans are made from.
+    /// The planner's input.
     pub(super) fn picture(&self, now: Duration) -> placement::Picture {
         let notices = self.full_notices().into_iter();
         placement::Picture {
@@ -171,7 +171,7 @@ impl Node {
         }
     }
 
-    /// The cluster as the coordinator sees it, which may be another node.
+    /// Returns the cluster overview from the coordinator, which may be another node.
     pub async fn overview(&self) -> Result<Overview, Refusal> {
         let Ok((system, leadership)) = self.coordinating() else {
             return match self.ask_coordinator(Call::Look, LOOK).await? {
@@ -179,11 +179,11 @@ impl Node {
                 _ => Err(mismatch()),
             };
         };
-        // Of itself it need not wait to hear.
+        // Refresh the local report without waiting for a heartbeat.
         let now = self.runtime.monotonic();
         self.roll.begin(leadership.term, now);
         self.roll.note(self.report(), now);
-        // What it has not read yet is not what there is.
+        // A new coordinator must load the node rows first, or it would report an empty cluster.
         while !self.roll.knows_nodes() {
             if self.runtime.monotonic() - now >= LOOK {
                 return Err(Refusal::Elsewhere(None));
@@ -206,7 +206,7 @@ impl Node {
         })
     }
 
-    /// Asks the coordinator, which is another node, once.
+    /// Sends a request to the remote coordinator, without retries.
     pub(super) async fn ask_coordinator(
         &self,
         call: Call,
@@ -232,7 +232,7 @@ impl Node {
         }
     }
 
-    /// Notes what the operator wants of a node.
+    /// Persists the lifecycle state that an operator sets for a node.
     pub(super) async fn want(&self, node: NodeId, state: NodeState) -> Result<(), Error> {
         let rows = self.node_rows().await?;
         let row = rows.into_iter().find(|row| row.place.node == node);
@@ -244,13 +244,13 @@ impl Node {
         };
         self.write_rows(&[NodeRow { state, ..row }]).await?;
         if (node, state) == (self.id(), NodeState::Active) {
-            // This also takes back a drain.
+            // This also cancels a drain.
             self.stopping.store(false, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Asks a node to do something, in the background.
+    /// Sends a request to a node in the background.
     pub(super) fn have(&self, node: NodeId, call: Call, range: Option<u64>) {
         let Some(strong) = self.myself.upgrade() else {
             return;
@@ -276,7 +276,8 @@ impl Node {
         });
     }
 
-    /// Has a member opened on its node, in the background; one that was closed there is lost.
+    /// Asks a node, in the background, to create a missing member. If the node has removed that
+    /// replica permanently, marks it as lost.
     fn have_opened(&self, node: NodeId, opening: Opening) {
         let Some(strong) = self.myself.upgrade() else {
             return;
@@ -314,7 +315,7 @@ impl Node {
         }
     }
 
-    /// Changes the members of a range now, wherever it is led. For tests and operators.
+    /// Applies a range change immediately, on `leader`. For tests and operators.
     pub async fn alter(self: &Arc<Self>, change: Change, leader: NodeId) -> Result<(), Error> {
         let done = self.have_done(leader, Call::Change(change)).await;
         done.map(|_| ()).map_err(plain)

@@ -1,4 +1,4 @@
-//! Giving up what one leads before one stops, so that nobody has to wait for an election.
+//! Drains a node: transfers its leaderships before shutdown, so that no request waits for an election.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,12 +11,13 @@ use crate::db::node::Node;
 use crate::range::{Replica, Unlock};
 use crate::routing::{Request, Route};
 
-/// How often it is looked whether everything is given up.
+/// The pause between rounds of transfers.
 const AGAIN: Duration = Duration::from_millis(50);
 
 impl Node {
-    /// Hands every range that this node leads to another member that is alive and has the log, as
-    /// far as there is one, at most for `patience`. Returns how many it still leads.
+    /// Transfers each range that this node leads to the most up-to-date other live voter, if there
+    /// is one. Gives up after `patience`, and returns the number of ranges that remain to be
+    /// transferred.
     pub async fn drain(&self, patience: Duration) -> usize {
         self.stopping.store(true, Ordering::Relaxed);
         let until = self.runtime.monotonic() + patience;
@@ -43,8 +44,9 @@ impl Node {
         }
     }
 
-    /// Has another replica lead a range in place of the one here, with its row locks. What is locked in
-    /// between is lost, as when a leader dies; what is given back in between is given back there, too.
+    /// Transfers a range's leadership and row locks to another replica. Locks acquired during the
+    /// transfer are lost, as when a leader dies; locks released during it are released on the new
+    /// leader too.
     pub(crate) async fn hand_over(
         &self,
         replica: &Arc<Replica>,
@@ -70,7 +72,7 @@ impl Node {
         Ok(())
     }
 
-    /// Who should lead a range instead of this node, if it leads.
+    /// The best target for a leadership transfer, if this node leads the range.
     fn heir(&self, replica: &Arc<Replica>) -> Option<ReplicaId> {
         if !replica.leads() {
             return None;
@@ -86,7 +88,7 @@ impl Node {
         });
         alive.max_by_key(|voter| {
             let place = status.membership.members.get(voter);
-            // Whoever is to be rid of it would have to hand it over again.
+            // A node without the `data` role would have to transfer leadership again.
             let stays = place.is_some_and(|place| self.book.holds_data(place.node));
             (stays, status.matched.get(voter).copied().flatten())
         })

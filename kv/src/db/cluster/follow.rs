@@ -1,10 +1,10 @@
-//! [`Known`]: the metadata of the cluster as a node has watched it.
+//! [`Known`]: a node's copy of the cluster metadata, updated by a watch.
 //!
-//! The coordinator reads what it plans from there, and every node where ranges are. A node that is
-//! behind loses nothing by it: whoever asks at the wrong place is told so, and looks.
+//! The coordinator plans from this copy, and every node learns range addresses from the watch. Lag
+//! is harmless: a misrouted request is rejected, and the sender looks the range up.
 //!
-//! Invariant: what is known is what was so at the revision; answers are taken over in the order of
-//! their revisions, each only where the one before it ended.
+//! Invariant: the copy equals the metadata at its revision; a response is applied only if it starts
+//! at that revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -22,20 +22,20 @@ use crate::routing::{Address, plain};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// What a node wants to know.
+/// The topics that every node watches.
 const TOPICS: [Topic; 4] = [Topic::Nodes, Topic::Ranges, Topic::Splits, Topic::Rules];
-/// How long an answer may wait for a change.
+/// How long a watch request may wait for a change.
 const WAIT_MS: u32 = 10_000;
-/// The pause of a node that has learned something, so that it hears of many changes at a time; of
-/// one that was not answered; and of the coordinator, which has read everything itself.
+/// The pause between watch requests, which batches changes and delays retries. The coordinator
+/// reads the metadata locally and only pauses.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What a node knows of the metadata.
+/// A node's copy of the cluster metadata.
 #[derive(Debug, Default)]
 pub(in crate::db) struct Known {
-    /// The commits up to here.
+    /// The copy includes all commits up to this revision.
     revision: Timestamp,
-    /// What had been counted of changes when this was read here, as the coordinator of a term.
+    /// The term and the metadata write count at which this node, as the coordinator, read the copy.
     stirred: Option<(u64, u64)>,
     nodes: BTreeMap<Bytes, NodeRow>,
     splits: BTreeSet<Bytes>,
@@ -43,9 +43,9 @@ pub(in crate::db) struct Known {
 }
 
 impl Known {
-    /// Takes over what has changed since a revision, and returns where ranges are now. Nothing is
-    /// done when more or less is known than up to that revision: somebody else has asked too.
-    /// `stirred` had been counted before that was read, here.
+    /// Applies the changes after `since` and returns the updated range addresses. Does nothing if a
+    /// concurrent request has moved the copy to another revision. `stirred` is the term and write
+    /// count, sampled before a local read.
     fn take_over(
         &mut self,
         since: Timestamp,
@@ -55,12 +55,12 @@ impl Known {
         if since != self.revision {
             return Ok(Vec::new());
         }
-        // If a row cannot be read, nothing that is known is relied on.
+        // If a row fails to decode, the whole copy is discarded.
         let mut known = std::mem::take(self);
         if watched.kind != WatchedKind::Changes {
             known = Self::default();
         }
-        // There may be more changes behind these.
+        // Another page of changes may follow.
         let all = watched.kind != WatchedKind::Changes || watched.events.is_empty();
         known.stirred = stirred.filter(|_| all);
         let mut addresses = Vec::new();
@@ -100,12 +100,12 @@ impl Known {
     }
 }
 
-/// Runs for as long as the node lives.
+/// Watches the cluster metadata until the node is dropped.
 pub(in crate::db) async fn follow(node: Weak<Node>) {
     loop {
         let Some(strong) = node.upgrade() else { return };
         if strong.peers.is_none() {
-            // It leads all that there is, and reads it where it is.
+            // A standalone node leads every range and reads the metadata locally.
             return;
         }
         let runtime = strong.runtime.clone();
@@ -121,7 +121,7 @@ pub(in crate::db) async fn follow(node: Weak<Node>) {
 
 #[cfg(test)]
 impl Node {
-    /// The keys of nodes and splits that are known.
+    /// The node keys and split keys in the local copy.
     pub(crate) fn known_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
         let known = self.known.lock();
         let splits = known.splits.iter().cloned();
@@ -139,7 +139,7 @@ impl Node {
         rules.retention_ms(span, self.config.retention_ms)
     }
 
-    /// Waits for changes, and takes them over.
+    /// Waits for changes and applies them.
     async fn learn_changes(&self) -> Result<(), Error> {
         let asked = self.next_question(WAIT_MS);
         let since = asked.since;
@@ -168,16 +168,15 @@ impl Node {
         Ok(())
     }
 
-    /// The nodes of the cluster, the keys with which ranges shall begin because somebody wants it, and
-    /// placement rules, as the leader of range 1 in `term` has them. Where nothing was written since they were
-    /// read nothing is read.
+    /// Returns the node rows, requested split keys and placement rules, on the leader of range 1 in
+    /// `term`. Reads the store only if metadata was written since the last read.
     pub(super) async fn metadata(
         &self,
         system: &Arc<Replica>,
         term: u64,
     ) -> Result<(Vec<NodeRow>, BTreeSet<Bytes>, Rules), Error> {
         loop {
-            // Before it is read: see `watch_here`.
+            // Sample the counter before the read: see `watch_here`.
             let stirred = Some((term, system.state().stirred.count()));
             {
                 let known = self.known.lock();

@@ -1,7 +1,8 @@
-//! Full disks in a cluster: a full node tells all others, and each applies [`FullDisks`] to its replicas.
+//! Full disks in a cluster: a full node notifies all others, and each applies [`FullDisks`] to its
+//! replicas.
 //!
-//! The notice is a call of its own, since a coordinator of an older release could not read a heartbeat that
-//! carries it. Range 1 is exempt: it is small, and every statement needs it.
+//! The notice is a separate RPC, since a coordinator of an older release could not decode a
+//! heartbeat that carries it. Range 1 is exempt: it is small, and every statement needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -16,10 +17,10 @@ use crate::db::voters::voters_of;
 use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
 use crate::routing::Whom;
 
-/// The interval between two notices of a full node, and the time that one may take.
+/// The interval between a full node's notices, and the timeout of each.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// When each node has last said that it is full, and whether it was exhausted.
+/// The time of each node's last full-disk notice, and whether its reserve was exhausted.
 #[derive(Debug, Default)]
 pub(in crate::db) struct FullNodes(Mutex<BTreeMap<NodeId, (Duration, bool)>>);
 
@@ -46,7 +47,7 @@ impl Node {
         self.heed_full_disks();
     }
 
-    /// Follows a sample of this node's disk: sends a notice if one is due, and lets old ones expire.
+    /// Runs after each sample of the local disk: sends a notice if one is due, and expires old ones.
     pub(in crate::db) fn exchange_full_notices(&self) {
         let Some(peers) = &self.peers else { return };
         let (me, room, notices) = (self.id(), self.room.stats(), self.full_notices());
@@ -75,7 +76,8 @@ impl Node {
         }
     }
 
-    /// A leader that refuses large commits stops short of its floor, and would stay there with its replicas.
+    /// Whether this node reports itself as full. Low space counts too: a leader that rejects large
+    /// commits never reaches its free-space floor, so its replicas would never move.
     fn is_full(&self) -> bool {
         let room = self.room.stats();
         room.refuses || (room.is_short && self.book.data_nodes() > 1)
@@ -97,7 +99,7 @@ impl Node {
                 true => voters_of(&replica),
                 false => Vec::new(),
             };
-            // This node's own disk is known better than by its notice.
+            // The local disk is checked directly, which is more accurate than its notice.
             let obstacle = disks.obstacle(&configs).filter(|node| *node != self.id());
             let number = obstacle.unwrap_or_default().0;
             replica.state().full_voter.store(number, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! New nodes, from both sides.
+//! Admits new nodes to the cluster: allocates ids and writes node rows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,11 +17,11 @@ use crate::keys;
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
 
-/// How often it is tried to let a node in while others are let in as well.
+/// The maximum number of attempts when concurrent joins conflict.
 const ADMISSIONS_MAX: usize = 16;
 
 impl Node {
-    /// A transaction of the node itself; `None` when it is going down.
+    /// Begins an internal transaction; `None` during shutdown.
     pub(super) async fn own_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
         match self.myself.upgrade() {
             Some(node) => Ok(Some(Txn::begin(&node, options).await?)),
@@ -29,7 +29,7 @@ impl Node {
         }
     }
 
-    /// A number that was never handed out under this key before, from `first` on.
+    /// Allocates the next id from the counter at `key`, which starts at `first`.
     pub(in crate::db) async fn next_number(&self, key: Vec<u8>, first: u64) -> Result<u64, Error> {
         let key = Bytes::from(key);
         loop {
@@ -71,8 +71,8 @@ impl Node {
         txn.commit().await.map(|_| ())
     }
 
-    /// Takes a new node into the cluster, or tells one that asks again its number. Where a token is
-    /// needed, it is used up by the very transaction that writes the node down.
+    /// Admits a new node, or returns the existing id for a repeated request. A join token, if
+    /// required, is consumed by the transaction that writes the node's row.
     pub(super) async fn admit(
         &self,
         candidate: Candidate,
@@ -131,14 +131,14 @@ impl Node {
         Err(Error::Unavailable { message }.into())
     }
 
-    /// A number for a new node.
+    /// Allocates a node id.
     async fn new_number(&self, known: &[NodeRow]) -> Result<u64, Error> {
         let highest = known.iter().map(|row| row.place.node.0).max();
         let first = highest.unwrap_or_default().max(self.me.place.node.0) + 1;
         self.next_number(keys::next_node_key(), first).await
     }
 
-    /// What a node is told that was let in.
+    /// Builds the response to a successful join.
     fn welcome(&self, row: NodeRow) -> Result<Joined, Refusal> {
         let node = row.place.node;
         let mut view = self.book.view();
@@ -146,7 +146,7 @@ impl Node {
             let system = self.system().ok_or(Refusal::Elsewhere(None))?;
             view = self.view_of(&system);
         }
-        // Whoever has joined must find somebody, however little has been written down yet.
+        // The new node needs at least one peer address, even if the view is still incomplete.
         view.revision = view.revision.max((0, 1));
         let own = self.row.lock().clone();
         for row in [own, row] {
@@ -188,7 +188,7 @@ impl Node {
     }
 }
 
-/// The row of a node that was let in before; `None` if it is new.
+/// The row of a node that has joined before; `None` if it is new.
 fn recognise(candidate: &Candidate, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut born = known.iter();
     match born.find(|row| row.birth == candidate.row.birth) {

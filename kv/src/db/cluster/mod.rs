@@ -1,5 +1,5 @@
-//! A node among the others: it says that it lives, tells where its ranges are, joins, changes the
-//! members of ranges when it is asked to, and coordinates while it leads range 1.
+//! A node's cluster duties: it sends heartbeats, publishes range addresses, admits new nodes,
+//! executes range changes on request, and acts as the coordinator while it leads range 1.
 
 mod change;
 mod coordinate;
@@ -34,14 +34,14 @@ use crate::error::Error;
 use crate::oracle::Moment;
 use crate::range::Refusal;
 
-/// How often a node that has nobody to tell does what others do several times a second.
+/// The interval of periodic cluster tasks on a standalone node.
 const EVERY_ALONE: Duration = Duration::from_secs(2);
 
-/// How long handing over what a node leads may take.
+/// Timeout for draining a node's leaderships.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Answers a question of another node.
+    /// Handles a request from another node.
     pub async fn answer(&self, call: Call) -> Result<Answer, Refusal> {
         match call {
             Call::Range {
@@ -59,7 +59,7 @@ impl Node {
                 Ok(Answer::Now(Moment::alone(announced)))
             }
             Call::Join(candidate) => self.admit(candidate, None).await,
-            // Whoever signs certificates takes it for himself, and calls `admit_by_token`.
+            // The layer that signs certificates intercepts this request and calls `admit_by_token`.
             Call::JoinByToken { .. } => Err(Refusal::Error(Error::Unavailable {
                 message: "the nodes of this cluster have no certificates".into(),
             })),
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// How often to do what a node of a cluster does every so often.
+    /// The interval of a periodic task: `usual`, or a longer one on a standalone node.
     fn every(&self, usual: Duration) -> Duration {
         match self.peers {
             Some(_) => usual,
@@ -134,7 +134,7 @@ impl Node {
         }
     }
 
-    /// Refuses what only the leader of range 1 may answer, with who leads.
+    /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
     fn coordinates(&self) -> Result<(), Refusal> {
         let Some(system) = self.system() else {
             return Err(Refusal::Elsewhere(None));
@@ -145,7 +145,7 @@ impl Node {
         let leader = system.group().leader_hint();
         match leader.filter(|leader| leader.place.node != self.me.place.node) {
             Some(leader) => Err(Refusal::Elsewhere(Some(leader))),
-            // About to be elected, or to hear of somebody else: the call itself waits.
+            // An election is pending; the request handler waits for its outcome.
             None => Ok(()),
         }
     }

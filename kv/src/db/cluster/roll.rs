@@ -1,4 +1,4 @@
-//! [`Roll`]: what the coordinator has heard of the nodes.
+//! [`Roll`]: the coordinator's in-memory state, built from node heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::placement;
 /// Failures that lie further apart belong to different changes.
 const FAILURES_APART: Duration = Duration::from_secs(120);
 
-/// What one leadership of range 1 has heard.
+/// The node reports and range changes of one term of range 1.
 #[derive(Debug, Default)]
 pub(crate) struct Roll {
     heard: Mutex<Heard>,
@@ -22,36 +22,36 @@ pub(crate) struct Roll {
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// The leadership; what an earlier one has heard does not count.
+    /// The coordinator's term; state from earlier terms is discarded.
     term: u64,
-    /// When it began.
+    /// When this node began coordinating in the term.
     since: Duration,
-    /// Counts what was heard.
+    /// Counts all updates; part of the view's revision.
     changes: u64,
-    /// Counts what was heard and is news for a plan.
+    /// Counts the updates that affect planning.
     news: u64,
     rows: BTreeMap<NodeId, NodeRow>,
     reports: BTreeMap<NodeId, (Report, Duration)>,
-    /// What is being changed about the members of ranges, and since when.
+    /// Range changes in progress, with their start times.
     changing: BTreeMap<u64, (Move, Duration)>,
     /// The first and the last of the consecutive failures to change a range.
     failures: BTreeMap<u64, (Duration, Duration)>,
-    /// Replicas that their ranges do not know, and since when.
+    /// Orphaned replicas, which are not members of their range, and when each was first seen.
     strays: BTreeMap<Stray, Duration>,
-    /// Replicas that nodes do not hold though they are members, and since when.
+    /// Members that are missing from their nodes, and since when.
     missing: BTreeMap<Stray, Duration>,
-    /// Members that were closed on their nodes for good.
+    /// Members that their nodes have removed permanently.
     lost: BTreeSet<(u64, ReplicaId)>,
-    /// The generation of each range's bounds, and since when it is that.
+    /// Each range's descriptor generation, and when it was first seen.
     bounds: BTreeMap<u64, (u64, Duration)>,
-    /// How much ranges are used.
+    /// The load of each range.
     used: Used,
-    /// What operators want of ranges.
+    /// Operator requests for ranges.
     wanting: Wanting,
 }
 
 impl Roll {
-    /// Begins anew when `term` has changed.
+    /// Resets the state if `term` has changed.
     pub(super) fn begin(&self, term: u64, now: Duration) {
         let mut heard = self.heard.lock();
         if heard.term != term {
@@ -63,7 +63,7 @@ impl Roll {
         }
     }
 
-    /// Notes a report.
+    /// Records a heartbeat.
     pub(super) fn note(&self, report: Report, now: Duration) {
         let mut heard = self.heard.lock();
         heard.changes += 1;
@@ -74,30 +74,30 @@ impl Roll {
         heard.reports.insert(node, (report, now));
     }
 
-    /// Whether it was read in this leadership which nodes there are.
+    /// Whether the node rows have been loaded in this term.
     pub(super) fn knows_nodes(&self) -> bool {
         !self.heard.lock().rows.is_empty()
     }
 
-    /// Whether a node has reported in this leadership.
+    /// Whether a node has sent a heartbeat in this term.
     pub(super) fn has_heard_of(&self, node: NodeId) -> bool {
         self.heard.lock().reports.contains_key(&node)
     }
 
-    /// How long a node has not been heard of in this leadership.
+    /// The time since a node's last heartbeat or, without one, since this term's state was created.
     pub(super) fn silence_of(&self, node: NodeId, now: Duration) -> Duration {
         let heard = self.heard.lock();
         let report = heard.reports.get(&node);
         now.saturating_sub(report.map_or(heard.since, |(_, at)| *at))
     }
 
-    /// Grows when a plan would be made from something else than before: what nodes report or do, and
-    /// what operators want. Not as time passes, nor as disks become fuller.
+    /// A counter that increases when planner input changes: node reports, range changes or lost
+    /// members. Elapsed time and disk usage do not affect it.
     pub(super) fn news(&self) -> u64 {
         self.heard.lock().news
     }
 
-    /// Takes over the rows of the system range. Returns those that the nodes say differently.
+    /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
     pub(super) fn take_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
         let mut heard = self.heard.lock();
         heard.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
@@ -113,11 +113,11 @@ impl Roll {
         heard.rows.iter().filter_map(differs).collect()
     }
 
-    /// The cluster as it is seen.
+    /// Builds the cluster view.
     pub(super) fn view(&self, me: NodeId, system: Vec<Peer>, now: Duration) -> View {
         let heard = self.heard.lock();
         let statuses = heard.statuses(now).into_iter().map(|(status, _)| status);
-        // Everybody has to know whom to refuse.
+        // Include decommissioned nodes, so that every node can reject them.
         let gone = heard.rows.values();
         let gone = gone.filter(|row| row.state == NodeState::Gone);
         let gone = gone.map(|row| NodeStatus {
@@ -139,13 +139,13 @@ impl Roll {
         }
     }
 
-    /// What a plan is made from.
+    /// Builds the planner's input.
     pub(super) fn picture(&self, now: Duration) -> placement::Picture {
         let mut heard = self.heard.lock();
         heard
             .changing
             .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_MAX);
-        // A newer leader may have reported a range that an older one still believes to lead.
+        // A deposed leader may still report a range; the highest term wins.
         let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
         for (report, at) in heard.reports.values() {
             if now.saturating_sub(*at) > SILENCE {
@@ -187,26 +187,26 @@ impl Roll {
         }
     }
 
-    /// Does something with what operators want of ranges.
+    /// Runs `of` on the operator requests, under the lock.
     pub(super) fn wanting<T>(&self, of: impl FnOnce(&mut Wanting) -> T) -> T {
         of(&mut self.heard.lock().wanting)
     }
 
-    /// A member was closed on its node for good.
+    /// Records that a member's node has removed it permanently.
     pub(super) fn lose(&self, member: (u64, ReplicaId)) {
         let mut heard = self.heard.lock();
         heard.news += 1;
         heard.lost.insert(member);
     }
 
-    /// A change of the members of a range begins.
+    /// Records the start of a range change.
     pub(super) fn begin_change(&self, change: Move, now: Duration) {
         let mut heard = self.heard.lock();
         heard.news += 1;
         heard.changing.insert(change.range, (change, now));
     }
 
-    /// The changes that are under way, and what operators want to be changed.
+    /// The changes in progress, and the moves that operators have requested.
     pub(super) fn moves(&self) -> Vec<Move> {
         let heard = self.heard.lock();
         let begun = heard.changing.values().map(|(of, _)| of.clone());
@@ -226,14 +226,14 @@ impl Roll {
         now.saturating_sub(first)
     }
 
-    /// It is over.
+    /// Records the end of a range change.
     pub(super) fn end_change(&self, range: u64) {
         let mut heard = self.heard.lock();
         heard.news += 1;
         heard.changing.remove(&range);
     }
 
-    /// Replicas that nodes hold though the leaders of their ranges do not know them, for a while.
+    /// Orphaned replicas: held by a node, but absent from their range's membership for a grace period.
     pub(super) fn strays(&self, picture: &placement::Picture, now: Duration) -> Vec<Stray> {
         let members: BTreeMap<u64, BTreeSet<ReplicaId>> = picture
             .ranges
@@ -245,7 +245,7 @@ impl Roll {
             })
             .collect();
         let mut heard = self.heard.lock();
-        // A silent node is not asked to close anything; it reports its replicas when it returns.
+        // An unresponsive node is not asked to close anything; it reports its replicas when it returns.
         let reports = heard.reports.iter();
         let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= SILENCE);
         let held = recent.flat_map(|(node, (report, _))| {
@@ -255,7 +255,7 @@ impl Roll {
         let unknown = |(stray, _): &(Stray, bool)| {
             let (_, range, replica) = stray;
             let known = members.get(range);
-            // What is being changed may be about to make it a member.
+            // A change in progress may be about to make it a member.
             known.is_some_and(|known| !known.contains(replica)) && !picture.changing.contains(range)
         };
         let now_strays: BTreeMap<Stray, bool> = held.filter(unknown).collect();
@@ -276,8 +276,8 @@ impl Roll {
 }
 
 impl Roll {
-    /// Members that their nodes do not hold though they are alive, for a while: one that was given
-    /// a snapshot of a range did not see what was split off from it before.
+    /// Members that have been missing from their live nodes for a grace period. This happens when a
+    /// replica catches up by snapshot and so skips a split.
     pub(super) fn missing(
         &self,
         picture: &placement::Picture,
@@ -316,23 +316,23 @@ impl Roll {
     }
 }
 
-/// A node, a range, and the replica of it that has no business there.
+/// An orphaned or missing replica: node, range and replica id.
 pub(super) type Stray = (NodeId, u64, ReplicaId);
 
-/// A node that was not heard of for so long is taken for dead.
+/// The heartbeat timeout, after which a node counts as down.
 pub(super) const SILENCE: Duration = Duration::from_millis(4_000);
-/// A change of members that takes longer may be tried again.
+/// A range change that takes longer than this may be retried.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
-/// A replica that has its keys and is not a member is closed after this; it has the last word.
+/// The grace period of an initialized orphaned replica. Its node makes the final check before
+/// closing it.
 const LEFT: Duration = Duration::from_secs(5);
-/// One that has nothing is closed after this: by then a change that was to make
-/// it a member has failed.
+/// The grace period of an empty orphaned replica; by then the change that was to add it has failed.
 const STRAY: Duration = Duration::from_secs(70);
-/// A member that its node does not hold for so long is opened there.
+/// A member that is missing from its node for this long is created there.
 const MISSING: Duration = Duration::from_secs(3);
 
 impl Heard {
-    /// The nodes with how long they have been silent.
+    /// Each node's status and the time since its last heartbeat.
     fn statuses(&self, now: Duration) -> Vec<(NodeStatus, Duration)> {
         let status = |row: &NodeRow| {
             let report = self.reports.get(&row.place.node);

@@ -1,17 +1,17 @@
-//! What a node holds for its clients ends when the cluster has not heard of it for long: others may
-//! take it then.
+//! Node leases: the session locks of a node's clients expire when its heartbeats stop, and other
+//! nodes may then acquire them.
 //!
 //! ```text
-//!  node          says that it lives, is heard      CUT_OFF: its clients have lost what they held
+//!  node          sends an accepted heartbeat       CUT_OFF: its clients have lost their locks
 //!                x---------------------------------|
-//!  coordinator    x hears it                               GONE: others may take it
+//!  coordinator    x receives it                            GONE: others may take the locks
 //!                 |----------------------------------------|
 //! ```
 //!
-//! Invariant: whoever is told that a node is gone is told so after the node has known for itself that it
-//! is cut off. The node counts from when it spoke, the coordinator from when it heard that or, if it is
-//! a new one, from when it began, which is later: the one before has not heard anybody since. No clocks
-//! are compared, but none may run slower than another by more than a quarter.
+//! Invariant: a node sees its lease expire before any other node is told that it has. The node
+//! counts from sending its last acknowledged heartbeat. The coordinator counts from receiving it
+//! or, if newly elected, from taking over, which is after its predecessor accepted any heartbeat.
+//! Clocks are not compared, but none may run more than 25% slower than another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,21 +25,21 @@ use crate::error::Error;
 use crate::range::Refusal;
 use crate::timestamp::Timestamp;
 
-/// A node that was not heard for so long counts as cut off for itself.
+/// The lease duration as the node itself counts it.
 const CUT_OFF: Duration = Duration::from_secs(7);
-/// And for so long, as gone for the others.
+/// The lease duration as other nodes count it.
 const GONE: Duration = Duration::from_secs(10);
-/// How often a node that is cut off looks whether it is yet.
+/// The poll interval while waiting for a valid lease.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How long the coordinator may take to say so.
+/// Timeout for asking the coordinator about a node's last heartbeat.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// How a node stands with the coordinator.
+/// The state of this node's lease.
 #[derive(Debug, Default)]
 pub(in crate::db) struct Touch {
-    /// When it said last what was heard.
+    /// When the last acknowledged heartbeat was sent.
     heard: Option<Duration>,
-    /// How often it was cut off before that.
+    /// The lease epoch: it increases whenever an expired lease is renewed.
     breaks: u64,
 }
 
@@ -58,14 +58,13 @@ impl Touch {
 }
 
 impl Node {
-    /// The coordinator has heard what was said then.
+    /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `said`.
     pub(super) fn was_heard(&self, said: Duration) {
         self.touch.lock().was_heard(said);
     }
 
-    /// `None` while the node is cut off from the others. Otherwise a number that stays the same for as long
-    /// as it has not been: what it holds for its clients by transactions that only hold locks is theirs
-    /// for so long.
+    /// The epoch of this node's lease, or `None` while the lease is expired. The locks of lock-only
+    /// transactions are valid while the epoch stays the same.
     pub fn in_touch(&self) -> Option<u64> {
         if self.peers.is_none() {
             return Some(0);
@@ -75,10 +74,10 @@ impl Node {
         (!touch.is_cut_off(now)).then_some(touch.breaks)
     }
 
-    /// Waits until the node is in touch with the others; returns what [`Self::in_touch`] does.
+    /// Waits for a valid lease and returns its epoch, as [`Self::in_touch`] does.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when that takes too long.
+    /// [`Error::Unavailable`] on timeout.
     pub(crate) async fn be_in_touch(&self) -> Result<u64, Error> {
         let patience = Duration::from_millis(self.config.patience_ms);
         let began = self.runtime.monotonic();
@@ -95,8 +94,8 @@ impl Node {
         }
     }
 
-    /// Of some transactions of whatever nodes, those that are not over for certain. They are when their node
-    /// says so, or is gone.
+    /// Returns the transactions among `owners` that may still be open. A transaction has ended if
+    /// its node reports so, or if that node's lease has expired.
     pub(crate) async fn open_of(&self, owners: impl Iterator<Item = Owner>) -> BTreeSet<Timestamp> {
         let mut by_node: BTreeMap<NodeId, Vec<Timestamp>> = BTreeMap::new();
         for owner in owners {
@@ -117,7 +116,7 @@ impl Node {
         all
     }
 
-    /// Whether the coordinator says that another node is gone.
+    /// Whether the coordinator confirms that another node's lease has expired.
     async fn is_gone(&self, node: NodeId) -> bool {
         #[cfg(test)]
         if self.planted.has(crate::range::planted::Fault::TakesHastily) {
@@ -130,7 +129,7 @@ impl Node {
         matches!(heard, Ok(Answer::Silence(silence)) if silence >= ms(GONE))
     }
 
-    /// How long this node, as the coordinator, has not heard of another one.
+    /// The time since this node, as the coordinator, received a heartbeat from `node`.
     pub(super) fn silence_heard(&self, node: NodeId) -> Result<Duration, Refusal> {
         let (_, leadership) = self.coordinating()?;
         let now = self.runtime.monotonic();

@@ -1,12 +1,10 @@
-//! What lets new nodes in where nodes have certificates: join tokens, and the certificate authority
-//! of the cluster.
+//! Stores the join tokens and the certificate authority of a cluster that uses node certificates.
 //!
-//! A token is kept as a hash of its secret. Invariant: a token lets one node in; the transaction
-//! that writes the node down removes it, and notes it beside the birth of the node. So that node,
-//! and no other, may ask again with the same token if the answer was lost, for as long as the token
-//! would have been valid.
+//! A token is stored as a hash of its secret. Invariant: a token admits one node; the transaction
+//! that writes the node's row deletes the token and records it under the node's random `birth` id.
+//! If the response is lost, only that node can retry with the token, until the token expires.
 //!
-//! The authority is bytes that the layer above makes and reads; nothing here knows what they mean.
+//! The certificate authority is opaque here; the layer above encodes and decodes it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,17 +17,17 @@ use crate::keys;
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
 
-/// No token is valid for longer.
+/// The maximum lifetime of a token.
 const TTL_MS_MAX: u64 = 30 * 24 * 3_600 * 1_000;
-/// Tokens that may wait to be used.
+/// The maximum number of unused tokens.
 const TOKENS_MAX: usize = 1_000;
-/// How often it is tried to write while others write the same.
+/// The maximum number of attempts on write conflicts.
 const ATTEMPTS_MAX: usize = 16;
 
 /// A token that may be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Unused {
-    /// Until then, in milliseconds of the cluster's time.
+    /// The expiry time, in milliseconds of cluster time.
     until_ms: u64,
 }
 
@@ -37,7 +35,7 @@ struct Unused {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Used {
     token: TokenHash,
-    /// Until then the same node may repeat itself.
+    /// The same node may retry its join until this time.
     until_ms: u64,
 }
 
@@ -45,7 +43,7 @@ impl Node {
     /// The certificate authority of the cluster, if it has one.
     ///
     /// # Errors
-    /// When the system range does not answer.
+    /// When the system range is unavailable.
     pub async fn authority(&self) -> Result<Option<Bytes>, Error> {
         let txn = self.own_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(going_down)?;
@@ -54,11 +52,11 @@ impl Node {
         stored
     }
 
-    /// Makes what is proposed the certificate authority of the cluster, unless it has one. Returns
-    /// the one it has.
+    /// Stores `proposed` as the certificate authority unless the cluster has one. Returns the
+    /// stored one.
     ///
     /// # Errors
-    /// When the system range does not answer.
+    /// When the system range is unavailable.
     pub async fn found_authority(&self, proposed: Bytes) -> Result<Bytes, Error> {
         let key = Bytes::from(keys::authority_key());
         for _ in 0..ATTEMPTS_MAX {
@@ -78,10 +76,10 @@ impl Node {
         Err(busy())
     }
 
-    /// Lets a new node in that has the secret of a join token; the caller has hashed it.
+    /// Admits a node that presents a join token; the caller has hashed the secret.
     ///
     /// # Errors
-    /// When the system range does not answer; a token that is not valid is an answer.
+    /// When the system range is unavailable. An invalid token yields a denial, not an error.
     pub async fn admit_by_token(
         &self,
         candidate: Candidate,
@@ -90,7 +88,7 @@ impl Node {
         self.admit(candidate, Some(token)).await
     }
 
-    /// Keeps a join token, and forgets those that have expired.
+    /// Stores a join token and deletes expired ones.
     pub(super) async fn keep_token(&self, token: &TokenHash, ttl_ms: u64) -> Result<(), Error> {
         for _ in 0..ATTEMPTS_MAX {
             let txn = self.own_txn(TxnOptions::default()).await?;
@@ -120,9 +118,9 @@ impl Node {
     }
 }
 
-/// Whether the token lets the node of that birth in. If so, the transaction uses it up.
+/// Whether the token admits the node with this `birth` id. If so, `txn` consumes the token.
 pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Result<bool, Error> {
-    // The cluster's own time: no clock of a node counts.
+    // Expiry uses cluster time, not the local clock.
     let now_ms = txn.start_timestamp().millis();
     let (unused, used) = (keys::join_token_key(token), keys::let_in_key(birth));
     let (unused, used) = (Bytes::from(unused), Bytes::from(used));
@@ -136,7 +134,7 @@ pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Resul
         txn.put(used, encode_row(&Used { token, until_ms })?)?;
         return Ok(true);
     }
-    // It may be the node that the token has let in, and has not heard so.
+    // This may be a retry by the admitted node after a lost response.
     let Some(stored) = txn.get(&used).await? else {
         return Ok(false);
     };
@@ -144,12 +142,12 @@ pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Resul
     Ok(same(&used.token, token) && now_ms < used.until_ms)
 }
 
-/// Compares all bytes, however early they differ: how long it takes tells nothing.
+/// Compares in constant time.
 fn same(a: &TokenHash, b: &TokenHash) -> bool {
     a.iter().zip(b).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
 }
 
-/// Removes the rows of a span that are over. Returns how many are left.
+/// Deletes the expired rows of a span. Returns how many remain.
 async fn sweep(
     txn: &Txn,
     span: Span,
@@ -219,7 +217,7 @@ mod tests {
         let first = ask(&node, 1, &TOKEN).await.unwrap();
         assert_eq!(ask(&node, 1, &TOKEN).await, Ok(first));
         assert_eq!(ask(&node, 2, &TOKEN).await, Err(Denial::Token));
-        // Another token gives the same node the same number.
+        // With another token, the same node gets the same id.
         node.keep_token(&[9; 32], HOUR_MS).await.unwrap();
         assert_eq!(ask(&node, 1, &[9; 32]).await, Ok(first));
         assert_eq!(ask(&node, 1, &TOKEN).await, Err(Denial::Token));
@@ -230,7 +228,7 @@ mod tests {
         let node = node().await;
         node.keep_token(&TOKEN, 0).await.unwrap();
         assert_eq!(ask(&node, 1, &TOKEN).await, Err(Denial::Token));
-        // The next one takes its place.
+        // Storing the next token deletes the expired one.
         node.keep_token(&[8; 32], HOUR_MS).await.unwrap();
         let txn = node.own_txn(TxnOptions::default()).await.unwrap().unwrap();
         let key = Bytes::from(keys::join_token_key(&TOKEN));

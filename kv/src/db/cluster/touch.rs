@@ -1,4 +1,4 @@
-//! Saying that one lives, and where one's ranges are.
+//! Sends this node's heartbeats, and publishes the addresses of the ranges that it leads.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,17 +17,17 @@ use crate::routing::{Address, PeerError, Whom};
 use crate::storage::{Space, WriteBatch};
 use crate::txn::{ScanOptions, Span, Txn, TxnOptions, after};
 
-/// How often a node says that it lives.
+/// The heartbeat interval.
 const EVERY: Duration = Duration::from_millis(500);
-/// How long the coordinator may take to answer.
+/// Timeout for a heartbeat request.
 const ANSWER: Duration = Duration::from_millis(1_000);
-/// And when it is asked on behalf of another node, which waits for [`ANSWER`].
+/// Timeout for a forwarded heartbeat; the original sender waits for [`ANSWER`].
 const PASSED_ON: Duration = Duration::from_millis(700);
 
-/// The bounds and members of ranges as they were made known last.
+/// The last published generation and membership position of each range.
 type Told = BTreeMap<u64, (u64, Option<LogPosition>)>;
 
-/// Runs for as long as the node lives.
+/// Publishes addresses and sends heartbeats until the node is dropped.
 pub(in crate::db) async fn keep_in_touch(node: Weak<Node>) {
     let mut told = Told::new();
     loop {
@@ -47,8 +47,7 @@ pub(in crate::db) async fn keep_in_touch(node: Weak<Node>) {
 }
 
 impl Node {
-    /// Writes where the ranges are that this node leads into the system range, where that has
-    /// changed.
+    /// Writes the changed addresses of the ranges that this node leads to the system range.
     async fn tell_addresses(&self, own: &Report, told: &mut Told) -> Result<(), Error> {
         let mut changed = Vec::new();
         for report in &own.leads {
@@ -95,7 +94,7 @@ impl Node {
         Ok(())
     }
 
-    /// Reports to the coordinator, which may be this node.
+    /// Sends a heartbeat to the coordinator, which may be this node.
     async fn say_that_it_lives(&self, report: Report) {
         let said = self.runtime.monotonic();
         let own = self.system().filter(|system| system.leadership().is_some());
@@ -135,8 +134,8 @@ impl Node {
         }
     }
 
-    /// Notes what another node reports, or tells the coordinator of it: that one may have a new
-    /// address which the other node does not know, and the other way round.
+    /// Records another node's heartbeat, or forwards it to the coordinator: the two may not know
+    /// each other's current address.
     pub(super) async fn hear_or_pass_on(&self, report: Report) -> Result<Answer, Refusal> {
         let from = report.row.place.node;
         let refused = match self.hear_report(report.clone()) {
@@ -155,7 +154,7 @@ impl Node {
         }
     }
 
-    /// Whom to take for the coordinator, as this node is not.
+    /// The next remote node to try as the coordinator.
     pub(super) fn next_coordinator(&self) -> Option<Whom> {
         let system = self.system();
         let leader = system.and_then(|system| system.group().leader_hint());
@@ -163,9 +162,9 @@ impl Node {
         self.search.next(hint, &self.book, Some(me))
     }
 
-    /// Takes over what the coordinator says, and remembers it over a restart.
+    /// Installs the coordinator's view and persists it for restarts.
     pub(super) async fn learn(&self, view: View) {
-        // A new coordinator has yet to read which nodes there are.
+        // A new coordinator has not loaded the node rows yet.
         if view.nodes.is_empty() {
             return;
         }
@@ -179,8 +178,8 @@ impl Node {
         }
     }
 
-    /// Has the quiescent ranges woken whose leaders are on nodes that were not heard of: they have
-    /// new ones elected before anybody needs them.
+    /// Wakes quiescent ranges whose leader's node is down, so that they elect a leader before the
+    /// next request.
     fn wake_what_the_dead_led(&self) {
         for replica in self.replicas() {
             let group = replica.group();
@@ -198,11 +197,11 @@ impl Node {
         let mut batch = WriteBatch::default();
         batch.put(Space::Meta, meta::BOOK, self.book.encode()?);
         self.write_engine(batch).await?;
-        // Seldom, and a node that has forgotten the others may not be found by them either.
+        // Rare enough to sync. If a node loses its peers' addresses, they may not find it either.
         self.sync_engine().await
     }
 
-    /// What this node tells the coordinator.
+    /// Builds this node's heartbeat report.
     pub fn report(&self) -> Report {
         let replicas = self.replicas();
         let held = |replica: &Arc<Replica>| {
@@ -224,7 +223,7 @@ impl Node {
     }
 }
 
-/// Removes the addresses of ranges that have become parts of another.
+/// Deletes the addresses of ranges that were merged into `of`.
 async fn forget_absorbed(txn: &Txn, of: &Address) -> Result<(), Error> {
     let Descriptor {
         generation, span, ..
@@ -237,7 +236,7 @@ async fn forget_absorbed(txn: &Txn, of: &Address) -> Result<(), Error> {
     let mut gone = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
         for (key, stored) in batch.iter() {
-            // What was split off since is of the same generation or a later one.
+            // A range that was split off since has the same generation or a later one.
             if decode_row::<Address>(stored)?.descriptor.generation < *generation {
                 gone.push(Bytes::copy_from_slice(key));
             }
@@ -259,7 +258,7 @@ pub(super) fn report_of(replica: &Replica) -> RangeReport {
     let behind = behind.collect();
     let place = status.membership.members.get(&replica.group().replica());
     let descriptor = replica.state().descriptor();
-    // A range that is frozen may be none any more by the time that others hear of it.
+    // A frozen range may be merged away before the report arrives.
     let stays = descriptor.frozen.is_none();
     RangeReport {
         descriptor,

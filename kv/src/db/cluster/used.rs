@@ -1,4 +1,4 @@
-//! [`Used`]: how much ranges are used, and by whom, when their leaders change.
+//! [`Used`]: carries a range's load statistics across leader changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use pontoon_raft::NodeId;
 use crate::cluster::RangeReport;
 use crate::range::User;
 
-/// A new leader has measured after this how much its range is used.
+/// The time that a new leader needs to measure its range's request rate.
 const MEASURED_AFTER: Duration = Duration::from_secs(5);
-/// It knows who uses it after so many requests; and that nobody does, after so long.
+/// A new leader's main request source is trusted after this many requests, or after `FORGOTTEN_AFTER`.
 const KNOWN_AFTER: u64 = 300;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
-/// How much each range was used, and by whom, by its last leader that had measured it. Without that a node
-/// would look idle that has just been given something to lead, and would be given too much; and what it was
-/// given because it uses it would be taken away again.
+/// The last complete measurement of each range's request rate and main request source. Without it,
+/// a node that has just gained leaderships would look idle and be given too many, and a leader that
+/// was moved to its request source would be moved away again.
 #[derive(Debug, Default)]
 pub(super) struct Used(BTreeMap<u64, Known>);
 
@@ -29,7 +29,7 @@ struct Known {
 }
 
 impl Used {
-    /// Has ranges whose leaders are new be used as much as before, at least.
+    /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
     pub(super) fn note(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
         self.0.retain(|range, _| ranges.contains_key(range));
         for (number, range) in ranges {

@@ -1,15 +1,15 @@
-//! A node that shall hold no replicas any more and holds some: the coordinator has them moved, and the
-//! node says how far that is.
+//! Logs progress while the coordinator moves the replicas off a node that no longer has the `data`
+//! role.
 
 use std::sync::Weak;
 use std::time::Duration;
 
 use crate::db::node::Node;
 
-/// How often it is looked how many are left.
+/// The poll interval.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Says in the log how many replicas are left, whenever that has changed, until there are none.
+/// Logs whenever the number of local replicas changes, until it is zero.
 pub(in crate::db) async fn tell_what_is_left(node: Weak<Node>) {
     let mut said = 0;
     loop {

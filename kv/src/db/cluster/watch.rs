@@ -1,11 +1,11 @@
-//! Watches of the cluster's metadata, which the coordinator answers (`docs/design/0021`).
+//! Watches of the cluster metadata, served by the coordinator (`docs/design/0021`).
 //!
-//! Nothing is kept for those who watch: a question names the revision that was seen, and the
-//! history of the rows is what is told from. So a slow watcher holds up nobody, a new coordinator
-//! goes on where the old one ended, and a question may be asked twice.
+//! The coordinator keeps no state per watcher: a request carries the last seen revision, and
+//! changes are read from MVCC history. So a slow watcher blocks nothing, a watch survives
+//! coordinator failover, and requests are idempotent.
 //!
-//! Invariant: an answer tells every commit between the revision that was asked from and its own,
-//! each once, in order, and none that is not applied.
+//! Invariant: a response contains every commit between the request's revision and its own, once and
+//! in order, and no commit that is not applied.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,26 +24,25 @@ use crate::routing::{mismatch, plain};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
-/// No answer waits longer for a change.
+/// The longest that one request waits for a change.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How often it is looked, while one waits, whether this node still coordinates.
+/// How often a waiting request checks that this node is still the coordinator.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How much longer than its wait the coordinator may take to answer.
+/// Added to a request's wait to give its RPC timeout.
 const ANSWER: Duration = Duration::from_secs(2);
-/// Changes in one answer, unless one commit has more.
+/// The maximum number of changes per response, unless one commit has more.
 pub(super) const CHANGES_MAX: usize = 1_000;
-/// The pause before the coordinator is asked again that was not found.
+/// The retry delay when no coordinator is found.
 const AGAIN: Duration = Duration::from_millis(50);
-/// One who asks too late, by a planted fault, is so late.
+/// The delay of the injected late-subscription fault.
 #[cfg(test)]
 const LATE: Duration = Duration::from_millis(20);
 
 impl Node {
-    /// What has changed of the cluster's metadata, from whichever node coordinates.
+    /// Sends one watch request to the coordinator, which may be this node.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`] when that is not the node that was asked, which names another if it
-    /// can.
+    /// [`Refusal::Elsewhere`] if the target is not the coordinator, with a hint if it has one.
     pub(crate) async fn watch(&self, asked: Watching) -> Result<Watched, Refusal> {
         if self.coordinating().is_ok() {
             return self.watch_here(&asked).await;
@@ -55,14 +54,13 @@ impl Node {
         }
     }
 
-    /// Answers as the coordinator: at once when there is something to tell, else when there is, or
-    /// at the end of the wait.
+    /// Serves a watch on the coordinator. Returns as soon as there are events, or when the wait ends.
     pub(super) async fn watch_here(&self, asked: &Watching) -> Result<Watched, Refusal> {
         let wait = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
         let until = self.runtime.monotonic() + wait;
         loop {
             let (system, _) = self.coordinating()?;
-            // Before the store is read: what is applied later is heard of, the rest is read.
+            // Sample the counter first: the read sees earlier writes, and later ones end the wait.
             let stirred = system.state().stirred.count();
             let watched = self.read_metadata(&system, asked).await?;
             if watched.tells() || self.runtime.monotonic() >= until {
@@ -80,8 +78,8 @@ impl Node {
         }
     }
 
-    /// Waits until something was written, or the time is over, as long as this node coordinates and
-    /// goes on to.
+    /// Waits for a metadata write or the deadline. Fails if this node stops coordinating or is
+    /// draining.
     async fn wait_for_stir(
         &self,
         system: &Replica,
@@ -121,7 +119,7 @@ impl Node {
                     self.settle(&foreign, wish).await?;
                 }
                 Err(refusal) => {
-                    // Mostly because another has been elected meanwhile.
+                    // Usually the leader has changed meanwhile.
                     self.coordinating()?;
                     return Err(refusal);
                 }
@@ -150,7 +148,7 @@ impl Node {
     /// The replica of range 1 and its leadership, if this node coordinates.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`], with who does if that is known.
+    /// [`Refusal::Elsewhere`], with the coordinator if it is known.
     pub(super) fn coordinating(&self) -> Result<(Arc<Replica>, Leadership), Refusal> {
         let system = self.system().ok_or(Refusal::Elsewhere(None))?;
         if let Some(leadership) = system.leadership() {
@@ -164,7 +162,7 @@ impl Node {
 
 fn event(change: Change) -> Option<WatchEvent> {
     let topic = Topic::of(&change.key)?;
-    // A span is all that begins with one byte.
+    // A topic's span is a one-byte key prefix.
     let prefix = topic.span().start.len();
     Some(WatchEvent {
         revision: change.commit,
@@ -176,21 +174,20 @@ fn event(change: Change) -> Option<WatchEvent> {
 }
 
 impl Watched {
-    /// Whether it tells more than that time has passed.
+    /// Whether the response carries more than a new revision.
     fn tells(&self) -> bool {
         !self.events.is_empty() || self.kind != WatchedKind::Changes
     }
 }
 
 impl Db {
-    /// What has changed of the cluster's metadata since a revision, from wherever the coordinator is.
-    /// Comes at once when there is something to tell, else after `wait` at the latest, which may
-    /// take several questions. Zero as revision asks for the rows as they are.
+    /// Returns the changes to the cluster metadata after `since`; zero requests a snapshot. Waits
+    /// up to `wait` for a change, which may take several requests to the coordinator.
     ///
-    /// Cancellation: dropping the future gives up the answer and nothing else.
+    /// Cancellation: dropping the future only discards the response.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when no coordinator was found for as long as the node is patient.
+    /// [`Error::Unavailable`] if no coordinator is found within `patience_ms`.
     pub async fn watch(
         &self,
         topics: &[Topic],

@@ -1,4 +1,4 @@
-//! Watches of one node: what they tell, when, and from where.
+//! Tests of metadata watches on one node: events, timing and resumption.
 
 #![expect(
     clippy::disallowed_methods,
@@ -44,7 +44,7 @@ async fn settings(db: &Db, since: Timestamp, wait: Duration) -> Watched {
     db.watch(&[Topic::Settings], since, wait).await.unwrap()
 }
 
-/// Events in short: the setting, its value and the one before.
+/// Formats each event as the setting, its new value and its old value.
 fn short(events: &[WatchEvent]) -> Vec<String> {
     let text = |value: &Option<Bytes>| match value {
         Some(value) => String::from_utf8(value.to_vec()).unwrap(),
@@ -75,7 +75,7 @@ async fn a_watch_begins_with_the_rows_and_goes_on_with_every_change() {
     let revisions: Vec<_> = changes.events.iter().map(|event| event.revision).collect();
     assert_eq!(revisions, [first, first, second, third]);
     assert!(changes.revision >= third);
-    // From a commit on: that one was seen.
+    // Resuming from a commit's revision excludes that commit.
     let later = settings(&db, first, MINUTE).await;
     assert_eq!(short(&later.events), told[2..]);
 }
@@ -85,7 +85,7 @@ async fn a_watch_waits_for_a_change_of_its_topics_and_no_longer_than_it_is_told(
     let (node, db) = db_with(DbConfig::default()).await;
     let rows = settings(&db, Timestamp::ZERO, MINUTE).await;
     assert!(rows.events.is_empty());
-    // Longer than one question to the coordinator may wait.
+    // Longer than the maximum wait of one request.
     let began = Instant::now();
     let nothing = settings(&db, rows.revision, MINUTE / 2).await;
     assert_eq!(nothing.kind, WatchedKind::Changes);
@@ -107,7 +107,7 @@ async fn a_watch_waits_for_a_change_of_its_topics_and_no_longer_than_it_is_told(
     assert!(began.elapsed() < Duration::from_millis(2_100));
 }
 
-/// What is written between the look and the wait is not waited for in vain.
+/// A write between the read and the wait wakes the watcher.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_missed_between_the_look_and_the_wait() {
     for late in [false, true] {
@@ -193,7 +193,7 @@ async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
     set(&db, &[("c", Some("1"))]).await;
     let next = settings(&db, fresh.revision, MINUTE).await;
     assert_eq!(short(&next.events), ["c=1 was -"]);
-    // Nobody was ever told of it: of another cluster, or of this one before it was restored.
+    // A revision that was never issued: from another cluster, or from before a restore.
     let future = Timestamp::from_millis(next.revision.millis() + 3_600_000);
     let fresh = settings(&db, future, MINUTE).await;
     assert_eq!(fresh.kind, WatchedKind::Compacted);
@@ -217,7 +217,7 @@ async fn what_nodes_write_of_themselves_is_watched() {
         seen.extend(watched.events.iter().map(|event| event.topic.name()));
         since = watched.revision;
     }
-    // The coordinator plans from what it has watched.
+    // The coordinator plans from its watched copy.
     let (system, leadership) = node.coordinating().unwrap();
     let (rows, splits, _) = node.metadata(&system, leadership.term).await.unwrap();
     assert_eq!(rows.len(), 1);

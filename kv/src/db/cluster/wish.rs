@@ -1,12 +1,12 @@
-//! What operators want of ranges, as the coordinator sees to it.
+//! The coordinator's handling of operator requests to change ranges.
 //!
-//! A leader that is wanted, and a range that is to be absorbed, are one change, made at once. A move
-//! takes several, which are planned with all others ([`crate::placement`]): its wish is kept until it
-//! is fulfilled or makes no sense any more. What was wanted is held for a while after that: balance
-//! leaves it alone.
+//! A leadership transfer or a merge is one change, executed immediately. A move takes several
+//! steps, planned with all others ([`crate::placement`]), so its request is kept until it completes
+//! or becomes invalid. After a move or a transfer the range is pinned for a while: rebalancing
+//! skips it.
 //!
-//! Nothing of this is durable. A coordinator that is new knows no wishes; what is half done is
-//! completed or taken back like any other change.
+//! None of this is durable. A new coordinator has no requests, and completes or reverts a partial
+//! move like any other change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,22 +21,22 @@ use crate::error::Error;
 use crate::placement::{self, Picture, Wishes};
 use crate::range::Refusal;
 
-/// Balance leaves a range alone for so long that is where an operator wanted it.
+/// How long a range that an operator has placed stays pinned.
 const HELD: Duration = Duration::from_secs(600);
-/// A move that takes longer is given up.
+/// Timeout for a requested move.
 const MOVE_MAX: Duration = Duration::from_secs(3_600);
 
-/// What operators have wanted of ranges, for as long as it matters.
+/// Pending operator moves and pinned ranges.
 #[derive(Debug, Default)]
 pub(super) struct Wanting {
-    /// Moves that are not complete: from where, to where, and since when.
+    /// Pending moves by range: source, target and request time.
     moves: BTreeMap<u64, (NodeId, NodeId, Duration)>,
-    /// Ranges that are as they were wanted, and since when.
+    /// Pinned ranges, and when each was pinned.
     held: BTreeMap<u64, Duration>,
 }
 
 impl Wanting {
-    /// Moves that are not complete, as changes.
+    /// The pending moves, as changes.
     pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
         self.moves.iter().map(|(range, (from, to, _))| Move {
             range: *range,
@@ -45,8 +45,7 @@ impl Wanting {
         })
     }
 
-    /// Takes what the planner has to know into the picture, and gives up what is fulfilled or makes
-    /// no sense any more.
+    /// Drops completed and invalid requests, and adds the remaining ones to the planner's input.
     fn heed(&mut self, picture: &mut Picture, wishes: &Wishes, now: Duration) {
         let Self { moves, held } = self;
         moves.retain(|number, (from, to, since)| {
@@ -86,21 +85,20 @@ fn refuse(message: impl Into<String>) -> Refusal {
 }
 
 impl Node {
-    /// Takes what operators want of ranges into the picture that is planned from.
+    /// Adds operator requests to the planner's input.
     pub(super) fn heed_operators(&self, picture: &mut Picture, now: Duration) {
         let wishes = &self.config.placement;
         self.roll
             .wanting(|wanting| wanting.heed(picture, wishes, now));
     }
 
-    /// Changes a range as an operator wants it, if this node coordinates; a move has only begun
-    /// then.
+    /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
     ///
-    /// Invariant: it is changed only while it has the members that the operator has seen.
+    /// Invariant: the range changes only if it still has the membership that the operator saw.
     pub(super) async fn want_range(&self, wish: RangeWish) -> Result<(), Refusal> {
         let (system, leadership) = self.coordinating()?;
         let (number, now) = (wish.range, self.runtime.monotonic());
-        // Of itself it need not wait to hear.
+        // Refresh the local report without waiting for a heartbeat.
         self.roll.note(self.report(), now);
         let mut picture = self.picture(now);
         let known = self.metadata(&system, leadership.term).await?;
@@ -148,7 +146,7 @@ impl Node {
         done
     }
 
-    /// Has a range changed now, as one of the steps of the coordinator.
+    /// Executes a range change immediately, tracked like a planned step.
     fn change_for_operator(
         &self,
         range: &RangeReport,
