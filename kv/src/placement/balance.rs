@@ -1,19 +1,19 @@
-//! Equal numbers of replicas and leaders on the nodes.
+//! Count-based rebalancing: equalizes the numbers of replicas and leaders per node.
 //!
-//! What is moved for its load ([`super::load`]) leaves these numbers nearly as equal as they were, so
-//! that neither takes back what the other does.
+//! Load-based rebalancing ([`super::load`]) keeps these counts nearly equal, so that neither undoes
+//! the other.
 
 use crate::cluster::{Alteration, NodeStatus, RangeReport};
 use crate::placement::plan::{Plan, Planned, SYSTEM_RANGE, shared};
 
-/// Replicas and leaders that are moved for balance in one round.
+/// The maximum number of rebalancing moves per round.
 pub(super) const BALANCING_MAX: usize = 2;
-/// Numbers of leaders may differ by so much where that makes loads more alike.
+/// Leader counts may differ by this much if that balances load.
 pub(super) const LEADERS_APART: usize = 2;
 
 impl Plan<'_> {
-    /// What `next` finds to be done about ranges, in this order: a little at a time, each step with those
-    /// before it counted.
+    /// Plans the first few steps that `next` proposes for `calm`, in order. Each step updates the
+    /// counts that the next one sees.
     pub(super) fn some<'r>(
         &mut self,
         calm: &[&'r RangeReport],
@@ -32,7 +32,7 @@ impl Plan<'_> {
         planned
     }
 
-    /// A step that makes the numbers of nodes more alike.
+    /// A step that evens out the replica or leader counts.
     pub(super) fn more_alike(&self, range: &RangeReport) -> Option<(Alteration, &'static str)> {
         let system = range.descriptor.range == SYSTEM_RANGE;
         if system || !range.membership.learners().is_empty() {
@@ -59,14 +59,14 @@ impl Plan<'_> {
         let to = self.successor(range, &self.equals(range))?;
         let successor = self.spot(range, to)?;
         let more = leader.leaders.checked_sub(successor.leaders)?;
-        // Within what load may do only if the loads are not less alike then.
+        // Within the tolerance for load, move a leader only if load does not become less even.
         let alike = leader.requests.saturating_sub(successor.requests) >= range.requests;
         let uneven =
             more > LEADERS_APART || more == LEADERS_APART && (alike || range.requests == 0);
         uneven.then_some((Alteration::Lead(to), "nodes lead unequal numbers of ranges"))
     }
 
-    /// Whether `new` in place of `old` leaves the replicas as far apart as they are.
+    /// Whether replacing `old` by `new` preserves the locality diversity of the replicas.
     pub(super) fn keeps_apart(
         &self,
         range: &RangeReport,

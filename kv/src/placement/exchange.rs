@@ -1,4 +1,4 @@
-//! Who should vote in a range when its new members have caught up.
+//! Chooses a range's voters once its learners have caught up.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use crate::cluster::{Alteration, RangeReport};
 use crate::placement::plan::{Members, Plan, has_caught_up};
 
 impl Plan<'_> {
-    /// Makes learners vote, and lets those go who are not to stay or are too many. The leader is
-    /// never among them: another leads first.
+    /// Promotes learners, and removes misplaced or surplus voters. The leader is never removed:
+    /// leadership is transferred first.
     pub(super) fn exchange(
         &self,
         range: &RangeReport,
@@ -23,7 +23,7 @@ impl Plan<'_> {
         }
         let mut voters: BTreeSet<ReplicaId> = members.good.clone();
         voters.extend(&members.learners);
-        // Those who are to go stay while nobody takes their place; the leader before others.
+        // Keep misplaced voters that have no replacement, preferably the leader.
         let mut bad: Vec<_> = members.bad.iter().copied().collect();
         bad.sort_by_key(|replica| *replica != leader);
         let places = target.saturating_sub(voters.len());
@@ -38,7 +38,7 @@ impl Plan<'_> {
                         Some(to) => {
                             return Some((Alteration::Lead(to), "its leader is to be replaced"));
                         }
-                        // Only new ones are left: they vote first, so that one of them can lead.
+                        // Only learners remain: promote them first, so that one of them can lead.
                         None if others.is_empty() => break,
                         None => return None,
                     }
@@ -50,7 +50,7 @@ impl Plan<'_> {
         if !voters.contains(&leader) {
             match self.successor(range, &members.good) {
                 Some(to) => return Some((Alteration::Lead(to), "its leader is to be replaced")),
-                // Who could lead instead must vote first.
+                // A successor must be promoted first.
                 None if members.good.is_empty() => voters.insert(leader),
                 None => return None,
             };

@@ -1,8 +1,9 @@
-//! What the full disks of other nodes mean for a range.
+//! Decides how a range reacts to full disks on its members' nodes.
 //!
-//! A follower cannot refuse single entries, so the leader refuses rows for it. Then the follower keeps its
-//! reserve and does not lag, and `DROP` frees its room as on a single node. A range goes on without a full
-//! voter only where that is of no use: another node can replace the voter, or its reserve is gone.
+//! A follower cannot reject individual entries, so the leader rejects row writes on its behalf. The
+//! follower then keeps its disk reserve and does not lag, and `DROP` frees its space as on a single
+//! node. A range continues without a full voter only if another node can replace it, or its reserve
+//! is exhausted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,17 +12,17 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{NodeState, NodeStatus, View};
 
-/// A node counts as full for so long after it has said so. It says so twice a second.
+/// A node counts as full for this long after a notice. It sends two per second.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(3);
-/// It is avoided for so long after that: the replicas that have left would fill it again.
+/// A node is avoided for this long after a notice: returning replicas would fill it again.
 pub(crate) const SPARED_FOR: Duration = Duration::from_secs(600);
 
-/// The last notice of a node that its disk is full.
+/// A node's last full-disk notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FullNotice {
     /// How long ago it came.
     pub age: Duration,
-    /// The node's reserve is gone too.
+    /// The node's disk reserve is exhausted too.
     pub is_exhausted: bool,
 }
 
@@ -32,15 +33,15 @@ impl FullNotice {
     }
 }
 
-/// The nodes, and those of them that are full or were so lately. The `configs` of a range are its voters:
-/// one set, or two during an exchange.
+/// The cluster view and the recent full-disk notices. In the methods, `configs` holds a range's
+/// voters: one set, or two in a joint configuration.
 pub(crate) struct FullDisks {
     pub(crate) view: View,
     pub(crate) notices: BTreeMap<NodeId, FullNotice>,
 }
 
 impl FullDisks {
-    /// The full voter for whose sake a range refuses rows.
+    /// The full voter, if any, that makes a range reject row writes.
     pub(crate) fn obstacle(&self, configs: &[Vec<NodeId>]) -> Option<NodeId> {
         let voters = configs.iter().flatten().copied();
         let mut full = voters.filter(|node| self.is_full(*node));
@@ -54,7 +55,7 @@ impl FullDisks {
 
     /// Whether the replica on `node` stops taking entries.
     ///
-    /// Invariant: a majority of the voters that answer goes on, so a `DROP` commits.
+    /// Invariant: a quorum of live voters stays unpaused, so a `DROP` commits.
     pub(crate) fn pauses(&self, node: NodeId, configs: &[Vec<NodeId>]) -> bool {
         if self.is_exhausted(node) {
             return self.has_majority(configs, |other| !self.is_exhausted(other));
@@ -85,8 +86,8 @@ impl FullDisks {
         })
     }
 
-    /// Whether a node with ample room can take the place of a full voter, or is doing so. Placement rules
-    /// are not considered.
+    /// Whether a node with ample free space can replace a full voter, or is doing so. Placement
+    /// rules are not considered.
     fn is_replaced(&self, full: NodeId, configs: &[Vec<NodeId>]) -> bool {
         let left = self.status(full).map_or(0, |of| of.usage.free_bytes);
         let old = configs.first().map_or(&[][..], Vec::as_slice);
@@ -104,8 +105,9 @@ mod tests {
     use super::*;
     use crate::cluster::{NodeRow, Usage};
 
-    /// A letter for each node, of which the first three vote: `.` has room, `,` has little, `l` was full
-    /// lately, `f` is full, `x` is exhausted, `d` is dead. Returns the obstacle and the paused voters.
+    /// One letter per node, of which the first three vote: `.` has free space, `,` has little, `l`
+    /// was full recently, `f` is full, `x` is exhausted, `d` is dead. Returns the voter that blocks
+    /// writes, and the paused voters.
     fn decide(nodes: &str) -> (Option<u64>, Vec<u64>) {
         let mut disks = FullDisks {
             view: View::default(),

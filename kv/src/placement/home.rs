@@ -1,24 +1,24 @@
-//! Leaders go to the nodes that use their ranges.
+//! Follow-the-workload: moves a range's leader to the node that sends most of its requests.
 //!
-//! Where nearly all requests to a range come from one node, each of them is a message there and back
-//! unless that node leads it. To answer costs a node no more than to ask another. So what a node leads
-//! for its own clients is no load that others could take off it, and balance leaves it where it is.
+//! Each request costs a network round trip unless the sending node leads the range, and serving it
+//! locally costs that node no more than forwarding it. Moving such a leader away would not relieve
+//! the node, so rebalancing leaves it in place.
 //!
-//! Invariant: it ends. Who has two thirds of the requests gets the lead and keeps it as long as he has
-//! half of them.
+//! Invariant: placement converges. A node gains leadership with two thirds of the requests, and
+//! keeps it while it sends at least half.
 
 use crate::cluster::{Alteration, RangeReport};
 use crate::placement::plan::{Plan, SYSTEM_RANGE};
 use crate::placement::supposed::voter;
 
-/// A leader is moved for so many requests lately, which is what 35 a second come to.
+/// The count of recent requests needed to move a leader; it corresponds to 35 per second.
 const MOVED_FOR: u64 = 500;
-/// And stays for so many: half a minute after the last.
+/// The count needed to keep it there, which holds for half a minute after the last request.
 const STAYS_FOR: u64 = 100;
 
 const WHY: &str = "most of what it is asked comes from there";
 
-/// Whether a range is led by the node that uses it.
+/// Whether a range is led by its main request source.
 pub(super) fn is_home(range: &RangeReport) -> bool {
     range.user.is_some_and(|user| {
         user.node == range.leader.place.node
@@ -28,7 +28,7 @@ pub(super) fn is_home(range: &RangeReport) -> bool {
 }
 
 impl Plan<'_> {
-    /// Has the member lead a range whose node uses it, if another does.
+    /// Transfers leadership to the range's main request source, if that node has an eligible voter.
     pub(super) fn bring_home(&self, range: &RangeReport) -> Option<(Alteration, &'static str)> {
         let user = range.user?;
         let most = user.requests >= MOVED_FOR && user.requests / 2 >= user.of / 3;

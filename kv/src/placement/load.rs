@@ -1,16 +1,17 @@
-//! Load as a reason to move leaders and replicas.
+//! Load-based rebalancing of leaders and replicas.
 //!
-//! The load of a node is the requests a second to the ranges that it leads. A leader moves to a member
-//! on a node that is used much less. Where no member is, a replica moves to such a node first; when it
-//! votes, the leader follows it like any other. So a replica is moved only where the leader would
-//! follow.
+//! A node's load is the request rate of the ranges that it leads. Leadership moves to a member on a
+//! much less loaded node. If there is none, a replica moves to such a node first, and leadership
+//! follows once it is a voter. A replica is moved only if leadership would follow.
 //!
-//! Invariant: numbers of replicas end as equal as they were, and numbers of leaders within
-//! [`LEADERS_APART`]. Where what moves would make them less so, something that is used less goes the
-//! other way. Therefore it comes to an end: each step makes the loads more alike by a part of their
-//! difference, and [`super::balance`] takes none of them back. A move that only makes room changes no
-//! load; it begins when nothing else moves, so a step that does follows it. What is measured varies; so
-//! only much counts, and to copy a replica takes a better reason than to change a leader.
+//! Invariant: replica counts end as even as they were, and leader counts within [`LEADERS_APART`].
+//! If a move would unbalance them, a less loaded range moves the other way. So rebalancing
+//! converges: each step removes a fraction of the load difference, and [`super::balance`] undoes
+//! none. A preparatory move, which only lowers a node's replica count, changes no load; it starts
+//! when nothing else is moving, so a step that changes load follows it.
+//!
+//! Measurements are noisy, so only large differences count, and copying a replica has a higher
+//! threshold than transferring leadership.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -23,16 +24,16 @@ use crate::placement::home::is_home;
 use crate::placement::plan::{Picture, Plan, Planned, SYSTEM_RANGE, Spot};
 use crate::placement::supposed::{joined, moved, stays, voter};
 
-/// Leaders are not moved for fewer requests a second.
+/// The minimum load difference that moves a leader, in requests per second.
 const LOAD_MIN: u64 = 1_000;
-/// Moves of replicas that are thought through in one round, the best first.
+/// The maximum number of candidate replica moves evaluated per round, best first.
 const TRIED_MAX: usize = 64;
 
 const LEADS: &str = "nodes are used unequally";
 const COMES: &str = "nodes are used unequally, and one that is used less shall lead it";
 const GOES: &str = "it makes room on a node that is used less and shall lead another range";
 
-/// What a node leads: how many ranges, and the requests a second to all of them.
+/// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]
 struct Load {
     ranges: usize,
@@ -47,26 +48,26 @@ impl Load {
         }
     }
 
-    /// By how many requests a second it is used more than another node, if that is much.
+    /// The amount by which this load exceeds `other`, if it is significant.
     fn more(self, other: u64) -> Option<u64> {
         let more = self.requests.checked_sub(other)?;
         (more > LOAD_MIN && more > self.requests / 3).then_some(more)
     }
 
-    /// Half of what is asked of one of its ranges on average: less does not count, unless it is a
-    /// good part of a difference. Of many small ranges none is that.
+    /// Half the average load of the node's ranges. A smaller move counts only if it is a large
+    /// share of the imbalance; that test alone would never pass with many small ranges.
     fn little(self) -> u64 {
         self.requests / (self.ranges.max(1) as u64) / 2
     }
 
-    /// Whether to have `moves` requests a second go to another node makes the two more alike by
-    /// much: what moves back would have to be another thing than what is measured wrong.
+    /// Whether moving `moves` requests per second to a node with load `other` reduces the imbalance
+    /// by enough that measurement noise cannot reverse the move.
     fn evens(self, other: u64, moves: u64) -> bool {
         self.more(other)
             .is_some_and(|more| moves > (more / 10).min(self.little()) && moves < more / 3 * 2)
     }
 
-    /// [`Self::evens`], and so much that it is worth a copy of the range.
+    /// Like [`Self::evens`], with the higher thresholds that justify copying the range.
     fn is_worth_a_copy(self, other: u64, moves: u64) -> bool {
         self.more(other).is_some_and(|more| {
             let much = more > LOAD_MIN * 2 && more > self.requests / 2;
@@ -75,11 +76,11 @@ impl Load {
     }
 }
 
-/// A leader that should change; and one that changes the other way, where that is needed.
+/// The target of a leadership transfer and, if needed, a transfer in the opposite direction.
 type Relief<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
 impl<'a> Plan<'a> {
-    /// Leaders that move to nodes that are used much less, of ranges in the order of their load.
+    /// Plans leadership transfers to much less loaded nodes. `calm` is sorted by load.
     pub(super) fn spread_leaders<'r>(&mut self, calm: &[&'r RangeReport]) -> Vec<Planned<'r>> {
         let mut left = calm.to_vec();
         let mut planned: Vec<Planned<'r>> = Vec::new();
@@ -107,7 +108,7 @@ impl<'a> Plan<'a> {
         planned
     }
 
-    /// The member that should lead a range because its node is used least, if one should.
+    /// The least loaded member to which a leadership transfer is worthwhile, if any.
     fn relief<'r>(&self, range: &RangeReport, calm: &[&'r RangeReport]) -> Option<Relief<'r>> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
@@ -124,8 +125,8 @@ impl<'a> Plan<'a> {
         reliefs.next()
     }
 
-    /// What another node would lead no more if it led this range: nothing (`Some(None)`) where it
-    /// leads less than the leader. `None`: to lead it would not make the two more alike.
+    /// The leadership that `other` must give up in exchange for this range: `Some(None)` if the
+    /// leader counts need no exchange, `None` if the transfer would not improve balance.
     fn in_return<'r>(
         &self,
         range: &RangeReport,
@@ -144,8 +145,7 @@ impl<'a> Plan<'a> {
         even(range.requests).then_some(None)
     }
 
-    /// What another node leads that could be led by the leader of a range instead, if both are more
-    /// alike then.
+    /// A range led by `other` that can swap leaders with `range`, if that improves load balance.
     fn goes_back<'r>(
         &self,
         range: &RangeReport,
@@ -164,14 +164,14 @@ impl<'a> Plan<'a> {
             let heirs = self.successors(of, &self.equals(of));
             heirs.contains(&heir).then_some((*of, heir))
         })?;
-        // Two that are used much alike would change places for what is measured wrong.
+        // Ranges with similar load would otherwise swap on measurement noise.
         let moves = range.requests.saturating_sub(back.requests);
         (moves >= back.requests && Load::of(leader).evens(other.requests, moves))
             .then_some((back, heir))
     }
 
-    /// Whether the numbers of leaders do not differ by more than [`LEADERS_APART`] on any two nodes
-    /// when one node leads one range less and another one more.
+    /// Whether all leader counts stay within [`LEADERS_APART`] of each other when one leadership
+    /// moves from `less` to `more`.
     fn stays_even(&self, less: &Spot<'_>, more: &Spot<'_>) -> bool {
         let spots = self.spots.values().filter(|spot| spot.leads);
         let counts = || spots.clone().map(|spot| spot.leaders);
@@ -183,9 +183,9 @@ impl<'a> Plan<'a> {
         most - least <= LEADERS_APART
     }
 
-    /// A replica that moves to a node that is used much less than the one that leads the range, and
-    /// one that makes room for it. Only where nothing of the kind is under way: what moves now is not
-    /// led there yet.
+    /// Plans a replica move to a node much less loaded than the range's leader, and any move needed
+    /// to keep replica counts even. Skips nodes with moves in progress, whose load has not shifted
+    /// yet.
     pub(super) fn spread_replicas<'r>(
         &mut self,
         picture: &Picture,
@@ -209,7 +209,7 @@ impl<'a> Plan<'a> {
                 let worth = Load::of(leader).is_worth_a_copy(least, range.requests);
                 if worth && !under_way.contains(node) {
                     let more = most.saturating_sub(least);
-                    // By how much it makes the sum of the squares of the loads smaller.
+                    // Proportional to the decrease in the sum of squared loads.
                     let gain = range.requests * (more - range.requests);
                     best.push((Reverse(gain), range.descriptor.range, *node, *range));
                 }
@@ -223,7 +223,8 @@ impl<'a> Plan<'a> {
                 return planned;
             }
         }
-        // Invariant: room is made on one node at a time. A second such move could take the room of the first.
+        // Invariant: only one preparatory move runs at a time. A second could fill the slot that
+        // the first frees.
         if !under_way.is_empty() {
             return Vec::new();
         }
@@ -233,8 +234,8 @@ impl<'a> Plan<'a> {
         room.next().into_iter().collect()
     }
 
-    /// The steps by which a node gets a replica of a range that it shall lead; none where that would
-    /// be undone.
+    /// The steps that add a replica on the node that should lead the range; none if they would be
+    /// undone.
     fn bring<'r>(
         &mut self,
         range: &'r RangeReport,
@@ -249,8 +250,8 @@ impl<'a> Plan<'a> {
         if here < there {
             return vec![comes];
         }
-        // It has as many replicas as the other. Something goes there in return, unless numbers would
-        // be too unequal while both are under way.
+        // The target has at least as many replicas as the source. Move another replica the opposite
+        // way, unless counts would be too uneven while both moves run.
         let takers = self.spots.values().filter(|spot| spot.takes);
         let fewest = takers.map(|spot| spot.replicas).min();
         if fewest.is_none_or(|fewest| here > fewest) {
@@ -267,8 +268,8 @@ impl<'a> Plan<'a> {
         Vec::new()
     }
 
-    /// A replica that leaves a node so that it has room for one of a range that it shall lead. On its
-    /// own that leaves the numbers as they are.
+    /// A preparatory move: takes another replica off `node`, so that it can receive one of `range`.
+    /// By itself it leaves the counts as even as they are.
     fn make_room<'r>(
         &mut self,
         range: &RangeReport,
@@ -302,7 +303,7 @@ impl<'a> Plan<'a> {
         self.spots.get(&node).map_or(0, |spot| spot.replicas)
     }
 
-    /// Counts a replica elsewhere.
+    /// Moves one replica from one node's count to another's.
     fn shift(&mut self, from: NodeId, to: NodeId) {
         if let Some(spot) = self.spots.get_mut(&from) {
             spot.replicas = spot.replicas.saturating_sub(1);
@@ -323,8 +324,8 @@ impl<'a> Plan<'a> {
         self.would_lead(range, node, leaves, calm).then_some(leaves)
     }
 
-    /// The node that would have no replica of a range any more if another had one; `None`: that
-    /// should not be.
+    /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
+    /// locality diversity or be undone.
     fn leaves(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
         let (with, new) = joined(range, node);
         let voters = with.membership.voters();
@@ -355,7 +356,7 @@ impl<'a> Plan<'a> {
         if leaves != range.leader.place.node {
             return self.in_return(range, leader, comes, calm).is_some();
         }
-        // Another leads in between, when the leader leaves.
+        // The leader's replica is removed, so another member leads in the interim.
         let voters = range.membership.voters();
         let heir = self.successor(range, &voters);
         let heir = heir.and_then(|heir| self.spot(range, heir));
@@ -368,11 +369,11 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Whether a replica that does not lead can go from one node to another.
+    /// Whether a follower replica can move from one node to another.
     fn can_go(&self, range: &RangeReport, from: NodeId, to: NodeId) -> bool {
         let mut free = self.candidates(range);
         is_copied(range)
-            // What leads would have to hand that over first.
+            // A leader would have to transfer leadership first.
             && range.leader.place.node != from
             && voter(range, from).is_some()
             && free.any(|(node, _)| *node == to)
@@ -384,16 +385,15 @@ fn is_same(one: &RangeReport, other: &RangeReport) -> bool {
     one.descriptor.range == other.descriptor.range
 }
 
-/// Whether a range has several replicas that all vote. One that is alone would have to be led by the
-/// new one before the old one goes.
+/// Whether a user range has several voters and no learners. A sole replica would have to transfer
+/// leadership to the new one before its removal.
 fn is_copied(range: &RangeReport) -> bool {
     range.descriptor.range != SYSTEM_RANGE
         && range.membership.learners().is_empty()
         && range.membership.voters().len() > 1
 }
 
-/// The nodes of ranges that have a member which does not vote yet, and the leaders of those that are
-/// being changed.
+/// The nodes of ranges with a learner, and the leaders of ranges that are being changed.
 fn under_way(picture: &Picture) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     for range in &picture.ranges {

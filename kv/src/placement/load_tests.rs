@@ -1,4 +1,4 @@
-//! Load moved by the planner, carried out by the model of [`super::tests`].
+//! Tests of load-based rebalancing, on the cluster model of [`super::tests`].
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::keys;
 use crate::placement::{Wishes, plan};
 use crate::range::User;
 
-/// A range: which nodes hold it, the leader first, and how much it is used.
+/// A range's nodes, leader first, and its requests per second.
 type Shape = (Vec<u64>, u64);
 
 impl Model {
@@ -36,7 +36,7 @@ impl Model {
         model
     }
 
-    /// Asserts that replicas are as equal in number as balance makes them, and leaders nearly so.
+    /// Asserts that every user range has three members, and that replica counts differ by at most one.
     pub(super) fn assert_even(&self) {
         let mut counts = BTreeMap::new();
         for (status, _) in &self.picture.nodes {
@@ -53,7 +53,7 @@ impl Model {
     }
 }
 
-/// Numbers that look drawn by chance.
+/// A pseudo-random number.
 fn drawn(seed: &mut u64) -> u64 {
     *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
     *seed >> 33
@@ -67,7 +67,7 @@ fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
         range.requests = 3_000;
     }
     model.settle();
-    // What is not used goes to the new nodes first, for the numbers.
+    // Count-based rebalancing moves idle ranges to the new nodes first.
     model.picture.nodes.extend([node(4), node(5)]);
     let steps = model.settle();
     let loads = model.loads();
@@ -80,8 +80,7 @@ fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
     assert_eq!(model.settle(), 0);
 }
 
-/// Numbers are even from the beginning, and no node has fewer than another: each replica that comes
-/// needs one that makes room.
+/// Replica counts start equal, so each incoming replica needs an outgoing one.
 #[test]
 fn something_makes_room_for_what_is_used_much() {
     let hot = (0..6).map(|n| (vec![1 + n % 3, 1 + (n + 1) % 3, 1 + (n + 2) % 3], 5_000));
@@ -103,7 +102,7 @@ fn something_makes_room_for_what_is_used_much() {
     );
 }
 
-/// Two nodes need room, and each is the best place for what leaves the other.
+/// Two nodes need a preparatory move, and each is the best target for the other's replica.
 #[test]
 fn moves_that_make_room_do_not_take_it_from_each_other() {
     let shapes = [
@@ -181,7 +180,7 @@ fn a_rule_keeps_load_where_it_is() {
     }
 }
 
-/// Steps in a hundred rounds in which what is measured varies by a tenth.
+/// Counts the steps in 100 rounds with 10% measurement noise.
 fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
     let mut model = Model::used(nodes, shapes);
     model.settle();
@@ -198,8 +197,8 @@ fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
     steps
 }
 
-/// Two clusters that changed the same leaders again and again, while nearly all of a difference was
-/// moved, and while ranges that are used alike changed places.
+/// Two clusters whose leaders oscillate if a move may shift nearly the whole load difference, or if
+/// ranges with similar load may swap.
 #[test]
 fn leaders_do_not_change_places_for_noise() {
     let shapes = [
@@ -231,7 +230,7 @@ fn leaders_do_not_change_places_for_noise() {
     assert!(steps <= 6, "{steps} steps");
 }
 
-/// What the idle nodes hold may be nowhere else, so load that came would go back for the numbers.
+/// A rule confines the idle ranges to their nodes, so count-based rebalancing would undo a move there.
 #[test]
 fn load_stays_where_nothing_can_make_room() {
     let hot = (0..6).map(|_| (vec![1, 2, 3], 5_000));
@@ -255,7 +254,7 @@ fn load_stays_where_nothing_can_make_room() {
     model.assert_even();
 }
 
-/// Says who asks for a range, and how much of what it is asked.
+/// Sets a range's main request source and its share of the requests.
 fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
     range.user = Some(User {
         node: NodeId(node),
@@ -292,7 +291,7 @@ fn shapes() -> impl Strategy<Value = (u64, Vec<Shape>)> {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 100, ..ProptestConfig::with_cases(100) })]
 
-    /// Wherever replicas and load are: it ends, the numbers are even, and so is the load.
+    /// From any placement and load, the planner converges to even counts and load.
     #[test]
     fn load_is_spread_and_it_ends((nodes, shapes) in shapes()) {
         let mut model = Model::used(nodes, &shapes);
@@ -300,14 +299,14 @@ proptest! {
         prop_assert!(steps <= 12 * shapes.len() + 50, "{steps} steps for {}", shapes.len());
         model.assert_even();
         let loads = model.loads();
-        // A small cluster has numbers that cannot be even otherwise.
+        // The bound is loose, because even counts limit load balance in a small cluster.
         let total: u64 = loads.values().sum();
         let largest = shapes.iter().map(|(_, requests)| *requests).max().unwrap_or(0);
         let most = loads.values().max().unwrap();
         prop_assert!(*most <= 2 * total / nodes + largest + 2_000, "{loads:?}");
     }
 
-    /// All that is used is on three nodes, and the others get their share, where enough is not used.
+    /// All load starts on three nodes; the others get a share if there are enough idle ranges.
     #[test]
     fn all_nodes_get_a_share(
         nodes in 5..8_u64,
@@ -321,13 +320,13 @@ proptest! {
         model.assert_even();
         let loads = model.loads();
         let share = loads.values().sum::<u64>() / nodes;
-        // What one of them leads may be such that numbers keep load away.
+        // The count limits may keep load away from one node.
         let mut loads: Vec<u64> = loads.into_values().collect();
         loads.sort_unstable();
         prop_assert!(loads[1] >= share / 4 && *loads.last().unwrap() <= share * 2 + 2_000, "{loads:?}");
     }
 
-    /// Some ranges are used by one node each, which may have no replica.
+    /// Some ranges have a main request source, which may hold no replica.
     #[test]
     fn it_ends_with_leaders_at_home(
         (nodes, shapes) in shapes(),
@@ -348,7 +347,7 @@ proptest! {
         prop_assert_eq!(model.settle(), 0);
     }
 
-    /// Steps that fail are planned again or made up for.
+    /// Failed steps are replanned or compensated.
     #[test]
     fn it_ends_though_steps_fail((nodes, shapes) in shapes(), mut seed in any::<u64>()) {
         let mut model = Model::used(nodes, &shapes);
@@ -364,7 +363,7 @@ proptest! {
         prop_assert_eq!(model.settle(), 0);
     }
 
-    /// What is measured varies by a tenth, and next to nothing moves for that.
+    /// Measurement noise of 10% causes almost no moves.
     #[test]
     fn noise_moves_next_to_nothing((nodes, shapes) in shapes(), seed in any::<u64>()) {
         let steps = moved_by_noise(nodes, &shapes, seed);

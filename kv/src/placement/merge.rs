@@ -1,4 +1,4 @@
-//! Which ranges should become one.
+//! Chooses the ranges to merge.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use crate::placement::plan::{Picture, Plan, SYSTEM_RANGE};
 /// Two neighbours, in the order of their keys.
 pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 
-/// Neighbours that may become one range, wherever their replicas are: small ones that are used little,
-/// whose bounds are old and are not wanted.
+/// Merge candidates, wherever their replicas are: small, lightly loaded neighbours whose bounds
+/// have been stable, and whose boundary is not pinned by a split request or a rule.
 pub(super) fn pairs<'r>(plan: &Plan<'_>, picture: &'r Picture) -> Vec<Pair<'r>> {
     let wishes = plan.wishes;
     let fit = |range: &&RangeReport| {
@@ -36,16 +36,15 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, picture: &'r Picture) -> Vec<Pair<'r>> 
                 && !picture.wanted_splits.contains(key)
                 && !picture.rules.parts(key)
         })
-        // What becomes of the attempt is noted at that key.
+        // The merge's outcome is recorded under the left start key, which must not be too long.
         .filter(|(left, _)| keys::has_room(&left.descriptor.span.start))
         .filter(|pair| bytes(pair) <= wishes.merge_bytes && wishes.merge_bytes > 0)
-        // They would be split again, or one node would have to do for both what two do.
+        // Busy ranges would be split again, or would put two nodes' load on one.
         .filter(|(left, right)| left.requests + right.requests <= wishes.merge_requests)
         .collect()
 }
 
-/// Of neighbours that may become one range, the two that are smallest together and on the same nodes,
-/// with nothing to be done about either. Rows do not move for it.
+/// The smallest candidate pair that is on the same nodes and needs no repair. A merge moves no rows.
 pub(super) fn next<'r>(pairs: &[Pair<'r>], rest: &[&RangeReport]) -> Option<Pair<'r>> {
     let rest: BTreeSet<u64> = rest.iter().map(|range| range.descriptor.range).collect();
     let rests = |range: &RangeReport| {
@@ -62,7 +61,7 @@ pub(super) fn bytes((left, right): &Pair<'_>) -> u64 {
     left.bytes.saturating_add(right.bytes)
 }
 
-/// Where a range has its members.
+/// The nodes of a range's members.
 pub(super) fn nodes(range: &RangeReport) -> BTreeSet<NodeId> {
     let members = range.membership.members.values();
     members.map(|place| place.node).collect()

@@ -1,24 +1,25 @@
-//! Where replicas should be: a pure function from what the coordinator sees to the next changes.
+//! Replica placement: a pure function from the coordinator's view of the cluster to the next range
+//! changes.
 //!
 //! ```text
-//! Picture (nodes, ranges) --plan--> Steps, at most one a range     the leaders carry them out
+//! Picture (nodes, ranges) --plan--> Steps, at most one per range     executed by the leaders
 //! ```
 //!
-//! It plans one step at a time and looks again: whatever fails, or was done by somebody else, is seen
-//! in the next picture. New members are learners first and vote when they have caught up; members are
-//! exchanged in one change, so that no range has fewer votes that count than before.
+//! The planner emits one step at a time and then replans, so failures and external changes show up
+//! in its next input. New members start as learners and are promoted when they have caught up.
+//! Voters are swapped in one membership change, so the number of usable voters never drops.
 //!
-//! Where a [`Rule`](crate::cluster::Rule) holds for the keys of a range, the number of its replicas and the nodes that may
-//! hold and should lead it are the rule's; a replica elsewhere is exchanged as if its node were to
-//! leave.
+//! If a [`Rule`](crate::cluster::Rule) covers a range, it sets the replication factor, the eligible
+//! nodes and the leader preference. A replica on another node is replaced as if that node were
+//! being decommissioned.
 //!
-//! What is wrong with a range comes first. Then leaders go to whoever uses their ranges (`home`), numbers
-//! of replicas and leaders are made equal (`balance`), load is spread (`load`), small neighbours become
-//! one (`merge`), and those on different nodes are brought together for that (`together`); each only where
-//! nothing before it is to be done.
+//! Repairs come first. Then the planner moves leaders to their request sources (`home`), equalizes
+//! replica and leader counts (`balance`), spreads load (`load`), merges small neighbours (`merge`),
+//! and colocates neighbours for a merge (`together`). Each of these runs only if the earlier ones
+//! have nothing to do.
 //!
-//! Absent on purpose: a range never gives up votes because nodes have died; it waits for new ones.
-//! Only range 1 goes from five votes back to three.
+//! By design, a range never reduces its voter count because nodes have died; it waits for
+//! replacements. Only range 1 shrinks from five voters to three.
 
 mod balance;
 mod exchange;

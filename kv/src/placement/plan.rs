@@ -1,4 +1,5 @@
-//! The planner.
+//! The placement planner: its input and settings, the order of its passes, and the repair of single
+//! ranges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,30 +13,30 @@ use crate::placement::merge::{self, Pair};
 use crate::placement::together::{self, Approach};
 use crate::placement::wish;
 
-/// A member of so many entries fewer than the leader may vote.
+/// The maximum lag, in log entries, of a member that counts as caught up.
 const CAUGHT_UP: u64 = 1_000;
-/// A node takes no replicas when less of its file system is free: one part in so many.
+/// A node receives no replicas when less than `1 / FREE_MIN` of its file system is free.
 const FREE_MIN: u64 = 20;
-/// A node that was silent for so long is not to become a leader: it may be dead, though it is not taken
-/// for that yet. Nodes report twice a second.
+/// A node without a heartbeat for this long is not made a leader: it may be down, though it has not
+/// timed out yet. Nodes send two heartbeats per second.
 const SILENT: Duration = Duration::from_millis(1_500);
 /// The range of the cluster's metadata.
 pub(super) const SYSTEM_RANGE: u64 = 1;
 
-/// What the operator wants.
+/// Cluster-wide placement settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wishes {
-    /// Replicas of a range.
+    /// The default replication factor.
     pub replicas: usize,
-    /// Replicas of range 1.
+    /// The replication factor of range 1.
     pub system_replicas: usize,
-    /// A node that was silent for so long is replaced.
+    /// A node's replicas are replaced after this long without a heartbeat.
     pub dead_after: Duration,
-    /// Neighbours that have no more bytes together become one range; 0: none do.
+    /// The maximum combined size of two ranges to merge; 0 disables merges.
     pub merge_bytes: u64,
-    /// Only neighbours that have no more requests a second together.
+    /// The maximum combined requests per second of two ranges to merge.
     pub merge_requests: u64,
-    /// Only ranges whose bounds have not changed for so long.
+    /// How long a range's bounds must be unchanged before it is merged.
     pub merge_after: Duration,
 }
 
@@ -45,48 +46,48 @@ impl Default for Wishes {
             replicas: 3,
             system_replicas: 5,
             dead_after: Duration::from_secs(60),
-            // A quarter of what a range is split at: the two would have to grow fourfold.
+            // A sixteenth of the default split size, so a merged range is not split again soon.
             merge_bytes: 32 << 20,
-            // Here too a quarter of what a range is split at.
+            // A quarter of the default request rate at which a range is split.
             merge_requests: 2_500,
             merge_after: Duration::from_secs(300),
         }
     }
 }
 
-/// What the coordinator sees.
+/// The planner's input: the cluster state as the coordinator sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Picture {
-    /// The nodes, and how long each was silent.
+    /// The nodes, with the time since each one's last heartbeat.
     pub nodes: Vec<(NodeStatus, Duration)>,
-    /// The ranges whose leaders were heard of lately.
+    /// The ranges with a recent report from their leader.
     pub ranges: Vec<RangeReport>,
     /// Ranges that are being changed.
     pub changing: BTreeSet<u64>,
-    /// Members that will never come back.
+    /// Members that their nodes have removed permanently.
     pub lost: BTreeSet<(u64, ReplicaId)>,
-    /// Nodes that have refused writes for want of disk, and how long ago that was.
+    /// Nodes that have reported a full disk, and how long ago.
     pub were_full: BTreeMap<NodeId, Duration>,
-    /// Keys with which ranges shall begin because somebody wants it.
+    /// Pinned split keys, across which ranges are not merged.
     pub wanted_splits: BTreeSet<Bytes>,
-    /// How long the bounds of ranges have been as they are.
+    /// How long each range's bounds have been unchanged.
     pub steady: BTreeMap<u64, Duration>,
-    /// Replicas that an operator wants elsewhere, by range: from where, and to where.
+    /// Replica moves requested by operators, by range: source and target.
     pub wanted_moves: BTreeMap<u64, (NodeId, NodeId)>,
-    /// Ranges that are where an operator wanted them lately; balance leaves them alone.
+    /// Ranges pinned by a recent operator request; rebalancing skips them.
     pub held: BTreeSet<u64>,
-    /// What somebody wants of some of them.
+    /// The per-table placement rules.
     pub rules: Rules,
 }
 
-/// A change that somebody should make.
+/// A planned range change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// Who leads the range.
+    /// The range's leader, which executes the change.
     pub node: NodeId,
     /// What to change.
     pub change: Change,
-    /// Why, in words.
+    /// A human-readable reason.
     pub why: &'static str,
 }
 
@@ -94,7 +95,7 @@ const TOO_FEW: &str = "it has too few replicas";
 const REPLACED: &str = "a replica is to be replaced";
 
 impl Step {
-    /// The node that gets a replica which the range lacks; `None` for all other steps.
+    /// The target node if this step adds a missing or replacement replica; `None` for all other steps.
     pub fn mends_on(&self) -> Option<NodeId> {
         match (&self.change.what, self.why) {
             (Alteration::Add(node), TOO_FEW | REPLACED) => Some(*node),
@@ -103,10 +104,10 @@ impl Step {
     }
 }
 
-/// What is to be changed about a range, and why.
+/// A range, its planned change and the reason.
 pub(super) type Planned<'r> = (&'r RangeReport, Alteration, &'static str);
 
-/// A node with what the planner counts of it.
+/// The planner's state for one node.
 pub(super) struct Spot<'a> {
     pub(super) status: &'a NodeStatus,
     /// It may be given replicas.
@@ -115,11 +116,11 @@ pub(super) struct Spot<'a> {
     is_spared: bool,
     /// Its disk is full.
     is_full: bool,
-    /// It is to be rid of its replicas.
+    /// Its replicas must move away.
     bad: bool,
     /// It may lead.
     pub(super) leads: bool,
-    /// It was heard of just now.
+    /// Its last heartbeat is recent enough for it to become a leader.
     heard: bool,
     pub(super) replicas: usize,
     pub(super) leaders: usize,
@@ -141,7 +142,7 @@ pub fn plan(picture: &Picture, wishes: &Wishes) -> Vec<Step> {
     let pairs = merge::pairs(&plan, picture);
     let approach = together::next(&plan, picture, &pairs);
     let mut steps = Vec::new();
-    // Ranges with which nothing is wrong.
+    // Ranges that need no repair.
     let mut rest = Vec::new();
     for range in &picture.ranges {
         if picture.changing.contains(&range.descriptor.range) {
@@ -167,8 +168,8 @@ pub fn plan(picture: &Picture, wishes: &Wishes) -> Vec<Step> {
     steps
 }
 
-/// The second half of an exchange of members whose leader went away after the first: until then a
-/// majority of both the old and the new is needed for everything.
+/// Completes a joint configuration whose leader failed midway. Until then every commit needs a
+/// quorum of both the old and the new voters.
 fn half_done(range: &RangeReport) -> Option<Step> {
     let [_, wanted] = range.membership.configs.as_slice() else {
         return None;
@@ -181,7 +182,7 @@ fn half_done(range: &RangeReport) -> Option<Step> {
     ))
 }
 
-/// Why a range is not as it should be though nothing is planned for it; `None` when it is.
+/// Explains why a range lacks replicas that no node can take; `None` if it does not.
 pub fn stuck(picture: &Picture, wishes: &Wishes, range: &RangeReport) -> Option<String> {
     let plan = Plan::new(picture, wishes);
     let members = Members::of(&plan, range);
@@ -217,11 +218,11 @@ fn step(range: &RangeReport, what: Alteration, why: &'static str) -> Step {
     }
 }
 
-/// The members of a range by what becomes of them.
+/// A range's members, classified by the planner.
 pub(super) struct Members {
     /// Voters that stay.
     pub(super) good: BTreeSet<ReplicaId>,
-    /// Voters on nodes that are to be rid of them.
+    /// Voters that must be replaced.
     pub(super) bad: BTreeSet<ReplicaId>,
     /// Members that do not vote yet.
     pub(super) learners: BTreeSet<ReplicaId>,
@@ -239,14 +240,14 @@ impl Members {
         }
     }
 
-    /// How many votes the range should have.
+    /// The target number of voters.
     fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
         let wanted = plan.wanted(range);
         let takes = |spot: &&Spot<'_>| spot.takes && plan.admits(range, spot.status);
         let takers = plan.spots.values().filter(takes).count();
         let possible = odd(wanted.min(takers));
-        // Votes are not given up because nodes are gone, but for the additional ones of range 1: those
-        // follow the size of the cluster.
+        // Losing nodes does not lower the target, except for the extra voters of range 1, which
+        // follow the cluster size.
         let mut kept = self.good.len() + self.bad.len();
         if range.descriptor.range == SYSTEM_RANGE {
             kept = kept.min(self.good.len().max(plan.wishes.replicas));
@@ -254,7 +255,7 @@ impl Members {
         possible.max(odd(kept.min(wanted)))
     }
 
-    /// How many votes are missing.
+    /// The number of missing voters.
     fn needed(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
         self.target(plan, range).saturating_sub(self.good.len())
     }
@@ -296,7 +297,8 @@ impl<'a> Plan<'a> {
             lost: &picture.lost,
             spots: picture.nodes.iter().map(spot).collect(),
         };
-        // Range 1 is small, and whoever leads it hands out timestamps: what else it leads is quick.
+        // Range 1 is not counted: it is small, and ranges led on the oracle's node get timestamps
+        // faster.
         let counted = picture.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
             for place in range.membership.members.values() {
@@ -317,14 +319,14 @@ impl<'a> Plan<'a> {
         self.spots.get(&place.node)
     }
 
-    /// Whether a member is to go.
+    /// Whether a member must be replaced.
     fn is_bad(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let lost = self.lost.contains(&(range.descriptor.range, replica));
         let spot = self.spot(range, replica);
         lost || spot.is_none_or(|spot| spot.bad || !self.admits(range, spot.status))
     }
 
-    /// Counts what a step will change.
+    /// Updates the per-node counts for a planned step.
     pub(super) fn note(&mut self, what: &Alteration, range: &RangeReport) {
         match what {
             Alteration::Add(node) => {
@@ -356,7 +358,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// What should be changed next about a range, whatever the others are like.
+    /// The next change that a range needs regardless of cluster balance.
     fn repair(
         &self,
         range: &RangeReport,
@@ -374,7 +376,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// What should be changed about ranges with which nothing is wrong; a little at a time.
+    /// Plans a few rebalancing or merge steps for the ranges that need no repair.
     fn improve<'r>(
         &mut self,
         picture: &Picture,
@@ -393,7 +395,7 @@ impl<'a> Plan<'a> {
         };
         let calm = rest.iter().filter(|range| !stays(range)).copied();
         let mut calm: Vec<&RangeReport> = calm.collect();
-        // What is used least first, as others wait for a leader that changes.
+        // Least loaded first, because requests stall during a leadership transfer.
         calm.sort_by_key(|range| range.requests);
         let mut planned = self.some(&calm, Self::bring_home);
         if planned.is_empty() {
@@ -420,7 +422,7 @@ impl<'a> Plan<'a> {
         step.into_iter().collect()
     }
 
-    /// What is wrong with a range, and should be changed next.
+    /// The next step that repairs a range's membership or leader placement.
     pub(super) fn mend(&self, range: &RangeReport) -> Option<(Alteration, &'static str)> {
         let members = Members::of(self, range);
         let leaves = self.spots.get(&range.leader.place.node);
@@ -463,7 +465,7 @@ impl<'a> Plan<'a> {
         self.exchange(range, &members, target)
     }
 
-    /// Who should lead instead of the leader: whoever leads least, where it should be led.
+    /// The best leadership transfer target: by leader preference, then by fewest leaderships.
     pub(super) fn successor(
         &self,
         range: &RangeReport,
@@ -477,7 +479,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Who could lead instead of the leader.
+    /// The eligible leadership transfer targets in `among`.
     pub(super) fn successors(
         &self,
         range: &RangeReport,
@@ -495,8 +497,8 @@ impl<'a> Plan<'a> {
             .collect()
     }
 
-    /// Who should get a replica of a range: who could lead it, if nobody can; as far from the others
-    /// as possible; then whoever has the fewest.
+    /// The best node for a new replica: by leader preference if no member matches it yet, then by
+    /// locality diversity, then by fewest replicas.
     fn candidate(&self, range: &RangeReport) -> Option<NodeId> {
         let members = range.membership.members.keys();
         let stay = members.filter(|replica| !self.is_bad(range, **replica));
@@ -531,8 +533,9 @@ impl<'a> Plan<'a> {
         members.keys().any(is_lost).then_some(*node)
     }
 
-    /// Which vote a range can do without: a silent one, or one near to others on a node with many replicas;
-    /// not one that has just come, nor the only one where the range should be led.
+    /// The voter to remove: preferably a misplaced or unresponsive one, then the one that adds
+    /// least locality diversity, on the node with most replicas. Spares those in `new`, and the
+    /// only voter that matches the leader preference.
     pub(super) fn surplus(
         &self,
         range: &RangeReport,
@@ -577,7 +580,7 @@ pub(crate) fn has_caught_up(range: &RangeReport, replica: ReplicaId) -> bool {
     behind.is_some_and(|(_, behind)| behind.is_some_and(|n| n <= CAUGHT_UP))
 }
 
-/// How many of the wider places two nodes have in common.
+/// The number of leading locality tiers that two nodes share.
 pub(super) fn shared(one: &NodeStatus, other: &NodeStatus) -> usize {
     let pairs = one.row.locality.iter().zip(&other.row.locality);
     pairs.take_while(|(a, b)| a == b).count()

@@ -1,4 +1,4 @@
-//! Placement rules: what they are, and what the planner makes of them.
+//! Tests of placement rules: parsing, encoding, and their effect on the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::txn::Span;
 
 /// The table that has a rule.
 const TABLE: u32 = 100;
-/// And another.
+/// A second table with a rule.
 const OTHER: u32 = 200;
 
 fn constraint(text: &str) -> Option<Constraint> {
@@ -31,8 +31,7 @@ fn in_place(replicas: Option<u8>, place: &str) -> Rule {
 }
 
 impl Model {
-    /// Nodes in these regions and zones, and one range of all that users have, on all of the first
-    /// three nodes.
+    /// A converged cluster with nodes in these regions and zones, and one range for all user keys.
     fn in_places(places: &[(&str, &str)]) -> Self {
         let mut model = Self::new(places.len() as u64, 2);
         for (n, (region, zone)) in (1..).zip(places) {
@@ -80,7 +79,7 @@ impl Model {
         unmet(rule, &keys::table_span(table), &overview)
     }
 
-    /// What is planned first.
+    /// The first planned change.
     fn next(&self) -> Option<Alteration> {
         let steps = plan(&self.picture, &Wishes::default());
         steps.into_iter().next().map(|step| step.change.what)
@@ -158,7 +157,7 @@ fn a_table_moves_to_its_region_with_its_leader() {
     assert_eq!(nodes, [4, 5, 6]);
     assert!(nodes.contains(&leader));
     assert_eq!(model.unmet(TABLE, &rule), None);
-    // It moves to the other in one go too, though none of those who vote may stay.
+    // It also moves to the other region, which replaces every voter.
     let rule = in_place(None, "region=us");
     model.set([(TABLE, rule.clone())]);
     model.settle();
@@ -180,7 +179,7 @@ fn tables_have_their_own_numbers_of_replicas() {
     let three = model.picture.ranges.iter();
     let three = three.filter(|range| range.membership.voters().len() == 3);
     assert_eq!(three.count(), 3, "before, between and behind them");
-    // A single replica moves to where it is wanted.
+    // A single replica follows its constraint.
     let rule = in_place(Some(1), "region=eu,zone=b");
     model.set([(TABLE, rule.clone()), (OTHER, of(3))]);
     model.settle();
@@ -210,7 +209,7 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
     let range = model.range(TABLE);
     let why = stuck(&model.picture, &Wishes::default(), range).unwrap();
     assert!(why.contains("no other node of region=eu can"), "{why}");
-    // One of three comes.
+    // The first of three eligible nodes joins.
     let mut more = Model::in_places(SIX).picture.nodes.split_off(3).into_iter();
     model.picture.nodes.extend(more.next());
     model.settle();
@@ -247,7 +246,7 @@ fn a_range_is_led_where_it_should_be() {
     model.settle();
     let (nodes, leader) = model.nodes(TABLE);
     assert!(nodes.len() == 3 && leader > 3, "{nodes:?} {leader}");
-    // It is led by another while that one is down, and by the preferred one when it is back.
+    // Leadership moves away while that node drains, and ends up in the preferred region.
     let (status, _) = model.node(leader);
     status.stopping = true;
     model.settle();
@@ -258,7 +257,7 @@ fn a_range_is_led_where_it_should_be() {
     assert!(model.nodes(TABLE).1 > 3);
 }
 
-/// Balance comes to an end whatever the rules are, and does not take back what they ask for.
+/// Rebalancing converges under any rules, and does not violate them.
 #[test]
 fn balance_and_rules_agree() {
     let mut model = Model::in_places(SIX);
@@ -285,7 +284,7 @@ fn balance_and_rules_agree() {
     }
     model.node(5).0.row.state = crate::cluster::NodeState::Leaving;
     model.settle();
-    // What may only be in its region has no other place there, and waits.
+    // Constrained ranges have no other node in their region, and stay.
     for (table, _) in tables.iter().filter(|(_, rule)| rule.constraint.is_none()) {
         assert!(!model.nodes(*table).0.contains(&5));
     }

@@ -1,4 +1,4 @@
-//! What rules of placement mean to the planner.
+//! Applies placement rules in the planner. A "seat" is a replica that matches the leader preference.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ impl<'a> Plan<'a> {
         self.rules.of(&range.descriptor.span)
     }
 
-    /// Where a range is to be split, so that each part has one rule. With one node there is nothing
-    /// that a rule could change, but for how long the history of a table is kept.
+    /// The key at which to split a range so that each part has one rule. On a single node only
+    /// rules that set a retention need a split.
     pub(super) fn part(&self, range: &RangeReport) -> Option<Bytes> {
         let takers = self.spots.values().filter(|spot| spot.takes);
         let span = &range.descriptor.span;
@@ -25,7 +25,7 @@ impl<'a> Plan<'a> {
         matters.then(|| part.clone())
     }
 
-    /// How many votes are wanted for a range.
+    /// A range's replication factor.
     pub(super) fn wanted(&self, range: &RangeReport) -> usize {
         if range.descriptor.range == SYSTEM_RANGE {
             return self.wishes.system_replicas;
@@ -39,7 +39,7 @@ impl<'a> Plan<'a> {
         self.rule(range).is_none_or(|rule| rule.admits(&node.row))
     }
 
-    /// Whether a replica is where its range should be led.
+    /// Whether a replica matches its range's leader preference.
     fn is_preferred(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let rule = self.rule(range);
         let prefers = |spot: &Spot<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
@@ -58,13 +58,13 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Whether none of these replicas is where the range should be led.
+    /// Whether none of these replicas matches the leader preference.
     pub(super) fn unseated(&self, range: &RangeReport, replicas: &[ReplicaId]) -> bool {
         let mut replicas = replicas.iter();
         !replicas.any(|replica| self.is_preferred(range, *replica))
     }
 
-    /// Whether a range needs a replica more where it should be led, and can have one.
+    /// Whether a range needs a new replica to satisfy its leader preference, and a node is available.
     pub(super) fn wants_seat(&self, range: &RangeReport, members: &Members) -> bool {
         let Some(rule) = self.rule(range) else {
             return false;
@@ -74,7 +74,7 @@ impl<'a> Plan<'a> {
         self.unseated(range, &stay) && candidates.any(|(_, spot)| rule.prefers(&spot.status.row))
     }
 
-    /// Whether a replica is the only one of these where the range should be led.
+    /// Whether a replica is the only one of `voters` that matches the leader preference.
     pub(super) fn is_only_seat(
         &self,
         range: &RangeReport,
@@ -87,7 +87,7 @@ impl<'a> Plan<'a> {
         prefers && self.is_preferred(range, replica) && self.unseated(range, &others)
     }
 
-    /// Who should lead as the leader is not where it should be.
+    /// The transfer target if the leader does not match the leader preference.
     pub(super) fn better_leader(
         &self,
         range: &RangeReport,
@@ -102,7 +102,7 @@ impl<'a> Plan<'a> {
         self.successor(range, &good.filter(preferred).collect())
     }
 
-    /// Who may lead for balance: nobody who is in a worse place than the leader.
+    /// The voters that rebalancing may make the leader: none that is placed worse than the current one.
     pub(super) fn equals(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
         if is_home(range) {
             return BTreeSet::from([range.leader.replica]);
@@ -114,7 +114,7 @@ impl<'a> Plan<'a> {
         voters
     }
 
-    /// For the choice of a leader: those where it should be come first.
+    /// The sort key for choosing a leader: preferred replicas come first.
     pub(super) fn rank(&self, range: &RangeReport, replica: ReplicaId) -> usize {
         usize::from(!self.is_preferred(range, replica))
     }

@@ -1,11 +1,11 @@
-//! Ranges as they would be: the planner is asked what it would do with them before it begins anything.
+//! Hypothetical range states, with which the planner checks that it would not undo a move.
 
 use pontoon_raft::{NodeId, Peer, Place, ReplicaId};
 
 use crate::cluster::{Alteration, RangeReport};
 use crate::placement::plan::Plan;
 
-/// The number of a replica that is not there yet.
+/// The placeholder id of a hypothetical replica.
 const NEW: ReplicaId = ReplicaId(u64::MAX);
 
 /// The replica of a range on a node.
@@ -21,7 +21,7 @@ pub(super) fn voter(range: &RangeReport, node: NodeId) -> Option<ReplicaId> {
     member(range, node).filter(|replica| voters.contains(replica))
 }
 
-/// A range as if it did not have a member.
+/// A copy of the range without the member.
 pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeReport {
     let mut range = range.clone();
     if let Some(replica) = replica {
@@ -34,7 +34,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
     range
 }
 
-/// A range with one voter more, on a node that holds none; and the number of that.
+/// A copy of the range with a new voter on `node`, which holds no replica, and that voter's id.
 pub(super) fn joined(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
     let mut range = range.clone();
     range.membership.members.insert(NEW, place(node));
@@ -45,7 +45,7 @@ pub(super) fn joined(range: &RangeReport, node: NodeId) -> (RangeReport, Replica
     (range, NEW)
 }
 
-/// A range with a voter on `to` in place of the replica `old`. If that led, another leads.
+/// A copy of the range with `old` replaced by a voter on `to`. If `old` led, another member leads.
 pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeReport {
     let (after, new) = joined(&without(range, member(range, to)), to);
     let mut after = without(&after, Some(old));
@@ -59,10 +59,10 @@ pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeRep
     after
 }
 
-/// Whether the planner would leave the members of a range as they are, whoever leads it.
+/// Whether the planner would keep the range's members, ignoring leadership transfers.
 pub(super) fn stays(plan: &Plan<'_>, range: RangeReport) -> bool {
     let mut range = range;
-    // To a node that may lead, and from there to one that should.
+    // Up to two transfers: to an eligible node, then to a preferred one.
     for _ in 0..2 {
         match plan.mend(&range) {
             None => return true,

@@ -1,4 +1,4 @@
-//! The planner run against a model of a cluster that does what it says.
+//! Tests of the planner against a cluster model that executes its steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,14 +38,14 @@ pub(super) fn node(number: u64) -> (NodeStatus, Duration) {
     (status, Duration::ZERO)
 }
 
-/// All have the whole log.
+/// Zero lag for every member.
 fn members_behind(membership: &Membership) -> Vec<(ReplicaId, Option<u64>)> {
     let members = membership.members.keys();
     members.map(|replica| (*replica, Some(0))).collect()
 }
 
 impl Model {
-    /// Nodes, and ranges with one replica each, on the first.
+    /// A cluster in which every range has one replica, on the first node.
     pub(super) fn new(nodes: u64, ranges: u64) -> Self {
         let range = |number| RangeReport {
             descriptor: Descriptor {
@@ -83,7 +83,7 @@ impl Model {
         }
     }
 
-    /// Nodes, and ranges with replicas on these of them, of which the first leads.
+    /// A cluster with each user range on the listed nodes, the first of which leads.
     pub(super) fn of(nodes: u64, ranges: &[Vec<u64>]) -> Self {
         let mut model = Self::new(nodes, ranges.len() as u64 + 1);
         let system: Vec<u64> = (1..=if nodes < 5 { 3 } else { 5 }).collect();
@@ -100,7 +100,7 @@ impl Model {
         model
     }
 
-    /// The keys from `key` on become a range of their own, with the members and the leader.
+    /// Splits a range at `key`; the new range has the same members and leader.
     fn split(&mut self, range: u64, key: Bytes) {
         let mut numbers = self.picture.ranges.iter();
         let parent = numbers.position(|known| known.descriptor.range == range);
@@ -114,7 +114,7 @@ impl Model {
         self.picture.ranges.push(child);
     }
 
-    /// Does what is planned until nothing is; returns the number of steps.
+    /// Executes plans until the planner converges; returns the number of steps.
     pub(super) fn settle(&mut self) -> usize {
         let mut done: Vec<String> = Vec::new();
         for _ in 0..2_000 {
@@ -132,7 +132,7 @@ impl Model {
         panic!("the plan never comes to an end: {:#?}", &done[last..]);
     }
 
-    /// Does what a step says, and asserts that it can be done.
+    /// Executes a step, and asserts that it is valid.
     pub(super) fn carry_out(&mut self, step: Step) {
         if let Alteration::Split(key) = step.change.what {
             return self.split(step.change.range, key);
@@ -199,7 +199,7 @@ impl Model {
         range.unwrap()
     }
 
-    /// A range takes in the one behind it, whose replicas are where its own are.
+    /// Merges `right` into `left`, which must be on the same nodes.
     fn absorb(&mut self, left: u64, right: u64) {
         let mut ranges = self.picture.ranges.iter();
         let at = ranges.position(|range| range.descriptor.range == right);
@@ -337,7 +337,7 @@ fn a_node_that_leaves_gives_up_everything() {
     model.settle();
     assert_eq!(model.counts().get(&1), None);
     assert_eq!(model.votes(), BTreeSet::from([3]));
-    // A node that stops for a while only gives up what it leads.
+    // A draining node gives up only its leaderships.
     model.node(2).0.stopping = true;
     model.settle();
     let (replicas, leaders) = model.counts()[&2];
@@ -384,7 +384,7 @@ fn leaders_that_are_used_much_are_spread() {
         let own = own.filter(|range| range.descriptor.range > 1);
         own.map(|range| range.descriptor.range).collect()
     };
-    // All that is used is led by one node.
+    // One node leads all loaded ranges.
     let hot = led(&model, 1);
     for range in &mut model.picture.ranges {
         range.requests = u64::from(hot.contains(&range.descriptor.range)) * 4_000;
@@ -397,7 +397,7 @@ fn leaders_that_are_used_much_are_spread() {
         assert!((1..=2).contains(&used), "{node} leads {led:?} of {hot:?}");
         assert!((2..=4).contains(&led.len()));
     }
-    // One range alone is nobody's to spread.
+    // The load of a single range cannot be spread.
     for range in &mut model.picture.ranges {
         range.requests = u64::from(range.descriptor.range == hot[0]) * 40_000;
     }
@@ -411,7 +411,7 @@ fn a_node_without_the_role_data_holds_nothing() {
     model.settle();
     assert_eq!(model.counts().get(&4), None);
     assert_eq!(model.votes(), BTreeSet::from([3]));
-    // It is no place for what another gives up.
+    // It does not take the replicas of a leaving node either.
     model.node(2).0.row.state = NodeState::Leaving;
     model.settle();
     assert_eq!(model.counts()[&2].0, 12);
@@ -421,7 +421,7 @@ fn a_node_without_the_role_data_holds_nothing() {
     model.node(2).0.row.state = NodeState::Active;
     model.settle();
 
-    // One that loses the role gives up what it has, as soon as there is another place.
+    // A node that loses the role gives up its replicas as soon as another node can take them.
     model.node(3).0.row.roles.data = false;
     model.settle();
     assert_eq!(model.counts()[&3], (12, 0), "it leads nothing any more");

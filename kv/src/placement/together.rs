@@ -1,14 +1,12 @@
-//! Small neighbours on different nodes: the one is brought to the nodes of the other, so that they can
-//! become one range ([`super::merge`]).
+//! Colocates small neighbouring ranges so that they can be merged ([`super::merge`]).
 //!
-//! One replica is exchanged at a time, by the steps that an operator's move takes, and only where
-//! nothing else is to be done. Nothing is remembered: the pair and the next exchange are found in each
-//! picture anew. It is the pair that has the fewest nodes apart, then the fewest bytes. Each step
-//! brings that pair nearer, and while it is the nearest balance leaves it alone; so it stays the
-//! nearest, unless another gets nearer yet.
+//! One replica moves at a time, by the same steps as an operator's move, and only when there is no
+//! other work. The pass is stateless: each round picks the pair that differs in the fewest nodes,
+//! then the smallest. Each step reduces that difference and rebalancing skips the pair, so it stays
+//! chosen unless another pair gets closer.
 //!
-//! Invariant: whether a pair can be brought together does not change on the way. All nodes of both
-//! take replicas, so each may be exchanged for each.
+//! Invariant: a move does not change whether a pair can be colocated. All nodes of both ranges
+//! accept replicas, so any may replace any other.
 
 use std::collections::BTreeSet;
 
@@ -22,28 +20,28 @@ use crate::placement::wish;
 
 const WHY: &str = "two small ranges are to be on the same nodes, to become one";
 
-/// A range on its way to the nodes of its neighbour.
+/// The colocation of a range with its neighbour.
 pub(super) struct Approach {
     /// The range that moves.
     range: u64,
     /// Its neighbour.
     other: u64,
-    /// The next exchange: from where, and to where.
+    /// The next replica move: source and target.
     way: (NodeId, NodeId),
 }
 
 impl Approach {
-    /// Whether it is about a range; balance leaves that alone.
+    /// Whether `range` is one of the pair, which rebalancing skips.
     pub(super) fn is_of(&self, range: &RangeReport) -> bool {
         [self.range, self.other].contains(&range.descriptor.range)
     }
 
-    /// Whether it is about a range that has a new member already.
+    /// Whether `range` is the moving range and already has a learner.
     pub(super) fn is_under_way(&self, range: &RangeReport) -> bool {
         self.range == range.descriptor.range && !range.membership.learners().is_empty()
     }
 
-    /// What is to be done next with the range that moves.
+    /// The next step for the moving range.
     pub(super) fn step(
         &self,
         plan: &Plan<'_>,
@@ -52,7 +50,7 @@ impl Approach {
         wish::toward(plan, range, self.way).map(|what| (what, WHY))
     }
 
-    /// The range that moves, when nothing is the matter with either.
+    /// The moving range, if neither range needs repair.
     pub(super) fn ready<'r>(&self, rest: &[&'r RangeReport]) -> Option<&'r RangeReport> {
         let find = |number| rest.iter().find(|range| range.descriptor.range == number);
         find(self.other)?;
@@ -60,7 +58,7 @@ impl Approach {
     }
 }
 
-/// The pair that is nearest to being on the same nodes, if there is one that can be.
+/// The pair that is closest to being colocated, among those that can be.
 pub(super) fn next(plan: &Plan<'_>, picture: &Picture, pairs: &[Pair<'_>]) -> Option<Approach> {
     let mut apart: Vec<_> = pairs
         .iter()
@@ -92,7 +90,7 @@ fn approach(plan: &Plan<'_>, picture: &Picture, (left, right): Pair<'_>) -> Opti
     let way = way(plan, moves, other)?;
     let quiet =
         |range: &RangeReport| range.settled && !picture.changing.contains(&range.descriptor.range);
-    // What is being changed is seen half-way, and looked at again.
+    // A range in mid-change cannot be judged; a later round checks it.
     (!quiet(moves) || !quiet(other) || lasts(plan, (moves, other), way)).then_some(Approach {
         range: moves.descriptor.range,
         other: other.descriptor.range,
@@ -105,8 +103,9 @@ fn votes(range: &RangeReport) -> usize {
     range.membership.configs.last().map_or(0, BTreeSet::len)
 }
 
-/// Which of the two moves: the one that has begun to; the one whose replicas are nearer to each other,
-/// since those of the new range should be as far apart as they can be; the smaller one.
+/// Orders the pair with the moving range first: the one that has started to move, else the one with
+/// less locality diversity, so that the merged range keeps the better placement, else the smaller
+/// one.
 fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     let key = |range: &RangeReport| {
         let (near, number) = (nearness(plan, range), range.descriptor.range);
@@ -128,7 +127,7 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     }
 }
 
-/// In how many places the voters of a range are together.
+/// The shared locality tiers, summed over all pairs of voters.
 fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
     let spots: Vec<_> = voters
@@ -142,8 +141,9 @@ fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
     pairs.sum()
 }
 
-/// The next exchange of a range that moves: away from the node with the most replicas, to where a
-/// learner is already, or to where it should be led, or to the node with the fewest.
+/// The next replica move. The source is the node with the most replicas; the target is the node of
+/// an existing learner, else one that matches the leader preference, else the one with the fewest
+/// replicas.
 fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(NodeId, NodeId)> {
     let (here, there) = (nodes(moves), nodes(other));
     let count = |node: &NodeId| plan.spots.get(node).map_or(0, |spot| spot.replicas);
@@ -165,7 +165,7 @@ fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(Nod
     Some((from, to))
 }
 
-/// Whether nothing is the matter with the two, and would be after the exchange.
+/// Whether both ranges need no repair, before and after the move.
 fn lasts(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
     let before = without(moves, member(moves, to));
     let Some(old) = member(&before, from) else {

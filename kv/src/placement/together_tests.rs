@@ -1,4 +1,4 @@
-//! Small neighbours that are brought together and become one, in the model of [`super::tests`].
+//! Tests of colocating and merging small neighbours, on the cluster model of [`super::tests`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::cluster::{Alteration, Rule, Rules};
 use crate::keys;
 use crate::placement::{Wishes, plan};
 
-/// Ranges next to each other: the nodes of each, its bytes, and how much it is used.
+/// A range's nodes, size in bytes and requests per second.
 type Shape = (Vec<u64>, u64, u64);
 
 const MIB: u64 = 1 << 20;
@@ -27,7 +27,7 @@ impl Model {
         model
     }
 
-    /// Where the replicas of each range but the first are.
+    /// The nodes of each user range.
     fn nodes_of_all(&self) -> Vec<Vec<u64>> {
         let ranges = self.picture.ranges.iter().skip(1);
         let nodes = ranges.map(|range| {
@@ -38,7 +38,7 @@ impl Model {
         nodes.collect()
     }
 
-    /// Neighbours that could be one.
+    /// The number of pairs that could still be merged.
     fn left(&self) -> usize {
         let wishes = Wishes::default();
         let pairs = self.picture.ranges[1..].windows(2).filter(|pair| {
@@ -111,7 +111,7 @@ fn what_an_operator_has_placed_becomes_one_where_it_is() {
     assert_eq!(steps[0].change.what, Alteration::Absorb(3));
 }
 
-/// A learner that is behind is waited for, and nothing else is done to the two.
+/// While a learner catches up, the planner leaves both ranges alone.
 #[test]
 fn on_the_way_they_are_left_alone() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
@@ -122,20 +122,20 @@ fn on_the_way_they_are_left_alone() {
     let behind = &mut model.picture.ranges[1].behind;
     behind.last_mut().unwrap().1 = Some(10_000);
     assert_eq!(plan(&model.picture, &Wishes::default()), []);
-    // Unless something is the matter with one of them.
+    // Unless one of them needs repair.
     model.node(1).0.stopping = true;
     let step = plan(&model.picture, &Wishes::default()).remove(0);
     assert!(matches!(step.change.what, Alteration::Lead(_)), "{step:?}");
 }
 
-/// What has begun is not given up for a pair that has become smaller.
+/// A colocation in progress is not abandoned for a pair that has become smaller.
 #[test]
 fn a_pair_on_the_way_stays_the_next_one() {
     let far = |bytes| [(vec![1, 2, 3], bytes, 10), (vec![4, 5, 6], 9 * MIB, 10)];
     let apart = (vec![1, 3, 5], 40 * MIB, 10);
     let shapes = [&far(MIB)[..], std::slice::from_ref(&apart), &far(2 * MIB)].concat();
     let mut model = Model::small(6, &shapes);
-    // The numbers come first.
+    // Let count-based rebalancing finish first.
     model.picture.steady.clear();
     model.settle();
     let numbers = model
@@ -165,7 +165,7 @@ fn a_pair_on_the_way_stays_the_next_one() {
     );
 }
 
-/// The new range is as far apart as the better one of the two was.
+/// The merged range keeps the better locality diversity of the two.
 #[test]
 fn the_one_whose_replicas_are_nearer_moves() {
     let shapes = [(vec![1, 3, 5], MIB, 10), (vec![1, 2, 4], 9 * MIB, 10)];
@@ -178,7 +178,7 @@ fn the_one_whose_replicas_are_nearer_moves() {
     assert_eq!(model.nodes_of_all(), [[1, 3, 5]]);
 }
 
-/// Where a range should be led does not keep it from moving, and is not lost on the way.
+/// A leader preference does not prevent colocation, and still holds afterwards.
 #[test]
 fn ranges_of_one_table_with_a_rule_come_together() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
@@ -217,7 +217,7 @@ fn shapes() -> impl Strategy<Value = (u64, Vec<Shape>)> {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 100, ..ProptestConfig::with_cases(60) })]
 
-    /// Wherever small neighbours are they become one, it ends, and the numbers are even.
+    /// From any placement, small neighbours are merged and the planner converges to even counts.
     #[test]
     fn all_that_can_be_one_becomes_one(
         (nodes, shapes) in shapes(),

@@ -1,4 +1,4 @@
-//! Whether a rule of placement is satisfied, and why not.
+//! Checks whether a placement rule is satisfied, and explains violations.
 
 use pontoon_raft::NodeId;
 
@@ -6,7 +6,7 @@ use crate::cluster::{Constraint, NodeStatus, Overview, RangeReport, Rule};
 use crate::placement::Wishes;
 use crate::txn::Span;
 
-/// Why the ranges that hold keys of a span are not as a rule wants them; `None` when they are.
+/// Explains how the ranges that overlap `span` violate a rule; `None` if they satisfy it.
 pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
     let held = |range: &&RangeReport| range.descriptor.span.common(span).is_some();
     let ranges = overview.ranges.iter().filter(held);
@@ -27,7 +27,7 @@ pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
     })
 }
 
-/// What is wrong with a range.
+/// A range's first violation of the rule.
 fn wrong_of(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Option<String> {
     let number = range.descriptor.range;
     let row = |node: NodeId| {
@@ -64,7 +64,7 @@ pub fn lacking(rule: &Rule, nodes: &[NodeStatus]) -> Option<String> {
     let (able, lead) = rule.able(nodes);
     let usual = match rule.constraint {
         Some(_) => Wishes::default().replicas,
-        // That there are few nodes is not for want of what the rule asks for.
+        // Without a constraint, a small cluster does not violate the rule.
         None => 1,
     };
     let place = |of: &Option<Constraint>| {

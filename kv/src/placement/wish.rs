@@ -1,8 +1,8 @@
-//! What an operator wants of single ranges: whether that would last, and the steps to get there.
+//! Validates operator requests for single ranges, and plans the steps of a requested move.
 //!
-//! Invariant: nothing is begun that the planner would undo for a reason other than balance; it is
-//! asked what it would do with the range as it would be then. Balance leaves the range alone while
-//! the coordinator holds it ([`Picture::held`]), and other ranges make up for it.
+//! Invariant: a request is rejected if the planner would undo it for a reason other than balance,
+//! which is checked by planning on the hypothetical result. Rebalancing skips the range while it is
+//! pinned ([`Picture::held`]), and compensates with other ranges.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::placement::supposed::{member, moved, peer, place, voter, without};
 
 const WHY: &str = "an operator wants it";
 
-/// Why a range is not changed as an operator wants it, in words; `None` when it can be.
+/// The reason to reject an operator's request; `None` if it is valid.
 pub fn objection(
     picture: &Picture,
     wishes: &Wishes,
@@ -30,12 +30,12 @@ pub fn objection(
     }
 }
 
-/// Whether a replica is where it was wanted, and not where it was.
+/// Whether a move is complete: `to` has a voter and `from` has no member.
 pub fn is_fulfilled(range: &RangeReport, (from, to): (NodeId, NodeId)) -> bool {
     voter(range, to).is_some() && member(range, from).is_none()
 }
 
-/// The next step to a replica on another node; `None`: it is there, or has to catch up first.
+/// The next step of a requested move; `None` if it is complete or the learner is catching up.
 pub(super) fn next(
     plan: &Plan<'_>,
     range: &RangeReport,
@@ -44,7 +44,7 @@ pub(super) fn next(
     toward(plan, range, way).map(|what| (what, WHY))
 }
 
-/// [`next`], whoever wants it.
+/// Like [`next`], for any move and without the reason.
 pub(super) fn toward(
     plan: &Plan<'_>,
     range: &RangeReport,
@@ -141,7 +141,7 @@ fn against_absorb(picture: &Picture, range: &RangeReport, right: u64) -> Option<
     })
 }
 
-/// What the planner would do with a range as it is, or as it would be.
+/// The objection if the planner would repair the range before or after the change.
 fn mended(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) -> Option<String> {
     if let Some((_, why)) = plan.mend(before) {
         let number = before.descriptor.range;
@@ -151,7 +151,7 @@ fn mended(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) -> Option<
     Some(format!("it would be undone: {why}"))
 }
 
-/// Why a node is given no replicas.
+/// Why a node cannot receive replicas.
 fn unfit(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
     let Some(spot) = plan.spots.get(&node) else {
         return Some("there is no such node");

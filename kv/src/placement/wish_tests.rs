@@ -1,4 +1,4 @@
-//! What operators want of ranges, carried out by the model of [`super::tests`].
+//! Tests of operator requests, on the cluster model of [`super::tests`].
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn holds(range: &RangeReport, node: u64) -> bool {
     places.any(|place| place.node == NodeId(node))
 }
 
-/// Of the ranges but the first, one with a replica on `from` and none on `to`.
+/// The index of a user range with a replica on `from` and none on `to`.
 fn range_on(model: &Model, from: u64, to: u64) -> usize {
     let mut ranges = model.picture.ranges.iter().skip(1);
     let found = ranges.position(|range| holds(range, from) && !holds(range, to));
@@ -30,7 +30,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
     for leads in [false, true] {
         let mut model = Model::new(4, 8);
         model.settle();
-        // From the node with the fewest to that with the most: balance has something to do then.
+        // Move from the node with the fewest replicas to the one with the most, to trigger rebalancing.
         let counts = model.counts();
         let by_count = |(_, (replicas, _)): &(&u64, &(usize, usize))| *replicas;
         let (from, _) = counts.iter().min_by_key(by_count).unwrap();
@@ -62,7 +62,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         let replicas: Vec<_> = model.counts().values().map(|(n, _)| *n).collect();
         let (least, most) = (replicas.iter().min(), replicas.iter().max());
         assert!(most.unwrap() - least.unwrap() <= 2, "{replicas:?}");
-        // But a node that dies is replaced, whoever wanted what.
+        // A replica on a dead node is replaced even if its range is pinned.
         model.node(to.0).1 = Duration::from_secs(600);
         model.node(to.0).0.alive = false;
         model.settle();
@@ -98,7 +98,7 @@ fn what_would_be_undone_is_not_begun() {
     let why = object(&model, &range, moved(1, 4));
     assert!(why.contains("it leaves the cluster"), "{why}");
     model.node(4).0.row.state = NodeState::Active;
-    // The planner has a reason of its own to change the range.
+    // The range needs repair first.
     model.node(other).0.row.state = NodeState::Leaving;
     let why = object(&model, &range, moved(1, 4));
     assert!(why.contains("is to be changed first: "), "{why}");
@@ -127,7 +127,7 @@ fn ranges_become_one_where_they_can() {
     assert!(why(&model, 1, 3).contains("different nodes"));
 }
 
-/// A wish that was given up half-way leaves nothing behind.
+/// A move that is abandoned midway leaves no learner behind.
 #[test]
 fn a_learner_whose_node_has_gone_leaves() {
     let mut model = Model::new(4, 6);
