@@ -1,5 +1,5 @@
-//! The disk below a data directory: its free space, the ballast file, and room allocated ahead
-//! for the engine's journal.
+//! The file system of a data directory: free space, the ballast file, and preallocation of the
+//! engine's journal.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -35,7 +35,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the file system cannot do at all what was asked of it.
+/// Whether the file system does not support the operation.
 fn is_unsupported(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -44,8 +44,8 @@ fn is_unsupported(error: &io::Error) -> bool {
 }
 
 impl DirectoryVolume {
-    /// The volume of a directory that this process has to itself. A ballast that an earlier
-    /// process has left is given up: opening a store on a full disk needs room.
+    /// Opens the volume of a directory that this process has locked. Deletes a leftover ballast
+    /// file, because opening a store on a full disk needs space.
     pub(crate) fn open(directory: &Path) -> Self {
         let volume = Self {
             directory: directory.to_path_buf(),
@@ -85,7 +85,7 @@ impl Volume for DirectoryVolume {
         }
         let file = File::create_new(&path)?;
         if let Err(error) = fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-            // What was allocated before it failed is of no use to anybody.
+            // Free the partial allocation.
             let _ = fs::remove_file(&path);
             return Err(error.into());
         }
@@ -109,8 +109,8 @@ pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
     Ok(newest.map(|number| directory.join(format!("{number}.jnl"))))
 }
 
-/// Has the kernel read the journals of a closed database from the disk again ([`forget_cached`]). Tables
-/// and manifests need it not: they count only after a sync that succeeded.
+/// Evicts a closed database's journals from the page cache ([`forget_cached`]). Tables and
+/// manifests need no eviction: they take effect only after a successful sync.
 pub(crate) fn forget_cached_journals(directory: &Path) -> io::Result<()> {
     for number in journals(directory)? {
         forget_cached(&File::open(directory.join(format!("{number}.jnl")))?);
@@ -118,15 +118,15 @@ pub(crate) fn forget_cached_journals(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces the journals in `directory` by an empty one, as fjall does when it has written out
-/// what they hold. The database is closed and all of it is in its tables.
+/// Replaces the journals in `directory` with an empty one, as fjall does after flushing their
+/// contents. The database must be closed and fully flushed.
 pub(crate) fn begin_journal_anew(directory: &Path) -> io::Result<()> {
     let old = journals(directory)?;
     let Some(newest) = old.iter().max() else {
         return Ok(());
     };
     let path = |number: u64| directory.join(format!("{number}.jnl"));
-    // The new one first: without any, fjall counts its sequence numbers from the beginning.
+    // Create the new one first: without any journal, fjall restarts its sequence numbers.
     File::create_new(path(newest + 1))?.sync_all()?;
     File::open(directory)?.sync_all()?;
     for number in old {
@@ -135,13 +135,13 @@ pub(crate) fn begin_journal_anew(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Room ahead in the journal of the engine.
+/// Preallocates disk blocks for the engine's journal.
 ///
-/// fjall makes its journal as a sparse file, so that any write may find the disk full; after one
-/// that did, the database is poisoned. Here blocks are allocated before bytes are written: a write
-/// that has been announced by [`Self::take`] finds its blocks there.
+/// fjall creates its journal as a sparse file, so any write may hit a full disk, which poisons the
+/// database. A write that has reserved space with [`Self::take`] finds its blocks already
+/// allocated.
 ///
-/// What is not covered: the first writes to a journal that fjall has begun since the last look.
+/// Not covered: the first writes to a journal that fjall has created since the last check.
 #[derive(Debug)]
 pub(crate) struct JournalRoom {
     directory: PathBuf,
@@ -151,25 +151,25 @@ pub(crate) struct JournalRoom {
 
 #[derive(Debug, Default)]
 struct Ahead {
-    /// Number of the journal that was looked at last.
+    /// The number of the journal at the last check.
     journal: u64,
-    /// Bytes that may yet be written to blocks that are there.
+    /// Preallocated bytes that are still unused.
     left: u64,
-    /// The file system cannot allocate ahead.
+    /// The file system does not support preallocation.
     unable: bool,
 }
 
-/// Bytes of journal allocated ahead.
+/// Bytes of journal to preallocate.
 const JOURNAL_AHEAD: u64 = 16 << 20;
-/// Below this the journal is starved when it gets no more.
+/// The journal counts as starved if less than this is left after an attempt to extend it.
 const JOURNAL_AHEAD_MIN: u64 = 4 << 20;
-/// What fjall holds back in its own buffers, generously.
+/// A generous bound on the bytes that fjall buffers.
 const JOURNAL_SLACK: u64 = 64 << 10;
 /// How long to wait before trying again on a full disk.
 const ROOM_RETRY: Duration = Duration::from_millis(20);
 
 impl JournalRoom {
-    /// Room in the newest journal in `directory`.
+    /// Preallocates for the newest journal in `directory`.
     pub(crate) fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_path_buf(),
@@ -178,8 +178,8 @@ impl JournalRoom {
         }
     }
 
-    /// Takes `bytes` of the room. Waits, blocking, while the disk is full and they are not there:
-    /// nothing has been written yet, so nothing is lost by waiting.
+    /// Reserves `bytes` of preallocated space. Blocks while the disk is too full to provide them,
+    /// which is safe because nothing has been written yet.
     pub(crate) fn take(&self, bytes: u64) {
         let mut ahead = self.state.lock();
         while ahead.left < bytes.saturating_add(JOURNAL_SLACK) {
@@ -194,9 +194,9 @@ impl JournalRoom {
         ahead.left = ahead.left.saturating_sub(bytes);
     }
 
-    /// Sees to it that there is room ahead; returns whether it has become scarce.
+    /// Tops up the preallocation; returns whether the journal is starved.
     pub(crate) fn look(&self) -> bool {
-        // Held by somebody who waits for room.
+        // The lock may be held by a writer that waits for space.
         let Some(mut ahead) = self.state.try_lock() else {
             return self.starved.load(Ordering::Acquire);
         };
@@ -208,7 +208,7 @@ impl JournalRoom {
         starved
     }
 
-    /// Whether writes wait for room.
+    /// Whether writes may block for lack of space.
     pub(crate) fn is_scarce(&self) -> bool {
         self.starved.load(Ordering::Acquire)
     }
@@ -217,7 +217,7 @@ impl JournalRoom {
         journals(&self.directory).ok()?.into_iter().max()
     }
 
-    /// Allocates until `wanted` bytes are there; false when the disk is full.
+    /// Preallocates until `wanted` bytes are available; false if the disk is full.
     fn extend(&self, ahead: &mut Ahead, wanted: u64) -> bool {
         if ahead.unable {
             ahead.left = u64::MAX;
@@ -231,9 +231,9 @@ impl JournalRoom {
         let path = self.directory.join(format!("{}.jnl", ahead.journal));
         let missing = wanted.saturating_sub(ahead.left);
         let allocated = OpenOptions::new().write(true).open(&path).and_then(|file| {
-            // A new journal has its full length from the start on and is written from there, so
-            // its blocks are its written part and what was allocated ahead. One that was there
-            // when the database was opened, or has grown, ends where it is written.
+            // A new journal is sparse and has its full length from the start, so its block count
+            // covers the written and the preallocated part. A journal that was reopened, or has
+            // outgrown that length, ends at the write position.
             let metadata = file.metadata()?;
             let (length, blocks) = (metadata.len(), metadata.blocks().saturating_mul(512));
             let end = blocks.saturating_add(missing);
@@ -253,8 +253,8 @@ impl JournalRoom {
                 ahead.left = u64::MAX;
             }
             Err(error) => {
-                // Another reason may pass, as a lack of open files does: this write takes its
-                // chance, the next one allocates again.
+                // The error may be transient, such as a lack of file descriptors: this write
+                // proceeds unprotected, and a later one retries the allocation.
                 tracing::warn!("could not reserve room for {}: {error}", path.display());
                 ahead.left = ahead.left.max(wanted);
             }
@@ -270,7 +270,7 @@ mod tests {
     /// `TMPFS_MAGIC` of statfs(2).
     const TMPFS: i64 = 0x0102_1994;
 
-    /// A lack of open files, as an example, must not end the protection against a full disk.
+    /// A transient error, such as a lack of file descriptors, must not disable preallocation.
     #[test]
     fn room_ahead_is_allocated_again_after_an_error_that_passes() {
         let directory = tempfile::tempdir().unwrap();
@@ -284,7 +284,7 @@ mod tests {
         assert!(blocks >= JOURNAL_AHEAD, "{blocks} bytes are allocated");
     }
 
-    /// What a failed sync has left in the page cache would be taken for written.
+    /// Pages that a failed sync has left in the page cache would be mistaken for durable data.
     #[test]
     fn journals_are_read_from_the_disk() {
         use rustix::io::{ReadWriteFlags, preadv2};
@@ -297,7 +297,7 @@ mod tests {
             let (mut page, flags) = ([0; 1], ReadWriteFlags::NOWAIT);
             preadv2(&journal, &mut [io::IoSliceMut::new(&mut page)], 0, flags)
         };
-        // File systems in memory have no other place, and some kernels do not tell.
+        // tmpfs cannot evict pages, and some kernels do not support the probe.
         if in_memory().is_ok() && rustix::fs::fstatfs(&journal).unwrap().f_type != TMPFS {
             // The probe starts a readahead, which may finish before the probe does.
             let is_forgotten = (0..100).any(|_| {

@@ -1,12 +1,13 @@
-//! [`FlushRoom`]: holds back the write that would set off a flush while the disk has no room for one.
+//! [`FlushRoom`]: blocks a write that would trigger a flush while the disk has no space for one.
 //!
-//! Another program may take the last byte while the ballast is still held. A flush would fail then, and
-//! poison the engine. The waiting write makes the next sample starved, which gives the ballast up.
+//! Another process may fill the disk while the ballast file still exists. A flush would then fail
+//! and poison the engine. The blocked write marks the next disk sample as starved, which releases
+//! the ballast.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The interval between two looks of a write that waits.
+/// The poll interval of a blocked write.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The free bytes of a file system; `None` when they are not known.
@@ -38,7 +39,8 @@ impl FlushRoom {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
-    /// Whether a write must ask. It stays so while one waits, which others would overtake.
+    /// Whether a write must check for space. Stays true while one is blocked, so that none
+    /// overtakes it.
     pub(crate) fn is_lacking(&self) -> bool {
         self.was_lacking.load(Ordering::Acquire) || self.waiting.load(Ordering::Acquire) > 0
     }

@@ -1,12 +1,14 @@
-//! What a power failure leaves of the engine's journal.
+//! Repairs the engine's journal after a power failure.
 //!
-//! Blocks reach the disk in any order, so there may be a hole in what was not synced, with sound batches
-//! behind it. fjall takes a batch that ends too early for the end of its journal, but refuses one that is whole
-//! and wrong. What was not synced is not needed, since the Raft log gives it back. So a mark beside the journal
-//! says up to which batch it was synced, and the journal is cut off at a wrong batch that comes later.
+//! Blocks reach the disk in any order, so the unsynced tail may have a hole followed by valid
+//! batches. fjall treats a truncated batch as the end of its journal, but fails on a complete batch
+//! that is corrupt. Unsynced batches are not needed, since the Raft log replays them. So a mark
+//! file records how far the journal was synced, and the journal is truncated at a corrupt batch
+//! after that point.
 //!
-//! Invariant: nothing is cut off that the mark covers: damage there is for the operator to see. After a power
-//! failure the mark may be older than the last sync; a wrong batch between them is then taken for a hole.
+//! Invariant: batches that the mark covers are never truncated: corruption there is reported to the
+//! operator. After a power failure the mark may be older than the last sync; a corrupt batch
+//! between the two is then treated as a hole.
 //!
 //! ```text
 //! batch = 1 ‖ count (4) ‖ seqno (8) ‖ { item } ‖ 3 ‖ XXH3 of the items (8) ‖ magic (4)      little-endian
@@ -24,7 +26,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::shell::disk::newest_journal;
 
-/// The name of the mark.
+/// The name of the mark file.
 const MARK: &str = "synced";
 const MARK_LEN: usize = 12;
 
@@ -32,18 +34,18 @@ const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
 const CLEAR: u8 = 4;
-/// Bytes that are read of a journal at a time.
+/// The size of the read buffer.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Says which batches of the journal in a directory were synced.
+/// A file that records up to which batch the journal is synced.
 #[derive(Debug)]
 pub(crate) struct SyncedMark {
     file: File,
 }
 
 impl SyncedMark {
-    /// The mark of a database, which is made when there is none: `sync` then syncs the database, and says which
-    /// batch comes next.
+    /// Opens a database's mark. If there is no valid one, creates it by calling `sync`, which syncs
+    /// the database and returns the next sequence number.
     pub(crate) fn open<E: From<io::Error>>(
         directory: &Path,
         sync: impl FnOnce() -> Result<u64, E>,
@@ -61,7 +63,7 @@ impl SyncedMark {
         Ok(mark)
     }
 
-    /// All batches before `next` were synced. It need not survive a power failure that this is said.
+    /// Records that all batches before `next` are synced. The mark itself need not be durable.
     pub(crate) fn set(&self, next: u64) -> io::Result<()> {
         let next = next.to_le_bytes();
         let sum = crc32c::crc32c(&next).to_le_bytes();
@@ -76,8 +78,8 @@ fn read_mark(directory: &Path) -> Option<u64> {
     (crc32c::crc32c(next).to_le_bytes() == *sum).then(|| u64::from_le_bytes(*next))
 }
 
-/// Cuts the newest journal of a closed database off at its first wrong batch, unless that was synced. Returns
-/// whether there was something to cut off.
+/// Truncates a closed database's newest journal at its first corrupt batch, unless that batch was
+/// synced. Returns whether it truncated.
 pub(crate) fn cut_unsynced(directory: &Path) -> io::Result<bool> {
     let (Some(synced), Some(path)) = (read_mark(directory), newest_journal(directory)?) else {
         return Ok(false);
@@ -97,7 +99,7 @@ pub(crate) fn cut_unsynced(directory: &Path) -> io::Result<bool> {
                 return Ok(true);
             }
             Ok(_) => return Ok(false),
-            // The last one was not written to its end.
+            // The last batch is incomplete.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
             Err(error) => return Err(error),
         }
@@ -123,7 +125,7 @@ impl<R: BufRead> Batches<R> {
         Ok(bytes)
     }
 
-    /// The next batch; `None` where there is not the beginning of one.
+    /// The next batch; `None` if no batch starts here.
     fn next(&mut self) -> io::Result<Option<Batch>> {
         let [kind] = self.take()?;
         if kind != START {

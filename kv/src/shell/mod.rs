@@ -1,5 +1,6 @@
-//! The edge to the operating system and the runtime: the only module of this crate that spawns
-//! tasks and threads, draws entropy or touches files by itself (the engine has fjall for that).
+//! The interface to the operating system and the async runtime: the only module of this crate that
+//! spawns tasks and threads, draws entropy or accesses files directly (the engine does so through
+//! fjall).
 
 #![expect(
     clippy::disallowed_methods,
@@ -34,8 +35,8 @@ use crate::error::Error;
 pub struct Runtime {
     handle: Handle,
     began: tokio::time::Instant,
-    /// Counts the time that the machine was suspended, as the timers do not. `None` on a single-threaded
-    /// runtime, whose clock may be simulated.
+    /// Includes the time that the machine was suspended, unlike the timers. `None` on a
+    /// single-threaded runtime, whose clock may be simulated.
     clock: Option<Arc<SystemClock>>,
 }
 
@@ -56,8 +57,8 @@ impl Runtime {
         })
     }
 
-    /// Time since some moment before [`Self::current`] was called. Never goes backwards, nor stands
-    /// still while the machine is suspended: what a node holds by not being silent for long rests on it.
+    /// Monotonic time since an arbitrary point before [`Self::current`] was called. It keeps
+    /// advancing while the machine is suspended, which node leases depend on.
     pub fn monotonic(&self) -> Duration {
         if let Some(clock) = &self.clock {
             return Duration::from_nanos(clock.boottime_ns());
@@ -101,8 +102,9 @@ impl Runtime {
         self.handle.spawn(future)
     }
 
-    /// Runs what blocks, off the threads of the runtime; in place on a single-threaded runtime, so
-    /// that the simulator stays deterministic.
+    /// Runs `body` on a blocking thread, or inline on a single-threaded runtime so that the
+    /// simulator stays deterministic. Returns `None` if the runtime is shutting down or the thread
+    /// panics.
     pub async fn blocking<T: Send + 'static>(
         &self,
         body: impl FnOnce() -> T + Send + 'static,
@@ -114,7 +116,7 @@ impl Runtime {
     }
 }
 
-/// A runtime on a thread of its own, for stores in memory whose callers may be anywhere.
+/// A runtime on a dedicated thread, for in-memory stores whose callers may use any executor.
 pub(crate) struct OwnRuntime {
     stop: Option<tokio::sync::oneshot::Sender<()>>,
 }
@@ -170,7 +172,7 @@ pub(crate) fn random_id() -> u64 {
     rand::random::<u64>() >> 1 | 1
 }
 
-/// Waits on a thread that may block until something is so, and says whether it is in time.
+/// Blocks the thread until `is_so` returns true; returns false on timeout.
 pub(crate) fn wait_for(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
     const STEP: Duration = Duration::from_millis(1);
     let mut left = at_most;
@@ -184,8 +186,8 @@ pub(crate) fn wait_for(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Ends the process: the disk has failed, and its contents are unknown; or they are not what this node
-/// has told others.
+/// Aborts the process: the disk has failed and its contents are unknown, or they contradict what
+/// this node has acknowledged.
 pub(crate) fn abort(message: &str) -> ! {
     tracing::error!("this node ends, as its store has failed: {message}");
     std::process::abort()
@@ -194,7 +196,7 @@ pub(crate) fn abort(message: &str) -> ! {
 /// The format of a data directory that this version reads and writes.
 const FORMAT: &str = "pontoon 1";
 
-/// A data directory that this process has to itself.
+/// A data directory that this process has locked exclusively.
 #[derive(Debug)]
 pub(crate) struct DataDirectory {
     path: PathBuf,
@@ -212,7 +214,7 @@ fn cannot(action: &str, path: &Path, error: &io::Error) -> Error {
 }
 
 impl DataDirectory {
-    /// Takes possession of a directory, creating it when there is none.
+    /// Locks a directory and checks its format, creating it if necessary.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         fs::create_dir_all(path).map_err(|error| cannot("create", path, &error))?;
         let lock = lock(path)?;
@@ -269,7 +271,7 @@ fn lock(path: &Path) -> Result<File, Error> {
         );
         return Err(Error::Storage { message });
     }
-    // Written over, then cut: on a full disk there may be no block for what was cut off before.
+    // Overwrite, then truncate: on a full disk a block that is freed first may not be available again.
     let owner = std::process::id().to_string();
     let written = lock
         .rewind()

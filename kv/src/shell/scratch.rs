@@ -1,4 +1,4 @@
-//! Files for what does not fit into memory.
+//! Temporary files for data that spills from memory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use crate::storage::{Scratch, ScratchFile};
 
-/// A directory of files without names: each is removed as soon as it is open, so that nothing is left
-/// of a process that was killed.
+/// A directory of anonymous files: each is unlinked right after creation, so a killed process
+/// leaves nothing behind.
 #[derive(Debug)]
 pub(crate) struct ScratchDirectory {
     directory: PathBuf,
@@ -31,7 +31,7 @@ impl ScratchDirectory {
     /// Opens the directory, creating it when there is none.
     pub(crate) fn open(directory: &Path, keep_free: u64) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
-        // Killed between the creation of a file and its removal.
+        // Remove files of a process that was killed between creating and unlinking them.
         for entry in fs::read_dir(directory)? {
             fs::remove_file(entry?.path())?;
         }
@@ -50,7 +50,7 @@ impl Scratch for ScratchDirectory {
         let mut options = OpenOptions::new();
         options.create_new(true).read(true).write(true);
         let file = match options.open(&path) {
-            // Removed under the process, by hand or by a clean-up of the machine.
+            // The directory was removed externally, by hand or by a cleanup job.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 fs::create_dir_all(&self.directory)?;
                 options.open(&path)?

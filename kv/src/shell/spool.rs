@@ -5,8 +5,8 @@
 //! { length (4) ‖ CRC-32C (4) ‖ piece } ... 0 (4) ‖ number of pieces (4)
 //! ```
 //!
-//! A file is synced once, when all of it is there, and read once. Those that nobody will ask for are
-//! removed when the store is opened.
+//! A file is synced once, when it is complete, and read once. Unreferenced files are removed when
+//! the store is opened.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -45,7 +45,7 @@ enum State {
 }
 
 fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
-    // Each attempt has a file of another name, and the log leaves out only equal lines.
+    // Omit the path: it differs per attempt, and the log suppresses only identical lines.
     if is_full(error) {
         return StorageError::new("the disk has no room for it");
     }
@@ -55,7 +55,7 @@ fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
     ))
 }
 
-/// Group and number in the name of a file.
+/// Parses the group and the number from a file name.
 fn of_name(name: &str) -> Option<(GroupId, u64)> {
     let (group, number) = name.strip_suffix(".snapshot")?.split_once('-')?;
     Some((GroupId(group.parse().ok()?), number.parse().ok()?))

@@ -1,4 +1,4 @@
-//! [`Through`]: a future that is seen through, also when its caller goes away.
+//! [`Through`]: a future that runs to completion even if its caller is cancelled.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,8 +8,7 @@ use futures::future::BoxFuture;
 
 use super::Runtime;
 
-/// Runs with its caller; dropped before its end, the rest of it is run by a task. It costs no task where
-/// the caller stays.
+/// Polls a future inline, and spawns it as a task only if it is dropped before completion.
 pub(crate) struct Through<T: Send + 'static> {
     runtime: Runtime,
     /// `None` once it has ended.
@@ -17,7 +16,7 @@ pub(crate) struct Through<T: Send + 'static> {
 }
 
 impl Runtime {
-    /// Runs a future to its end, whatever becomes of the caller.
+    /// Runs a future to completion, even if the caller is cancelled.
     pub(crate) fn through<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
