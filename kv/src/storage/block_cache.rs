@@ -1,17 +1,18 @@
 //! Empties fjall's block cache, which has no call for that.
 //!
-//! The cache weighs a block by its header. Fillers that have a weight and no data evict the real blocks, and
-//! then lose their weight. They belong to no tree, so no read finds one.
+//! The cache takes a block's weight from its header. Filler blocks with a weight and no data evict
+//! the real blocks, and are then replaced by zero-weight ones. They belong to no tree, so no read
+//! finds one.
 
 use lsm_tree::table::block::{Block, BlockOffset, BlockType, Header};
 use lsm_tree::{Cache, Checksum, GlobalTableId, Slice};
 
-/// So many fillers fill the cache. One must weigh less than a shard holds, of which there are up to 256.
+/// The number of fillers that fill the cache. Each must fit in a shard, of which there are up to 256.
 const FILLERS_PER_CACHE: u64 = 2_048;
-/// A block that was read often outlasts two turns of the cache's clock, and fillers spread unevenly.
+/// A hot block survives two sweeps of the CLOCK hand, and fillers spread unevenly over the shards.
 const TURNS: u64 = 6;
 
-/// Evicts the blocks that nobody reads meanwhile.
+/// Evicts all blocks that are not read concurrently.
 pub(super) fn clear(cache: &Cache) {
     let table = GlobalTableId::from((u64::MAX, u64::MAX));
     let weight = u32::try_from(cache.capacity() / FILLERS_PER_CACHE).unwrap_or(u32::MAX);

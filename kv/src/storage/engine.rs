@@ -14,11 +14,11 @@ pub enum Space {
     Kv,
     /// Older versions.
     History,
-    /// What the store remembers for itself.
+    /// The store's own metadata.
     Meta,
 }
 
-/// Changes that reach the engine together.
+/// Changes that are written atomically.
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
     /// In order; of two changes of one key the later wins.
@@ -46,7 +46,7 @@ impl WriteBatch {
         self.changes.is_empty()
     }
 
-    /// Refuses a batch with a key that no engine takes, before anything of it is written.
+    /// Rejects a batch with an oversized key before any of it is written.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`].
@@ -62,10 +62,10 @@ impl WriteBatch {
     }
 }
 
-/// The bounds of a scan from `start` (inclusive) to `end` (exclusive), as long as keys of the engine are at
-/// most: between them lie the same of those.
+/// Truncates the scan bounds `start` (inclusive) and `end` (exclusive) to the engine's maximum key
+/// length, so that they still select the same stored keys.
 pub(super) fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-    // No key of the engine goes on behind a bound that was cut off.
+    // No stored key is longer than a truncated bound.
     let start = match start.get(..ENGINE_KEY_BYTES_MAX) {
         Some(cut) if cut.len() < start.len() => Bound::Excluded(cut),
         _ => Bound::Included(start),
@@ -80,14 +80,14 @@ pub(super) fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> (Bound<&'a [u8]>, Bo
     let (Bound::Included(to) | Bound::Excluded(to)) = end else {
         return (start, end);
     };
-    // Engines panic on a span whose end lies before its start, or that leaves out its only key twice.
+    // Engines panic on an inverted span, and on equal bounds that are both exclusive.
     if from > to || (from == to && (start, end) != (Bound::Included(from), Bound::Included(to))) {
         return (Bound::Included(from), Bound::Excluded(from));
     }
     (start, end)
 }
 
-/// [`Engine::span_bytes`], by reading them all.
+/// Computes [`Engine::span_bytes`] exactly, by a scan.
 pub(super) fn count_bytes(
     snapshot: &dyn EngineSnapshot,
     space: Space,
@@ -104,29 +104,28 @@ pub(super) fn count_bytes(
     Ok(bytes)
 }
 
-/// What an engine may yet need of the disk for what has been written to it.
+/// The disk space that an engine may still need for data that it has accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskNeeds {
-    /// Bytes for flushes and merges, at most.
+    /// An upper bound on the space for flushes and compactions.
     pub headroom_bytes: u64,
-    /// It is flushing or merging now.
+    /// A flush or compaction is running.
     pub busy: bool,
-    /// Its next writes may find no room.
+    /// The next writes may run out of space.
     pub starved: bool,
 }
 
 /// An ordered store of bytes in a few keyspaces.
 ///
-/// Atomicity: a batch is seen whole or not at all by every snapshot, and by whoever opens the
-/// engine after a crash. [`Self::get`] outside of a snapshot may see a part of a batch: changes
-/// become visible to it in the order in which they stand in the batch.
+/// Atomicity: snapshots and crash recovery see a batch entirely or not at all. [`Self::get`]
+/// outside of a snapshot may see part of a batch: its changes become visible in batch order.
 ///
 /// Durability: a batch survives a power failure only once [`Self::persist`] has been called after
 /// it; an engine that is opened after a crash holds a prefix of the batches written.
 ///
-/// After a failed write every later write fails: the process should end. But a batch with a key above
-/// [`ENGINE_KEY_BYTES_MAX`] is refused as a whole, and everything goes on. Such keys may be looked for, and
-/// bound a scan; none is found.
+/// After a failed write every later write fails, and the process should exit. The exception is a
+/// batch with a key longer than [`ENGINE_KEY_BYTES_MAX`], which is rejected as a whole and leaves
+/// the engine usable. Such keys are valid in lookups, which find nothing, and as scan bounds.
 pub trait Engine: Send + Sync + 'static {
     /// The newest value of a key.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error>;
@@ -137,14 +136,14 @@ pub trait Engine: Send + Sync + 'static {
     /// Writes a batch. May block when the store cannot keep up.
     fn write(&self, batch: WriteBatch) -> Result<(), Error>;
 
-    /// Whether the next write may be held up: by a flush or a merge, a sync, or a full disk. Cheap, and
-    /// asked before each small write; large ones are taken for slow in any case.
+    /// Whether the next write may stall on a flush, a compaction, a sync or a full disk. Cheap, and
+    /// called before each small write; large writes are always assumed to be slow.
     fn may_stall(&self) -> bool {
         false
     }
 
-    /// Whether there is more to flush and merge than is done meanwhile. If it goes on, every write stalls, and
-    /// for seconds: large transactions wait before that ([`crate::txn::Txn::make_room`]).
+    /// Whether flushes and compactions are falling behind. If that continues, every write stalls
+    /// for seconds, so large transactions are throttled first ([`crate::txn::Txn::make_room`]).
     fn is_behind(&self) -> bool {
         false
     }
@@ -152,8 +151,8 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes everything written so far survive a power failure. Blocks on the disk.
     fn persist(&self) -> Result<(), Error>;
 
-    /// Writes out what the next opening would have to read again, and makes it durable. For the
-    /// end of a process; blocks on the disk.
+    /// Durably flushes the data that the next start would have to replay. For shutdown; blocks on
+    /// the disk.
     fn flush(&self) -> Result<(), Error> {
         self.persist()
     }
@@ -163,14 +162,14 @@ pub trait Engine: Send + Sync + 'static {
         0
     }
 
-    /// Frees those of the [`Self::stale_bytes`] that no snapshot reads, and the files of merged tables likewise.
-    /// Writes nothing, so it works on a full disk. Blocks on the disk.
+    /// Frees the [`Self::stale_bytes`] and the compacted table files that no snapshot reads. Writes
+    /// nothing, so it works on a full disk. Blocks on the disk.
     fn release_stale(&self) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Starts a flush where scans lose much time on overwritten entries; returns whether it has. Blocks on the
-    /// disk.
+    /// Starts a flush if scans lose much time on overwritten entries; returns whether it did.
+    /// Blocks on the disk.
     fn flush_shadowed(&self) -> Result<bool, Error> {
         Ok(false)
     }
@@ -183,16 +182,17 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Removes the tables that hold only keys from `start` to `end`, without writing. Other keys of the span
-    /// stay, older values of them may come to light, and a restart may bring some back from the journal: it is
-    /// for keys that nobody reads or writes again. Blocks on the disk.
+    /// Drops the table files that lie entirely between `start` and `end`, without writing rows.
+    /// Other keys of the span stay, older values may reappear, and a restart may restore some from
+    /// the journal, so use it only for keys that are never read or written again. Blocks on the
+    /// disk.
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
         let _ = (space, start, end);
         Ok(())
     }
 
-    /// Gives the room of removed keys back to the file system, as far as `spare_bytes` suffice to do so.
-    /// Blocks on the disk, for as long as it takes to write so many bytes.
+    /// Returns the space of removed keys to the file system, using at most `spare_bytes` for
+    /// compaction. Blocks on the disk for as long as it takes to write that much.
     fn shrink(&self, spare_bytes: u64) -> Result<(), Error> {
         let _ = spare_bytes;
         Ok(())
@@ -213,14 +213,14 @@ pub trait Engine: Send + Sync + 'static {
         count_bytes(&*self.snapshot(), space, start, end)
     }
 
-    /// Allocates ahead what the next writes need, as far as the disk has room, and says what the
-    /// engine may yet need. Called a few times a second; blocks on the disk.
+    /// Preallocates space for the next writes, if the disk has it, and returns the engine's
+    /// remaining needs. Called a few times a second; blocks on the disk.
     fn prepare_disk(&self) -> DiskNeeds {
         DiskNeeds::default()
     }
 }
 
-/// A consistent view of an engine. It holds back the removal of what it sees: drop it soon.
+/// A consistent view of an engine. It keeps the data that it sees from being freed, so drop it soon.
 pub trait EngineSnapshot: Send + Sync {
     /// The value of a key.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error>;
@@ -234,7 +234,7 @@ pub trait Cursor: Send + Sync {
     /// The next row.
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error>;
 
-    /// Hands rows to `visit` until it says false or there are none left; returns whether there
-    /// may be more. Cheaper than [`Self::next`]: nothing is allocated for a row.
+    /// Passes rows to `visit` until it returns false or the scan ends; returns whether there may be
+    /// more. Cheaper than [`Self::next`]: nothing is allocated per row.
     fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error>;
 }

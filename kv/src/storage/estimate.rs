@@ -1,4 +1,4 @@
-//! How many bytes a span of a fjall keyspace takes, estimated without reading its rows.
+//! Estimates the size of a span of a fjall keyspace without reading its rows.
 //!
 //! fjall has no such call. The top-level index of a file has an entry for each block, or for each partition
 //! of blocks, so the share of its entries within the span is the span's share of the file. Sealed memtables
@@ -10,7 +10,7 @@ use lsm_tree::{InternalValue, SeqNo, Table, ValueType};
 
 use crate::shell::disk::open_to_read;
 
-/// The bytes of files from `start` to `end`.
+/// The estimated size in table files of the keys from `start` to `end`.
 pub(super) fn in_files(space: &Keyspace, start: &[u8], end: &[u8]) -> lsm_tree::Result<u64> {
     let version = space.tree.current_version();
     let tables = version.iter_tables();

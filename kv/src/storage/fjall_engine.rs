@@ -1,16 +1,17 @@
 //! [`Engine`] on a fjall database.
 //!
-//! Batches are written without a sync and without a flush: what a crash takes away the Raft log
-//! gives back. [`Engine::persist`] syncs. Snapshots are fjall's.
+//! Batches are written without a sync or a flush, because the Raft log replays writes lost in a
+//! crash. [`Engine::persist`] syncs. Snapshots are fjall's.
 //!
-//! The disk: what fjall meets on a full disk poisons it, in a write as in a flush or merge. So
-//! blocks of its journal are allocated ahead ([`JournalRoom`]), and [`Engine::prepare_disk`] tells
-//! what flushes and merges may need, which commits then leave free. If others have taken that, the write
-//! that would set off a flush waits ([`FlushRoom`]).
+//! Disk: running out of space in a write, flush or compaction poisons fjall. So journal blocks are
+//! preallocated ([`JournalRoom`]), and [`Engine::prepare_disk`] reports the space that flushes and
+//! compactions may need, which commits then leave free. If another process takes that space, the
+//! write that would trigger a flush blocks ([`FlushRoom`]).
 //!
 //! Memory: the block cache is capped; each keyspace has one active memtable of the configured size
-//! and few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory, and a
-//! merged table on the disk, until the next memtable is sealed or until [`Engine::release_stale`].
+//! and a few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory,
+//! and a compacted table on disk, until the next memtable is sealed or until
+//! [`Engine::release_stale`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,17 +43,18 @@ use crate::storage::{block_cache, estimate};
 pub struct FjallConfig {
     /// Bytes of the block cache.
     pub cache_bytes: u64,
-    /// Bytes of a memtable before it is written to a table.
+    /// The size at which a memtable is flushed.
     pub memtable_bytes: u64,
-    /// Bytes of journal before memtables are written out; opening reads at most that much.
+    /// The journal size that forces a flush; recovery replays at most that much.
     pub journal_bytes_max: u64,
     /// Threads for flushes and compactions: more than there are keyspaces.
     ///
-    /// One of them only flushes. It hands a compaction that it is given back to the others, again and again
-    /// while they are all busy, and so takes a whole core if there is but one other. And each waits while a
-    /// message does not fit into their queue, one for each keyspace at most: the last goes on reading.
+    /// One worker only flushes. It requeues any compaction that it receives, and spins while all
+    /// others are busy, which takes a whole core if there is only one other. Also, up to one worker
+    /// per keyspace can block on the full queue, so one more must remain to drain it.
     pub workers: usize,
-    /// Files of tables that stay open. Flushes and merges open a few more for a while.
+    /// The maximum number of cached table file handles. Flushes and compactions briefly open a few
+    /// more.
     pub files_max: usize,
 }
 
@@ -78,22 +80,21 @@ pub struct FjallEngine {
     path: PathBuf,
     journal: JournalRoom,
     flushes: FlushRoom,
-    /// Syncs of the journal under way, during which nothing can be written to it.
+    /// Journal syncs in progress, which block writes.
     syncs: AtomicUsize,
     memtable_bytes: u64,
     /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
     rewritten_bytes: AtomicU64,
-    /// After the database: what it does when it is dropped is done to one that is closed.
+    /// Declared after the database, so that its `Drop` runs once the database is closed.
     leftover: Leftover,
-    /// The last: nobody else opens the directory before the leftover is cleared away.
+    /// Dropped last, so that the directory stays locked until the journal is cleared.
     _within: Option<Arc<DataDirectory>>,
 }
 
-/// The journal that a closed database leaves behind.
+/// Clears the journal of a closed, fully flushed database.
 ///
-/// fjall reads it when the database is opened, entry by entry, also what is in tables since: four
-/// microseconds for each small commit, up to 64 MB of them. Where everything is in tables an empty
-/// journal says the same.
+/// fjall replays the whole journal at startup, including flushed entries: four microseconds per
+/// small commit, for up to 64 MB. If everything is flushed, an empty journal is equivalent.
 struct Leftover {
     path: PathBuf,
     /// Everything was in tables when the database was flushed, and nothing was written since.
@@ -110,32 +111,32 @@ impl Drop for Leftover {
     }
 }
 
-/// When what a flush has written is counted off, at the latest.
+/// How long to wait for the write buffer size to reflect a finished flush.
 const COUNTED_OFF: Duration = Duration::from_millis(500);
-/// What a merge writes, at most, in memtables: the newest level and what it overlaps in the next.
+/// The maximum output of a compaction, in memtables: level 0 and its overlap in the next level.
 const MERGE_MEMTABLES: u64 = 16;
-/// Bytes of journal that a change takes besides its key and value, generously.
+/// A generous bound on the journal overhead per change.
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
-/// Intents come and go in the memtable of [`Space::Meta`]: those of a large transaction stay in memory.
+/// Large enough for a large transaction's short-lived intents to stay in the [`Space::Meta`] memtable.
 const META_MEMTABLE_BYTES: u64 = 16 << 20;
 /// A memtable with less left counts as full: other writes may be under way.
 const MEMTABLE_SLACK: u64 = 256 << 10;
-/// An idle node keeps smaller memtables: each flush adds a table to merge.
+/// An idle node does not flush less than this: each flush adds a table to compact.
 const RELEASED_BYTES_MIN: u64 = 4 << 20;
-/// fjall merges the new tables of a keyspace when there are so many.
+/// The number of level-0 tables at which fjall compacts a keyspace.
 const NEW_TABLES_MERGED: usize = 4;
 
-/// fjall looks for its oldest open snapshot each time that so many were closed.
+/// fjall recomputes its oldest open snapshot after this many have been closed.
 const SNAPSHOTS_PER_WATERMARK: usize = 10_000;
 
 /// A span with less in files is measured by reading it: the estimate is too coarse.
 const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
 
-/// fjall slows writers down when a keyspace has 20 new tables that are not merged yet. Each flush adds one.
+/// Level-0 tables at which writes may stall: fjall throttles writers at 20, and each flush adds one.
 const NEW_TABLES_MANY: usize = 16;
-/// From so many on, those who write much wait. What is left up to 20 is for the others.
+/// Level-0 tables at which large writers are throttled. The margin up to 20 is for small ones.
 const NEW_TABLES_BEHIND: usize = 10;
-/// Memtables of a keyspace that wait to be written out; at four every write waits.
+/// Sealed memtables of a keyspace at which large writers are throttled; at four every write stalls.
 const SEALED_BEHIND: usize = 2;
 
 #[derive(Clone)]
@@ -157,9 +158,9 @@ impl Spaces {
 
 /// The options of every keyspace. fjall stores them when it creates one, and reads no others later.
 fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
-    // A merge finishes its last table under a lock that all reads and writes of the keyspace take. An
-    // unpartitioned filter is built only then, from millions of keys; partitions are built on the way.
-    // A flush (level 0) finishes its table before it takes the lock.
+    // A compaction finishes its last table under a lock that all reads and writes of the keyspace
+    // take. An unpartitioned filter is built only then, from millions of keys; partitions are built
+    // incrementally. A flush (level 0) finishes its table before it takes the lock.
     KeyspaceCreateOptions::default()
         .max_memtable_size(memtable_bytes)
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
@@ -293,8 +294,9 @@ fn read_error(error: &fjall::Error) -> Error {
 }
 
 impl FjallEngine {
-    /// Whether a keyspace has so many new tables while something is merged. Without a merge under way they
-    /// may stay as they are until the next flush, and nobody may wait for that.
+    /// Whether a keyspace has at least `tables` level-0 tables while a compaction runs. Without a
+    /// running compaction the count may not drop until the next flush, so callers must not wait for
+    /// it.
     fn merges_more_than(&self, tables: usize) -> bool {
         let Spaces { kv, history, meta } = &self.spaces;
         let mut spaces = [kv, history, meta].into_iter();
@@ -302,14 +304,14 @@ impl FjallEngine {
             && spaces.any(|space| space.l0_table_count() >= tables)
     }
 
-    /// Bytes that a merge in a keyspace writes at most.
+    /// The maximum output of a compaction in a keyspace.
     fn merge_bytes(&self, space: &Keyspace) -> u64 {
         let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
         space.disk_space().min(merge_max)
     }
 
-    /// If a batch with `bytes` of journal may fill a memtable, waits until its flush fits on the disk, and the
-    /// merge that follows.
+    /// If a batch with `bytes` of journal may fill a memtable, waits until the disk has space for
+    /// the flush and the compaction that follows.
     fn wait_for_flush_room(&self, batch: &WriteBatch, bytes: u64) {
         // A change takes less than twice as much in a memtable as in the journal.
         let growth = bytes.saturating_mul(2);
@@ -335,8 +337,9 @@ impl FjallEngine {
 
     /// A sequence number below which no open or future snapshot reads.
     fn oldest_snapshot(&self) -> u64 {
-        // fjall renews its watermark when it seals a memtable, which takes room on the disk, or after so many
-        // snapshots. Only it has the lock that excludes a snapshot which is just being opened.
+        // fjall updates its watermark when it seals a memtable, which needs disk space, or after a
+        // fixed number of snapshots. Only fjall can take the lock that excludes a snapshot being
+        // opened.
         for _ in 0..SNAPSHOTS_PER_WATERMARK {
             drop(self.database.snapshot());
         }
@@ -354,10 +357,11 @@ impl FjallEngine {
         })
     }
 
-    /// Has fjall delete the files of tables that were dropped or merged.
+    /// Makes fjall delete the files of dropped or compacted tables.
     ///
-    /// It does so when it seals a memtable that was written after the change. Each keyspace gets one: fjall
-    /// keeps a journal until all have a table as new as that, and the newest may have been removed.
+    /// fjall does so when it seals a memtable written after the change. Each keyspace gets a dummy
+    /// write, because fjall keeps a journal until every keyspace has a table at least as new, and
+    /// the newest table may have been removed.
     fn delete_unused_files(&self) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         for space in [Space::Kv, Space::History, Space::Meta] {
@@ -409,8 +413,8 @@ impl Engine for FjallEngine {
             }
         }
         let written = to.commit();
-        // After the write: a flush that looked while it was under way may have missed it. Nobody
-        // drops the engine before it has returned.
+        // Reset after the write, which a concurrent flush may have missed. The engine cannot be
+        // dropped before this call returns.
         self.leftover.is_needless.store(false, Ordering::Release);
         written.map_err(|error| storage_error(&self.path, "write", &error))
     }
@@ -435,7 +439,7 @@ impl Engine for FjallEngine {
     }
 
     fn persist(&self) -> Result<(), Error> {
-        // Before the sync: what has a smaller number is in the journal when that begins.
+        // Read before the sync: all lower sequence numbers are in the journal when it starts.
         let next = self.database.seqno();
         self.syncs.fetch_add(1, Ordering::AcqRel);
         let synced = self.database.persist(PersistMode::SyncData);
@@ -447,7 +451,7 @@ impl Engine for FjallEngine {
     fn flush(&self) -> Result<(), Error> {
         self.persist()?;
         self.flush_memtables()?;
-        // A flush is over before what it has written is counted off.
+        // The write buffer size drops only some time after the flush returns.
         let nothing_left = wait_for(COUNTED_OFF, || self.database.write_buffer_size() == 0);
         self.leftover
             .is_needless
@@ -518,7 +522,8 @@ impl Engine for FjallEngine {
         };
         self.delete_unused_files()?;
         let Spaces { kv, history, meta } = &self.spaces;
-        // fjall merges no chosen part of a keyspace, so one that is larger waits for its usual merges.
+        // fjall cannot compact part of a keyspace on demand, so a large one waits for regular
+        // compaction.
         for space in [history, meta, kv] {
             let bytes = space.disk_space();
             // Each table may have the tombstone of `delete_unused_files`.
@@ -647,7 +652,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         let spaces = [Space::Kv, Space::History, Space::Meta];
-        // The tables of all rounds overlap. The first moves down, and the next four are merged with it.
+        // The tables of all rounds overlap. The first moves down; the next four are compacted with it.
         for round in 0..=ROUNDS {
             let mut batch = WriteBatch::default();
             for key in (round..KEYS).step_by(ROUNDS as usize + 1) {

@@ -1,26 +1,26 @@
-//! [`Lookup`]: keys that come in order, found by one pass over the store where they lie close together.
+//! [`Lookup`]: looks up sorted keys with a single scan if they are close together.
 //!
-//! A single look costs several times what a step to the next row does: it asks every table that may have
-//! the key. So many keys of one table are found in one pass, and those that are far apart one by one.
+//! A point lookup costs several times as much as a cursor step, because it probes every table file
+//! that may hold the key. So dense keys are found by one scan, and sparse keys by point lookups.
 
 use bytes::Bytes;
 
 use crate::error::Error;
 use crate::storage::engine::{Cursor, Engine, Space};
 
-/// Fewer keys are looked up one by one: to begin a pass costs several looks.
+/// The minimum number of keys for a scan; opening a cursor costs several point lookups.
 const PASS_MIN: usize = if cfg!(test) { 2 } else { 16 };
-/// Rows that may be passed at first, and more for each key.
+/// The initial budget of rows to skip; each key adds `PASSED_PER_KEY`.
 const PASSED_FIRST: usize = if cfg!(test) { 2 } else { 16 };
 const PASSED_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };
 
 /// The newest values of keys of one keyspace, as of its creation or later.
 ///
-/// Invariant: nobody writes the keys while they are looked up.
+/// Invariant: the keys are not written during the lookup.
 pub struct Lookup<'a> {
     engine: &'a dyn Engine,
     space: Space,
-    /// How many keys are yet to come, and the last of them.
+    /// The number of keys still expected; `last` is the greatest.
     left: usize,
     last: &'a [u8],
     pass: Option<Pass>,
@@ -28,16 +28,16 @@ pub struct Lookup<'a> {
 
 struct Pass {
     rows: Box<dyn Cursor>,
-    /// The first row that was not passed.
+    /// The row at the cursor.
     next: Option<(Bytes, Bytes)>,
     /// The key that was looked up last.
     at: Vec<u8>,
-    /// Rows that may yet be passed.
+    /// The remaining budget of rows to skip.
     credit: usize,
 }
 
 impl<'a> Lookup<'a> {
-    /// For about `count` keys, none behind `last`.
+    /// A lookup of about `count` keys, none greater than `last`.
     pub fn new(engine: &'a dyn Engine, space: Space, count: usize, last: &'a [u8]) -> Self {
         Self {
             engine,
@@ -53,7 +53,7 @@ impl<'a> Lookup<'a> {
         Self::new(engine, space, 1, &[])
     }
 
-    /// The value of a key. Cheapest if it comes after those before.
+    /// The value of a key. Cheapest if keys are requested in ascending order.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         if self.pass.is_none() && self.left >= PASS_MIN && key <= self.last {
             self.pass = Some(self.begin(key)?);
@@ -64,7 +64,7 @@ impl<'a> Lookup<'a> {
                 let found = pass.next.as_ref().filter(|(at, _)| at == key);
                 return Ok(found.map(|(_, value)| value.clone()));
             }
-            // They are far apart, or in no order.
+            // The keys are sparse or unsorted: fall back to point lookups.
             (self.pass, self.left) = (None, 0);
         }
         self.engine.get(self.space, key)
@@ -83,7 +83,7 @@ impl<'a> Lookup<'a> {
 }
 
 impl Pass {
-    /// Passes all rows before `key`; false when they are too many.
+    /// Skips all rows before `key`; false if that exceeds the budget.
     fn reach(&mut self, key: &[u8]) -> Result<bool, Error> {
         self.credit += PASSED_PER_KEY;
         while let Some((next, _)) = &self.next

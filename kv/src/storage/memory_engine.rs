@@ -51,13 +51,13 @@ struct State {
 pub struct MemoryEngine {
     state: Mutex<State>,
     crashes: bool,
-    /// What [`Engine::may_stall`] says.
+    /// The value that [`Engine::may_stall`] returns.
     #[cfg(test)]
     pub(crate) stalls: std::sync::atomic::AtomicBool,
 }
 
 impl MemoryEngine {
-    /// An empty engine whose content ends with it.
+    /// An empty engine without crash tracking.
     pub fn new() -> Self {
         Self {
             state: Mutex::default(),
@@ -77,8 +77,8 @@ impl MemoryEngine {
         }
     }
 
-    /// What a new process finds after a power failure. Writes to `self`, from tasks of the old
-    /// process that have not ended yet, do not reach it.
+    /// A new engine with the state that survives a power failure. Writes to `self` by remaining
+    /// tasks of the old process do not affect it.
     pub fn after_crash(&self) -> Self {
         let durable = self.state.lock().durable.clone();
         let state = State {

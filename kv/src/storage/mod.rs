@@ -1,15 +1,15 @@
-//! Where a store keeps its data: an [`Engine`] of a few ordered keyspaces with atomic batches and
-//! snapshots, on disk ([`FjallEngine`]) and in memory ([`MemoryEngine`]); before either a [`RowCache`].
+//! The storage layer: an [`Engine`] of a few ordered keyspaces with atomic batches and snapshots,
+//! on disk ([`FjallEngine`]) or in memory ([`MemoryEngine`]), with a [`RowCache`] in front.
 //!
 //! ```text
 //! keyspace   key                                    value
 //! kv         user key                               newest version (see crate::mvcc)
 //! history    escaped user key ‖ inverted timestamp  a version that is not the newest
-//! meta       crate::keys::meta                      what the store remembers for itself
+//! meta       crate::keys::meta                      the store's own metadata
 //! ```
 //!
-//! This module knows neither what a version is nor what a range is. It must not be called where
-//! blocking for long is not allowed, save for [`Engine::get`] and short scans.
+//! This module knows nothing of versions or ranges. Except for [`Engine::get`] and short scans,
+//! call it only from threads that may block for long.
 
 mod block_cache;
 mod engine;

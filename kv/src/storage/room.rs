@@ -1,22 +1,22 @@
-//! [`Room`]: whether there is room on the disk for another commit.
+//! [`Room`]: admission control for commits by free disk space.
 //!
-//! A store that runs out of disk in the middle of something cannot go on: the engine poisons
-//! itself. So commits are refused *before* they are proposed, while there is still a reserve for
-//! what cannot be refused: flushes and merges of what has been accepted, segments of the Raft log,
-//! the small entries without which reads would end (windows of timestamps, new leaders).
+//! Running out of space in mid-write poisons the engine. So commits are rejected *before* they are
+//! proposed, while a reserve remains for mandatory writes: flushes and compactions of accepted
+//! data, Raft log segments, and the small entries that reads depend on (timestamp windows, new
+//! leaders).
 //!
 //! ```text
 //! the file system   | others | data ... | free: floor .............. | ballast |
 //!                                         [ soft reserve + headroom ]  ^ a file of ours
 //! ```
-//! The **reserve** has a hard part, the *ballast*: a file of ours that nobody else can take, given
-//! up when something that cannot be refused has met a full disk. The rest is soft: commits leave
-//! it free, others may fill it. The **headroom** is what the engine may yet need for what it holds.
-//! The sum of what must be free is the *floor*.
+//! The **reserve** has a hard part, the *ballast*: a preallocated file that is released when a
+//! mandatory write hits a full disk. The rest is soft: commits leave it free, but other processes
+//! may fill it. The **headroom** is the space that the engine may still need for flushes and
+//! compactions. The total that must stay free is the *floor*.
 //!
-//! What makes room is admitted from the reserve ([`Relief`]).
+//! Commits that free space are admitted from the reserve ([`Relief`]).
 //!
-//! Everything here is synchronous and driven by samples; `crate::db` takes them. Why all this:
+//! This module is synchronous and driven by disk samples, which `crate::db` takes. Rationale:
 //! `docs/design/0004-full-disk.md`.
 
 use std::io;
@@ -30,60 +30,63 @@ pub const COMMIT_AMPLIFICATION: u64 = 4;
 
 /// The default reserve, unless the share of the file system is larger.
 const RESERVE_BYTES_MIN: u64 = 256 << 20;
-/// The default reserve is one part in so many of the file system.
+/// The default reserve is `1 / RESERVE_PART` of the file system.
 const RESERVE_PART: u64 = 100;
-/// No reserve is larger than one part in so many of the file system.
+/// The reserve is at most `1 / RESERVE_PART_MAX` of the file system.
 const RESERVE_PART_MAX: u64 = 4;
-/// The largest ballast: what a few flushes and log segments need at the same time.
+/// The maximum ballast: enough for a few concurrent flushes and log segments.
 const BALLAST_BYTES_MAX: u64 = 256 << 20;
-/// Writes are accepted again when the room above the floor is one part in so many of the reserve.
+/// Writes resume when free space exceeds the floor by `1 / REOPEN_PART` of the reserve.
 const REOPEN_PART: u64 = 16;
-/// Room stays short after a refusal until the commit fits, and one part in so many of the reserve besides.
+/// After a rejection, space is short until the commit fits with `1 / AMPLE_PART` of the reserve to
+/// spare.
 const AMPLE_PART: u64 = 4;
-/// What metadata may draw from the reserve, amplified: the descriptors of thousands of tables.
+/// The reserve budget for metadata commits, after amplification: descriptors of thousands of tables.
 const METADATA_BYTES_MAX: u64 = 16 << 20;
 /// Bytes of disk that a byte of a deleted row takes: its older version, in the journal and in a table.
 const DELETE_AMPLIFICATION: u64 = 2;
-/// Each sample forgets one part in so many of what was drawn from the reserve. The intents of a large
-/// transaction take their room only when it commits, many samples later.
+/// The amount drawn from the reserve decays by `1 / FORGOTTEN_PART` per sample. The decay is slow
+/// because a large transaction's intents take their space only at commit, many samples later.
 const FORGOTTEN_PART: u64 = 256;
-/// With less free, another program has filled the disk: the node's own writes stop far above.
+/// Less free space means that another process has filled the disk: the node's own writes stop far
+/// earlier.
 const LAST_BYTES: u64 = 1 << 20;
-/// A program that has taken the last bytes counts as still writing for so many samples.
+/// A process that has filled the disk is assumed to keep writing for this many samples.
 const CONTESTED_SAMPLES: u64 = 100;
-/// So many samples must find the reserve used up: a flush or merge counts twice until its input is freed.
+/// Consecutive samples after which the reserve counts as exhausted: a flush or compaction is
+/// counted twice until its input is freed.
 const USED_UP_SAMPLES: u64 = 30;
 
-/// A commit that a full disk admits, because room is made by it.
+/// A kind of commit that is admitted on a full disk, because it leads to free space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Relief {
     /// It changes the catalog or the cluster, and writes no rows.
     Metadata,
-    /// It deletes rows that have so many bytes.
+    /// It deletes rows of this total size in bytes.
     Deletes(u64),
 }
 
 /// The file system on which a store lies.
 pub trait Volume: Send + Sync + 'static {
-    /// Bytes that this process may still take; `None` when that is not known.
+    /// Bytes available to this process; `None` if unknown.
     fn free_bytes(&self) -> Option<u64>;
 
-    /// Bytes that there are in all; `None` when that is not known.
+    /// Size of the file system; `None` if unknown.
     fn total_bytes(&self) -> Option<u64> {
         None
     }
 
-    /// Bytes of the ballast that is held now.
+    /// The current size of the ballast file.
     fn ballast_bytes(&self) -> u64;
 
-    /// Makes the ballast that large; zero gives it up. After an error there is none.
+    /// Resizes the ballast file; zero releases it. After an error there is no ballast.
     fn set_ballast(&self, bytes: u64) -> io::Result<()>;
 }
 
-/// What is kept free.
+/// The disk space that commits leave free.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Reserve {
-    /// All of it, in bytes.
+    /// The total size, including the ballast.
     pub bytes: u64,
     /// The part of it that is held as ballast.
     pub ballast: u64,
@@ -100,20 +103,20 @@ impl Reserve {
     }
 }
 
-/// The disk at one moment.
+/// One measurement of the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sample {
     /// Bytes that are free.
     pub free: u64,
     /// Bytes of ballast that is held.
     pub ballast: u64,
-    /// Bytes that the engine may yet need for what it holds.
+    /// Bytes that the engine may still need for flushes and compactions.
     pub headroom: u64,
     /// The engine is writing tables.
     pub busy: bool,
-    /// A job that gives room back runs, or waits for room to run in.
+    /// A job that frees space is running, or is waiting for space.
     pub reclaims: bool,
-    /// Something that cannot be refused waits for room.
+    /// A mandatory write is waiting for space.
     pub starved: bool,
 }
 
@@ -122,13 +125,13 @@ pub struct Sample {
 pub enum BallastMove {
     /// Nothing.
     Keep,
-    /// Give it up: what waits for room gets it.
+    /// Delete the file, to free space for waiting writes.
     GiveUp,
-    /// Take it back.
+    /// Recreate the file.
     TakeBack,
 }
 
-/// What operators see of it.
+/// Disk space metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RoomStats {
     /// Bytes that are free; `None` when that is not known.
@@ -139,35 +142,35 @@ pub struct RoomStats {
     pub ballast_bytes: u64,
     /// Commits are refused.
     pub refuses: bool,
-    /// Commits are refused, or the last one that was would still hardly fit.
+    /// Commits are rejected, or a rejected one would still barely fit.
     pub is_short: bool,
     /// The reserve is used up too.
     pub is_exhausted: bool,
 }
 
-/// Admission of commits by free space. All methods may be called at once, [`Self::observe`] by
-/// one caller at a time.
+/// Admits commits by free space. All methods are thread-safe, but calls of [`Self::observe`] must
+/// not overlap.
 #[derive(Debug)]
 pub struct Room {
     reserve: Reserve,
-    /// Of the last sample; `u64::MAX` before the first.
+    /// Free bytes at the last sample; `u64::MAX` before the first.
     free: AtomicU64,
     floor: AtomicU64,
     /// The part of the floor that the engine may yet need.
     headroom: AtomicU64,
     ballast: AtomicU64,
-    /// What may be admitted until the next sample.
+    /// The admission budget until the next sample.
     limit: AtomicU64,
-    /// What has been admitted since the last sample, amplified.
+    /// Bytes admitted since the last sample, after amplification.
     admitted: AtomicU64,
     closed: AtomicBool,
-    /// Another program has filled the disk since it was closed.
+    /// Another process has filled the disk since admission closed.
     overrun: AtomicBool,
-    /// Samples for which that program counts as still writing.
+    /// Remaining samples for which that process is assumed to keep writing.
     contested_for: AtomicU64,
     /// Samples in a row that have found the reserve used up.
     used_up_for: AtomicU64,
-    /// Bytes above the floor that a refused commit has wanted; 0 since they were there.
+    /// Bytes above the floor that a rejected commit needs; reset to 0 once they are free.
     wanted: AtomicU64,
     metadata: Allowance,
     deletes: Allowance,
@@ -193,13 +196,13 @@ impl Allowance {
     fn renew(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
         let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(FORGOTTEN_PART);
-        // Nobody else subtracts.
+        // Cannot underflow: only this call subtracts.
         self.drawn.fetch_sub(forgotten, Ordering::Relaxed);
     }
 }
 
 impl Room {
-    /// Room without end until the first sample says otherwise.
+    /// Admits every commit until the first sample.
     pub fn new(reserve: Reserve) -> Self {
         Self {
             reserve,
@@ -219,8 +222,8 @@ impl Room {
         }
     }
 
-    /// Admits a commit of `bytes` bytes, or refuses it. What is admitted is not given back: the
-    /// next sample shows what it really took.
+    /// Admits or rejects a commit of `bytes` bytes. The budget is not refunded: the next sample
+    /// shows the actual usage.
     ///
     /// # Errors
     /// [`Error::NoRoom`].
@@ -230,7 +233,7 @@ impl Room {
             let after = admitted.saturating_add(cost);
             (after <= self.limit.load(Ordering::Relaxed)).then_some(after)
         };
-        // One at a time would do no harm; too much admitted at once would.
+        // Check and add atomically, so that concurrent commits cannot exceed the limit together.
         let outcome = self
             .admitted
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, admit);
@@ -258,7 +261,7 @@ impl Room {
         }
     }
 
-    /// Deletes leave the headroom and half of the soft reserve, without which nothing is collected.
+    /// Deletes must leave the headroom and half of the soft reserve, which garbage collection needs.
     fn renew_allowances(&self, sample: &Sample) {
         let kept = sample.headroom.saturating_add(self.soft() / 2);
         let for_deletes = sample
@@ -274,7 +277,7 @@ impl Room {
         self.reserve.bytes - self.reserve.ballast
     }
 
-    /// What must be free while the ballast is as the sample says.
+    /// The space that must stay free, given the sample's ballast size.
     fn floor(&self, sample: &Sample) -> u64 {
         let missing = self.reserve.ballast.saturating_sub(sample.ballast);
         let reserve = self.soft().saturating_add(missing);
@@ -284,11 +287,11 @@ impl Room {
         reserve.saturating_add(sample.headroom)
     }
 
-    /// Takes in a sample: opens or closes, and says what to do with the ballast.
+    /// Processes a sample: opens or closes admission, and returns the action for the ballast.
     pub fn observe(&self, sample: Sample) -> BallastMove {
         let floor = self.floor(&sample);
         let admitted = self.admitted.swap(0, Ordering::Relaxed);
-        // What was admitted just before may not have reached the disk yet.
+        // Recently admitted commits may not have reached the disk yet.
         let above = sample.free.saturating_sub(floor).saturating_sub(admitted);
         self.free.store(sample.free, Ordering::Relaxed);
         self.floor.store(floor, Ordering::Relaxed);
@@ -320,7 +323,8 @@ impl Room {
         self.ballast_move(&sample, reopens_at)
     }
 
-    /// The reserve is used up from when less is left than deletes leave, until all of its soft part is back.
+    /// The reserve is exhausted once less remains than deletes must leave, until its soft part is
+    /// free again.
     fn note_exhaustion(&self, sample: &Sample, closed: bool) {
         let order = Ordering::Relaxed;
         let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
@@ -337,7 +341,7 @@ impl Room {
         if !closed || left >= sample.headroom.saturating_add(kept) {
             self.used_up_for.store(0, order);
         } else if !sample.busy {
-            // A merge under way has taken a part of its headroom, and gives it back.
+            // Busy samples do not count: a running compaction uses part of its headroom temporarily.
             self.used_up_for.store(samples + 1, order);
         }
     }
@@ -356,33 +360,33 @@ impl Room {
                 BallastMove::Keep
             };
         }
-        // The floor without ballast has it in it, so taking it back leaves writes open.
+        // The floor includes the missing ballast, so recreating it keeps admission open.
         if self.reserve.ballast > 0 && !sample.starved && sample.free > reopens_at {
             return BallastMove::TakeBack;
         }
         BallastMove::Keep
     }
 
-    /// Whether commits are refused, or will be once they have taken as much as the reserve.
+    /// Whether commits are rejected, or the remaining budget is no larger than the reserve.
     pub fn is_low(&self) -> bool {
         self.limit.load(Ordering::Relaxed) <= self.reserve.bytes
             || self.wanted.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether background work that writes must wait: half of the soft reserve is gone, or the flushes
-    /// and merges that a write may set off do not fit. The engine does not survive one that fails.
+    /// Whether background writes must wait: half of the soft reserve is gone, or the flushes and
+    /// compactions that they may trigger do not fit. A failure of either poisons the engine.
     pub fn is_tight(&self) -> bool {
         self.is_contested() || self.free.load(Ordering::Relaxed) < self.needed_bytes()
     }
 
-    /// Whether it would be so without the ballast too.
+    /// Whether background writes must wait even if the ballast is released.
     pub fn is_tight_without_ballast(&self) -> bool {
         let free = self.free.load(Ordering::Relaxed);
         self.is_contested()
             || free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
     }
 
-    /// Whether another program would take what the node frees, from under a flush.
+    /// Whether another process is filling the disk, and could take freed space that a flush needs.
     fn is_contested(&self) -> bool {
         self.contested_for.load(Ordering::Relaxed) > 0
     }
@@ -402,7 +406,7 @@ impl Room {
         self.reserve
     }
 
-    /// What operators see.
+    /// The current disk space metrics.
     pub fn stats(&self) -> RoomStats {
         let free = self.free.load(Ordering::Relaxed);
         let refuses = self.closed.load(Ordering::Relaxed);
@@ -485,7 +489,7 @@ mod tests {
             panic!("admitted")
         };
         assert_eq!((free_bytes, floor_bytes), (40 * MIB, 32 * MIB));
-        // What was admitted may not be on the disk yet.
+        // Admitted commits may not be on disk yet.
         room.observe(sample(40 * MIB));
         assert!(room.admit(1).is_err());
         room.observe(sample(40 * MIB));

@@ -1,18 +1,19 @@
-//! [`RowCache`]: rows of an engine that were read lately, in memory, with what was written to them since.
+//! [`RowCache`]: a write-through cache of recently read rows in front of an engine.
 //!
-//! To look a key up costs the store some ten microseconds where other work has taken the processor's
-//! caches meanwhile: it searches a memtable, and asks each table that may have the key. A statement that
-//! changes a row looks it up three times: to read it, when it has the lock, and at the commit.
+//! With cold CPU caches an engine lookup costs about ten microseconds: it searches a memtable and
+//! probes each table that may hold the key. A statement that changes a row looks it up three times:
+//! to read it, after locking it, and at commit.
 //!
-//! A key has one slot by its hash, which it shares with others; the one that was read last stays. A write
-//! fills it only if it held the key before: what nobody reads, as on replicas that follow, is not copied.
+//! The cache is direct-mapped: a key hashes to one slot, which keeps the most recently read row. A
+//! write refills the slot only if it held that key, so rows that are never read, as on followers,
+//! are not copied.
 //!
-//! Invariant: what is found here is what the engine would say. A write takes its keys out of their slots
-//! before it begins, and until it has ended none of those is filled. Who fills a slot after a look into the
-//! engine has seen that no write has begun or ended there since before the look.
+//! Invariant: a hit returns the same value as the engine. A write evicts its keys before it starts,
+//! and their slots are not filled until it ends. A reader fills a slot only if no write to that
+//! slot has started or ended since before its engine lookup.
 //!
-//! A large batch does not go from slot to slot, which would cost a load in bulk a sixth of its time: what
-//! was kept before it began counts no more, and until it has ended everybody asks the engine.
+//! A large batch skips per-slot invalidation, which would cost a bulk load a sixth of its time. It
+//! invalidates the whole cache instead, and reads bypass the cache until it ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,19 +26,19 @@ use crate::storage::engine::{DiskNeeds, Engine, EngineSnapshot, Space, WriteBatc
 
 /// Slots; a power of two.
 const SLOTS: usize = if cfg!(test) { 8 } else { 1 << 17 };
-/// A longer row, with its key, is not kept.
+/// The maximum size of a cached row, including its key.
 const ROW_BYTES_MAX: usize = 512;
-/// A batch with more changes is a large one. Commits of many clients that are applied together are not.
+/// A batch with more changes counts as large. A batch of many clients' small commits stays below this.
 const BATCH_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 
-/// Large batches: how many are being written, in the lower half, and how many have begun, in the upper.
+/// Counts large batches: those in progress in the low 32 bits, all started ones in the high 32 bits.
 #[derive(Default)]
 struct Large(AtomicU64);
 
 impl Large {
     const BEGUN: u64 = 1 << 32;
 
-    /// Changes with each batch that begins.
+    /// The cache epoch, which changes with each large batch.
     fn era(&self) -> u64 {
         self.0.load(Ordering::SeqCst)
     }
@@ -54,11 +55,11 @@ impl Large {
     }
 }
 
-/// A key and its value in one piece.
+/// A key and its value in one allocation.
 struct Row {
     bytes: Bytes,
     key_len: usize,
-    /// It counts in this one only.
+    /// The cache epoch in which the row is valid.
     era: u64,
 }
 
@@ -93,7 +94,7 @@ struct Slot {
 }
 
 impl Slot {
-    /// Keeps a row that is up to date if no write has begun or ended since `stamp`.
+    /// Caches a row, unless a write is in progress or has started or ended since `stamp`.
     fn keep(&mut self, row: Row, stamp: u64) {
         if self.stamp == stamp && self.writes == 0 {
             self.row = Some(row);
@@ -101,7 +102,7 @@ impl Slot {
     }
 }
 
-/// An engine whose newest versions are kept in memory, as far as they were used lately.
+/// An engine wrapper that caches the newest versions of recently read rows.
 pub struct RowCache {
     engine: Arc<dyn Engine>,
     slots: Box<[Mutex<Slot>]>,
@@ -116,7 +117,7 @@ struct Touched<'a> {
 }
 
 impl RowCache {
-    /// Over an engine that nobody writes to but through this.
+    /// Wraps an engine. All writes to it must go through the cache.
     pub fn over(engine: Arc<dyn Engine>) -> Self {
         let slots = std::iter::repeat_with(Mutex::default);
         Self {
@@ -271,7 +272,7 @@ mod tests {
     use super::*;
     use crate::storage::MemoryEngine;
 
-    /// Lets others go on in the middle of a call.
+    /// An engine that can pause a call midway.
     #[derive(Default)]
     struct Held {
         engine: MemoryEngine,
@@ -279,7 +280,7 @@ mod tests {
     }
 
     impl Held {
-        /// The next call says when it is there, and waits.
+        /// Makes the next call signal its arrival and wait.
         fn hold(&self) -> (Receiver<()>, Sender<()>) {
             let (there, is_there) = channel();
             let (go_on, goes_on) = channel();
@@ -321,7 +322,7 @@ mod tests {
         }
     }
 
-    /// Writes the key, in a batch with so many others.
+    /// Writes the key in a batch with `others` more changes.
     fn put_with(engine: &dyn Engine, value: &str, others: usize) {
         let mut batch = WriteBatch::default();
         batch.put(Space::Kv, "key", value.to_owned());
@@ -359,7 +360,7 @@ mod tests {
 
     #[test]
     fn what_was_read_during_a_write_is_not_kept_after_it() {
-        // Too long to take the place of what a reader might have left.
+        // Too long to cache, so the write cannot mask a stale row left by the reader.
         let new = "new".repeat(ROW_BYTES_MAX);
         for others in [0, BATCH_MAX] {
             let held = Arc::new(Held::default());

@@ -1,24 +1,24 @@
-//! [`Scratch`]: room on the disk for what does not fit into memory and need not outlive the process.
+//! [`Scratch`]: temporary disk space for data that spills from memory.
 
 use std::io;
 
 use bytes::Bytes;
 
-/// A place for files of which only their owner knows.
+/// Creates anonymous temporary files.
 pub trait Scratch: Send + Sync + 'static {
     /// An empty file. May block on the disk.
     fn create(&self) -> io::Result<Box<dyn ScratchFile>>;
 }
 
-/// Such a file. It is gone when it is dropped, or with the process.
+/// A temporary file, deleted when it is dropped or the process exits.
 pub trait ScratchFile: Send + Sync + 'static {
     /// Appends bytes. May block on the disk.
     ///
     /// # Errors
-    /// [`io::ErrorKind::StorageFull`] also when what others need of the disk would not stay free.
+    /// [`io::ErrorKind::StorageFull`], also if the write would use the disk reserve.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Reads so many bytes from a position on.
+    /// Reads `length` bytes at offset `at`.
     fn read(&self, at: u64, length: usize) -> io::Result<Bytes>;
 }
 

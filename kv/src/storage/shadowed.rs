@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use crate::error::Error;
 use crate::storage::engine::{Cursor, bounds};
 
-/// One of so many scans counts.
+/// One in this many scans is sampled.
 const SAMPLE_EVERY: u64 = 16;
 /// A scan that skips fewer entries is fast enough.
 const SKIPPED_MIN: u64 = 512;
-/// Skipping so many entries takes about a second, which is more than a flush costs.
+/// Skipping this many entries takes about a second, which is more than a flush costs.
 const SKIPPED_PER_FLUSH: u64 = 2_000_000;
 /// 2^64 divided by the golden ratio. Its multiples have no period that a workload could share.
 const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -40,7 +40,7 @@ impl Shadowed {
         skipped >= SKIPPED_PER_FLUSH && memtable == space.tree.active_memtable().id()
     }
 
-    /// Makes the cursor of a scan from `start` to `end` count, if it is in the sample.
+    /// Wraps the cursor of a scan from `start` to `end` in a counting one, if the scan is sampled.
     pub(super) fn sample(
         self: &Arc<Self>,
         rows: Box<dyn Cursor>,
@@ -78,7 +78,7 @@ impl Shadowed {
     }
 }
 
-/// Counts when it is dropped, in the part of its span that it has passed.
+/// A cursor that, when dropped, counts the overwritten entries in the span that it has scanned.
 struct CountingCursor {
     rows: Box<dyn Cursor>,
     shadowed: Arc<Shadowed>,
@@ -132,7 +132,7 @@ impl Drop for CountingCursor {
     }
 }
 
-/// The entries from `start` to `end` whose key has a newer one.
+/// Counts the entries from `start` to `end` that have a newer entry for the same key.
 fn count_shadowed(memtable: &Memtable, start: &[u8], end: &[u8]) -> u64 {
     let first = InternalValue::from_components(start, &[][..], SeqNo::MAX, ValueType::Value).key;
     let entries = memtable.items.range(first..);

@@ -1,4 +1,4 @@
-//! Both engines against each other, and what a crash takes away.
+//! Differential tests of the engines, and tests of crash recovery.
 
 #![allow(
     clippy::disallowed_methods,
@@ -136,8 +136,8 @@ fn fjall_keeps_what_was_persisted() {
     assert_eq!(engine.get(Space::Kv, b"a").unwrap().unwrap(), "1");
 }
 
-/// Writes `wide` to `a`, and other rows before and after it; zeros 4 KiB in its midst, as a block that did not
-/// reach the disk; and says what opening the engine finds. With `synced` all of that was synced.
+/// Writes a large row between two small ones, zeroes 4 KiB of it in the journal to simulate a lost
+/// block, and reopens the engine. With `synced`, all three writes are synced first.
 fn open_with_a_hole(directory: &Path, synced: bool) -> Result<FjallEngine, Error> {
     let engine = FjallEngine::open(directory, FjallConfig::default())?;
     put(&engine, b"before", b"1");
@@ -207,7 +207,7 @@ fn a_flushed_engine_leaves_no_journal_to_read() {
         let all = rows(&mut *snapshot.scan(Space::Kv, b"", b"\xff", false));
         all.len() == 2_000 && all.iter().all(|(_, held)| *held == *value)
     };
-    // What is written after a journal was left behind is newer than what is in tables.
+    // Writes after a journal reset must be newer than the data in tables.
     for round in [b"1", b"2", b"3"] {
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         write(&engine, round);
@@ -218,7 +218,7 @@ fn a_flushed_engine_leaves_no_journal_to_read() {
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         assert!(holds(&engine, round));
     }
-    // Something is written after the flush, and not in tables.
+    // A write after the flush exists only in the journal.
     let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
     write(&engine, b"4");
     engine.flush().unwrap();
@@ -242,8 +242,8 @@ fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
-/// After a kill fjall makes a memtable of each old journal. From four on it lets nobody write before
-/// they are flushed.
+/// After a kill fjall recovers one memtable per old journal. With four or more it blocks writes
+/// until they are flushed.
 #[test]
 fn memtables_from_before_a_kill_are_flushed() {
     const JOURNALS: u8 = 6;
