@@ -1,4 +1,4 @@
-//! Checks of a history.
+//! Checks a recorded history for consistency violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +27,7 @@ pub(super) fn check(history: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// What ended before another began has a timestamp that is not larger; and a smaller one when the
-/// earlier wrote.
+/// An operation that ended before another began has a strictly smaller timestamp.
 fn real_time(history: &[Record]) -> Result<(), String> {
     let done: Vec<(&Record, Timestamp)> = history
         .iter()
@@ -60,7 +59,7 @@ fn real_time(history: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// A key that is inserted where there is none is inserted once.
+/// At most one insert-if-absent succeeds per key.
 fn inserted_once(history: &[Record]) -> Result<(), String> {
     let mut by_key = BTreeMap::new();
     for record in history {
@@ -163,17 +162,17 @@ mod tests {
     #[test]
     fn bad_histories_are_found() {
         let histories = [
-            // Lost.
+            // A lost write.
             vec![
                 record(write(1), 0, 1, done(10)),
                 record(read(0), 2, 3, done(20)),
             ],
-            // Stale: its timestamp lies before a write that was acknowledged before it began.
+            // A stale read: its timestamp precedes a write that was acknowledged before it began.
             vec![
                 record(write(1), 0, 1, done(10)),
                 record(read(0), 2, 3, done(5)),
             ],
-            // From nowhere.
+            // A read of a failed write.
             vec![
                 record(write(7), 0, 1, End::Failed),
                 record(read(7), 2, 3, done(5)),

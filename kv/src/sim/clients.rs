@@ -1,4 +1,4 @@
-//! Clients: what they do, and the record of it.
+//! Simulated clients: their workloads and the recorded history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::txn::{
     Db, IsolationLevel, Key, LockStrength, LockWait, Remembered, ScanOptions, Span, Txn, TxnOptions,
 };
 
-/// The last of them is the version of the catalog.
+/// The number of registers; the last one is the catalog version.
 pub(super) const REGISTERS: u64 = 4;
 pub(super) const CATALOG: u64 = REGISTERS - 1;
 pub(super) const ACCOUNTS: u64 = 5;
@@ -29,12 +29,12 @@ const BANK_TABLE: u32 = 2;
 const CALL_TABLE: u32 = 3;
 const FRESH_TABLE: u32 = 4;
 const ROWS_TABLE: u32 = 5;
-/// So many operations share a key that is to be inserted once.
+/// The contended insert key changes after this many history events.
 const INSERTS: u64 = 12;
-/// Longer than any operation should take; then its outcome is unknown.
+/// Timeout for an operation, after which its outcome is unknown.
 const PATIENCE: Duration = Duration::from_millis(4_000);
 
-/// What an operation was and what it saw.
+/// An operation and the values that it observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum What {
     Write {
@@ -51,7 +51,7 @@ pub(super) enum What {
         old: u64,
         value: u64,
     },
-    /// Writes a row, at some isolation level, which rests on the catalog as it was read.
+    /// Writes a row that depends on the catalog version read; `row` selects the isolation level.
     Rest {
         version: u64,
         row: u64,
@@ -65,25 +65,25 @@ pub(super) enum What {
         people: u64,
     },
     LeaveOrReturn,
-    /// Inserts a key, unless it is there, without validation of what it reads.
+    /// Inserts a key if it is absent, without read validation.
     Insert {
         key: u64,
         there: bool,
     },
 }
 
-/// How it ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
     /// It took effect at this timestamp.
     Done(Timestamp),
-    /// It may have.
+    /// It may have taken effect.
     Unknown,
-    /// It did not.
+    /// It had no effect.
     Failed,
 }
 
-/// A line of the history. Begin and end are numbers of events, in real-time order.
+/// An entry of the history. `began` and `ended` are event numbers in real-time order.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) what: What,
@@ -92,7 +92,7 @@ pub(super) struct Record {
     pub(super) end: End,
 }
 
-/// What all clients have done.
+/// The operations of all clients.
 #[derive(Clone, Default)]
 pub(super) struct History {
     events: Arc<AtomicU64>,
@@ -109,7 +109,7 @@ impl History {
         self.values.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// A key to be inserted, which others insert too.
+    /// A key that concurrent clients also try to insert.
     fn fresh_key(&self) -> u64 {
         self.events.load(Ordering::SeqCst) / INSERTS
     }
@@ -132,7 +132,7 @@ fn key(table: u32, n: u64) -> Key {
     key.into()
 }
 
-/// Keys that part registers, accounts and the duty roster, each within itself.
+/// Split keys inside the register, bank and on-call tables.
 pub(super) fn splits() -> Vec<Key> {
     vec![
         key(REGISTER_TABLE, 1),
@@ -200,17 +200,17 @@ pub(super) struct Client {
     history: History,
     rng: SmallRng,
     node: usize,
-    /// The bank, as it was read before.
+    /// The cached rows of the bank table.
     bank: Option<Kept>,
-    /// The version of the catalog, as it was read before.
+    /// The cached catalog version.
     catalog: Remembered<u64>,
-    /// What was in the bank at some moment, to be looked at once more.
+    /// A historical read of the bank, to be repeated and compared.
     past: Option<(Timestamp, Vec<u64>)>,
-    /// Why the last operation was not done, if it was not.
+    /// The error of the last operation, if it failed.
     pub(super) refused: Option<String>,
 }
 
-/// How often, and how long, all clients rest.
+/// The period and the duration of the pause that all clients take together.
 const SIESTA_EVERY_MS: u128 = 2_000;
 const SIESTA_MS: u128 = 500;
 
@@ -234,7 +234,7 @@ impl Client {
     pub(super) async fn work(mut self, until: tokio::time::Instant) {
         let from = tokio::time::Instant::now();
         while tokio::time::Instant::now() < until {
-            // All rest together now and then, for ranges to become quiescent.
+            // All clients pause together periodically, so that ranges become quiescent.
             let phase = from.elapsed().as_millis() % SIESTA_EVERY_MS;
             if let Some(rest) = SIESTA_MS.checked_sub(phase) {
                 tokio::time::sleep(Duration::from_millis(rest as u64)).await;
@@ -243,7 +243,7 @@ impl Client {
             if !self.perform(what).await {
                 self.node = (self.node + 1) % self.cluster.nodes();
             }
-            // Often none at all: what was just acknowledged may not be applied yet.
+            // Often zero, to catch writes that are acknowledged but not yet applied.
             let pause = self.rng.random_range(0..60_u64).saturating_sub(20);
             if pause > 0 {
                 tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -285,7 +285,7 @@ impl Client {
         }
     }
 
-    /// Does one operation on the current node and records it; whether it was done.
+    /// Runs one operation on the current node and records it; returns whether it succeeded.
     pub(super) async fn perform(&mut self, mut what: What) -> bool {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
@@ -354,7 +354,7 @@ impl Client {
                     txn.lock(std::slice::from_ref(&row), LockStrength::Update, wait)
                         .await?;
                     if txn.read_timestamp() != before {
-                        // Its statement runs again, with what it has of the catalog.
+                        // The statement is retried with the catalog version that it has already read.
                         get(&txn, &row).await?;
                     }
                 }
@@ -386,7 +386,7 @@ impl Client {
                     self.look_back(db).await;
                 }
                 if self.rng.random_bool(0.2) {
-                    // What it reads may be written over and collected meanwhile.
+                    // Its snapshot's rows may be overwritten and garbage-collected meanwhile.
                     let thinks = self.rng.random_range(1..1_500);
                     tokio::time::sleep(Duration::from_millis(thinks)).await;
                 }
@@ -404,7 +404,7 @@ impl Client {
                     .await?;
                 *there = txn.get(&key).await?.is_some();
                 if self.rng.random_bool(0.3) {
-                    // The lock may be lost meanwhile, with its leader.
+                    // A leader failure may drop the lock meanwhile.
                     let thinks = self.rng.random_range(1..400);
                     tokio::time::sleep(Duration::from_millis(thinks)).await;
                 }
@@ -417,10 +417,10 @@ impl Client {
             }
             What::LeaveOrReturn => {
                 let people: u64 = rows(&txn, keys::table_span(CALL_TABLE)).await?.iter().sum();
-                // Whoever leaves makes sure that somebody stays; with one left, the other returns.
+                // One person leaves only if both are on call; otherwise the absent one returns.
                 let who = self.rng.random_range(0..2);
                 if self.rng.random_bool(0.3) {
-                    // What it has read before may not hold when it gets the lock.
+                    // The earlier read may be stale by the time the lock is granted.
                     txn.begin_statement(false).await?;
                     let row = key(CALL_TABLE, who);
                     let wait = LockWait::Wait(Some(500));
@@ -439,7 +439,7 @@ impl Client {
         Ok(done.timestamp)
     }
 
-    /// The version of the catalog, from memory where that serves.
+    /// The catalog version, from the cache if that is valid.
     async fn version(&self, txn: &Txn) -> Result<u64, Error> {
         if let Some(known) = self.catalog.recall(txn) {
             return Ok(*known);
@@ -449,7 +449,7 @@ impl Client {
         Ok(read)
     }
 
-    /// Counts what was in the bank some time ago, at a replica that need not lead.
+    /// Checks the bank's total by a historical read, which a follower may serve.
     async fn look_back(&mut self, db: &Db) {
         let ago = self.rng.random_range(100..1_500);
         let seen = self.past.take();
@@ -514,13 +514,13 @@ impl Client {
             txn.put(to, encode(balances[1] + amount))?;
         }
         if self.rng.random_bool(0.2) {
-            // As one does that is too large for memory.
+            // Spill like a transaction that is too large for memory.
             txn.spill().await?;
         }
         Ok(())
     }
 
-    /// Opens the accounts and the duty roster; whether it was done.
+    /// Creates the accounts and the on-call rows; returns whether it succeeded.
     pub(super) async fn set_up(&mut self) -> bool {
         let Some(db) = self.cluster.db(self.node) else {
             return false;

@@ -1,4 +1,4 @@
-//! The cluster: starting, crashing and cutting off of nodes.
+//! The simulated cluster: starts, crashes and partitions nodes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,7 +32,7 @@ use crate::txn::Key;
 /// Long enough for readers to meet the intents of a commit that has its timestamp.
 const DECIDES_LATE_MS: u64 = 80;
 
-/// A fault of the program, planted to see that it is found.
+/// A bug that is injected to check that the simulator detects it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Bug {
     None,
@@ -40,9 +40,9 @@ pub(super) enum Bug {
     SkipSyncs,
     /// Commits do not validate reads.
     SkipValidation,
-    /// Of the commits that are applied together, watches hear of the first only.
+    /// Span watches are notified of only the first commit in an apply batch.
     SkipNotes,
-    /// Who watches metadata does not wait for commits that are under way.
+    /// Metadata watches do not wait for commits in progress.
     HastyWatches,
     /// Readers do not wait for commits that are under way.
     SkipWaits,
@@ -52,65 +52,64 @@ pub(super) enum Bug {
     EarlyTimestamps,
     /// Changes of the catalog are not announced.
     SkipAnnouncing,
-    /// Changes of the catalog are announced to those who ask the same coordinator only.
+    /// Announcements of catalog changes are not replicated, so only the current coordinator has them.
     HastyAnnouncing,
-    /// A new coordinator does not reckon with what earlier ones have announced.
+    /// A new coordinator ignores its predecessors' announcements.
     ForgetAnnounced,
-    /// Splits wait for nobody, and entries are applied whatever the bounds have become.
+    /// Splits do not wait for requests in progress, and entries are applied without a bounds check.
     SkipBounds,
-    /// Entries are applied whatever the term is that they were evaluated in.
+    /// Entries are applied without checking the term in which they were evaluated.
     SkipTerms,
-    /// What a transaction knows of a key that it inserts is believed whatever was written since.
+    /// A transaction's earlier lookup of a key that it inserts is trusted despite later writes.
     BelieveInserts,
-    /// Leaders believe to lead for longer than the others wait before they elect another.
+    /// Leader leases outlast the election timeout.
     LongLease,
-    /// Ranges are absorbed without being frozen.
+    /// Ranges are merged without being frozen.
     SkipFreeze,
-    /// Ranges are absorbed before they are frozen on all nodes.
+    /// Ranges are merged before they are frozen on all nodes.
     SkipSettling,
-    /// A fault of the protocol of transactions.
+    /// A fault in the transaction protocol.
     Protocol(Fault),
-    /// A node that has lost its disks comes back under its old number, and so do its replicas.
+    /// A node that has lost its disks returns with its old node id and replica ids.
     ReuseReplicas,
 }
 
-/// Where leaders change and change back, what was evaluated waits up to so long before it is
-/// proposed.
+/// The maximum delay between evaluation and proposal under `Stress::Bounces` and `Stress::Storms`.
 const LINGERS_MS: u64 = 1_500;
 
-/// In bad weather some requests and answers take up to so much longer.
+/// The maximum extra delay of a request or response on a lossy network.
 const LATE_MAX_MS: u64 = 1_000;
-/// A range that was absorbed is closed on a node up to so much later.
+/// The maximum delay before a node closes a merged-away range.
 const CLOSES_LATE_MS: u64 = 1_000;
 
-/// What a simulated cluster looks like.
+/// The configuration of a simulated cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     /// Number of nodes.
     pub(super) nodes: usize,
-    /// Whether what clients touch lies in several ranges.
+    /// Whether the clients' keys span several ranges.
     pub(super) split: bool,
-    /// What else happens, more often than all other faults.
+    /// The dominant kind of fault.
     pub(super) stress: Stress,
 }
 
-/// What happens in a simulated cluster most of the time.
+/// The kind of fault that dominates a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stress {
     /// Nothing in particular.
     None,
-    /// Replicas move, to one node more than ranges have replicas.
+    /// Replicas move; the cluster has one node more than the replication factor.
     Moves,
     /// Leaders change, and change back at once.
     Bounces,
-    /// Messages are late and lost, while many transactions want the same rows.
+    /// Messages are delayed and lost, while many transactions contend for the same rows.
     Storms,
     /// Writes of registers commit as large transactions, and commits decide long after their timestamp.
     Large,
 }
 
 impl Shape {
-    /// Number of members that ranges are founded with.
+    /// The number of members of the initial ranges.
     fn founders(self) -> usize {
         self.nodes - usize::from(self.stress == Stress::Moves)
     }
@@ -120,13 +119,13 @@ struct Slot {
     disk: SimDisk,
     engine: Arc<MemoryEngine>,
     db: Option<Db>,
-    /// It has lost what it was founded with.
+    /// The node has lost its disks, and with them its initial replicas.
     empty: bool,
-    /// Counts starts, so that the end of an old process is no failure of the new one.
+    /// The incarnation, so that errors of a crashed process are not attributed to its successor.
     life: u64,
 }
 
-/// The cluster. Clones are the same.
+/// A handle to the simulated cluster; clones share it.
 #[derive(Clone)]
 pub(super) struct Cluster {
     inner: Arc<Inner>,
@@ -138,13 +137,13 @@ struct Inner {
     seed: u64,
     network: Arc<MemoryNetwork>,
     slots: Mutex<Vec<Slot>>,
-    /// Pairs of nodes that cannot talk.
+    /// Partitioned pairs of nodes.
     cuts: Mutex<BTreeSet<(usize, usize)>>,
-    /// How much of what is sent is lost.
+    /// The probability of message loss.
     loss: Mutex<f64>,
     rng: Mutex<SmallRng>,
     failures: Mutex<Vec<String>>,
-    /// Counts ranges that became parts of others.
+    /// The number of completed merges.
     merged: AtomicUsize,
 }
 
@@ -159,7 +158,7 @@ fn peer(node: usize) -> Peer {
     }
 }
 
-/// What every node knows of the others from the start.
+/// The initial cluster view of every node.
 fn book(shape: Shape) -> Arc<Book> {
     let book = Book::default();
     let peers = (0..shape.nodes).map(peer);
@@ -259,7 +258,7 @@ impl Peers for SimPeers {
                 reason: format!("node {to} does not answer"),
             };
             let inner = cluster.upgrade().ok_or_else(unreachable)?;
-            // Those who wait for something of a dead node go on here, and nowhere else.
+            // Futures of a crashed node keep running in the simulator, but must not send anything.
             let lives = inner.slots.lock().get(from).map(|slot| slot.life);
             if lives != Some(from_life) {
                 return Err(unreachable());
@@ -269,9 +268,9 @@ impl Peers for SimPeers {
             cluster.travel(from, to).await.ok_or(PeerError::Lost)?;
             let (db, life) = (cluster.db(to).ok_or_else(unreachable)?, cluster.life(to));
             let carried_out = async move { db.node().answer(call).await };
-            // Its sender may give up; the request goes on.
+            // The request keeps running if its sender is cancelled.
             let answer = tokio::spawn(carried_out).await;
-            // What is left of a dead node works on disks that are nobody's, and tells nobody.
+            // A crashed node's remaining tasks work on detached disks; drop their responses.
             if cluster.life(to) != life {
                 return Err(PeerError::Lost);
             }
@@ -285,7 +284,7 @@ impl Peers for SimPeers {
 }
 
 impl Cluster {
-    /// A cluster none of whose nodes runs.
+    /// A cluster with all nodes down.
     pub(super) fn new(shape: Shape, seed: u64, bug: Bug) -> Self {
         let slot = |node: u64| {
             let disk = SimDisk::new(seed.wrapping_mul(31).wrapping_add(node));
@@ -318,7 +317,7 @@ impl Cluster {
         self.inner.rng.lock().random_range(range)
     }
 
-    /// Which start of a node runs; none while it is down.
+    /// A node's current incarnation; `None` while it is down.
     fn life(&self, node: usize) -> Option<u64> {
         let slots = self.inner.slots.lock();
         let runs = slots.get(node).filter(|slot| slot.db.is_some());
@@ -335,7 +334,7 @@ impl Cluster {
         self.inner.shape.split
     }
 
-    /// Has a range split by whoever leads it, in the background.
+    /// Requests a split at `key` through every running node, in the background.
     pub(super) fn split(&self, key: &Key) {
         for db in (0..self.nodes()).filter_map(|node| self.db(node)) {
             let key = key.clone();
@@ -347,7 +346,7 @@ impl Cluster {
         }
     }
 
-    /// Has a range absorb the one behind it, in the background.
+    /// Merges a random pair of adjacent ranges, in the background.
     pub(super) fn merge(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let mut reports: Vec<RangeReport> = nodes
@@ -385,17 +384,17 @@ impl Cluster {
         });
     }
 
-    /// How many ranges became parts of others.
+    /// The number of completed merges.
     pub(super) fn merged(&self) -> usize {
         self.inner.merged.load(Ordering::Relaxed)
     }
 
-    /// What happens most of the time.
+    /// The dominant kind of fault.
     pub(super) fn stress(&self) -> Stress {
         self.inner.shape.stress
     }
 
-    /// Makes all nodes known to the cluster; false when that did not work.
+    /// Writes the rows of all nodes; returns false on failure.
     pub(super) async fn introduce(&self) -> bool {
         let rows = (0..self.nodes()).map(|node| NodeRow {
             place: peer(node).place,
@@ -408,7 +407,7 @@ impl Cluster {
         }
     }
 
-    /// Has a replica added, a leader changed or a member removed somewhere, in the background.
+    /// Adds a replica, transfers leadership or removes a voter in a random range, in the background.
     pub(super) fn shuffle(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let reports = nodes.iter().flat_map(|db| db.node().report().leads);
@@ -448,7 +447,7 @@ impl Cluster {
         });
     }
 
-    /// Has the leader of a range changed and changed back, in the background.
+    /// Transfers a random range's leadership away and back, in the background.
     pub(super) fn bounce(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let groups: Vec<Group> = nodes
@@ -486,13 +485,13 @@ impl Cluster {
         });
     }
 
-    /// A message on its way; `None` when it is lost.
+    /// Simulates the transit of a message; `None` if it is lost.
     async fn travel(&self, from: usize, to: usize) -> Option<()> {
         let mut delay = self.draw(1..30);
         let loss = *self.inner.loss.lock();
         if loss > 0.0 {
             if self.draw(0..8) == 0 {
-                // Late enough for whoever waits for it to have asked again, or given it up.
+                // Long enough for the sender to have retried or timed out.
                 delay += self.draw(0..LATE_MAX_MS);
             }
             if self.inner.rng.lock().random_bool(loss) {
@@ -509,12 +508,12 @@ impl Cluster {
         self.inner.slots.lock().get(node)?.db.clone()
     }
 
-    /// Notes a wrong answer.
+    /// Records a check failure.
     pub(super) fn fail(&self, what: String) {
         self.inner.failures.lock().push(what);
     }
 
-    /// What went wrong in nodes that should be well.
+    /// The recorded check failures and fatal errors of running nodes.
     pub(super) fn failures(&self) -> Vec<String> {
         self.inner.failures.lock().clone()
     }
@@ -542,7 +541,7 @@ impl Cluster {
         }
     }
 
-    /// How a node stands to the ranges that the cluster begins with.
+    /// A node's role in the cluster bootstrap.
     fn founding(&self, node: usize, found: bool, empty: bool) -> Founding {
         let founders = self.inner.shape.founders();
         if found {
@@ -686,7 +685,7 @@ impl Cluster {
         db.node().kill().await;
     }
 
-    /// Cuts a node off from the others.
+    /// Partitions a node from the others.
     pub(super) fn isolate(&self, node: usize) {
         self.inner.network.isolate(peer(node).place.node);
         let mut cuts = self.inner.cuts.lock();
@@ -697,13 +696,13 @@ impl Cluster {
         );
     }
 
-    /// Joins all links again.
+    /// Heals all partitions.
     pub(super) fn heal(&self) {
         self.inner.network.heal();
         self.inner.cuts.lock().clear();
     }
 
-    /// Makes messages late and lets some be lost.
+    /// Sets the network's loss probability and maximum delay.
     pub(super) fn weather(&self, loss: f64, delay_max_ms: u64) {
         *self.inner.loss.lock() = loss;
         self.inner.network.set_default_link(Link {

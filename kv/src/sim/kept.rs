@@ -1,5 +1,5 @@
-//! Rows that a client keeps and reads again through what has changed since: they must be what a
-//! scan of the same transaction finds.
+//! Checks span watches: cached rows, updated with the watched changes, must equal a scan in the
+//! same transaction.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) struct Kept {
     rows: BTreeMap<Key, Value>,
 }
 
-/// Reads a span by what is kept, which is made anew when it does not serve.
+/// Reads a span through the cache, rebuilding the cache if it is unusable.
 pub(super) async fn read(
     kept: &mut Option<Kept>,
     txn: &Txn,
@@ -55,7 +55,7 @@ async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Er
     Ok((rows, scan.met_newer()))
 }
 
-/// Reads a span both ways in one transaction; the error of the outer result says how they differ.
+/// Reads a span both ways in one transaction; the inner error describes any difference.
 pub(super) async fn compare(
     kept: &mut Option<Kept>,
     txn: &Txn,

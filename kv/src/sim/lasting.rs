@@ -1,4 +1,4 @@
-//! Lasting locks in a simulated cluster that crashes and comes apart.
+//! Tests of session locks in a simulated cluster with crashes and partitions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,12 +13,12 @@ use crate::sim::locks::among_three;
 use crate::txn::{Db, LastingLock, LockWait};
 
 const NAME: &[u8] = b"the only one";
-/// How long the clients work while the cluster suffers, in simulated time.
+/// How long the clients work under faults, in simulated time.
 const CHURN: Duration = Duration::from_secs(90);
-/// Longer than a node must have been silent for others to take what it has.
+/// Longer than a node lease.
 const HEALED: Duration = Duration::from_secs(30);
 
-/// Who believes to have the lock.
+/// The clients that consider themselves holders of the lock.
 #[derive(Default)]
 struct Holders {
     all: Mutex<Vec<(usize, Arc<LastingLock>)>>,
@@ -26,7 +26,7 @@ struct Holders {
 }
 
 impl Holders {
-    /// Somebody has taken the lock: nobody else may believe to have it.
+    /// Records a new holder, and fails the run if another client still holds the lock.
     fn add(&self, cluster: &Cluster, node: usize, lock: &Arc<LastingLock>) {
         let mut all = self.all.lock();
         let others = all.iter().filter(|(_, other)| other.is_held());
@@ -44,13 +44,13 @@ impl Holders {
             .retain(|(_, other)| !Arc::ptr_eq(other, lock));
     }
 
-    /// The clients of a node that dies know it.
+    /// Removes the holders on a crashed node, whose clients know that they lost the lock.
     fn forget(&self, node: usize) {
         self.all.lock().retain(|(other, _)| *other != node);
     }
 }
 
-/// Takes the lock, and has it for a while.
+/// Acquires the lock, holds it for a random time, and releases it.
 async fn use_lock(cluster: &Cluster, holders: &Holders, node: usize, db: &Db) -> Option<()> {
     let lock = LastingLock::new(db, NAME, 0).await.ok()?;
     let wait = LockWait::Wait(Some(3_000));
@@ -74,7 +74,7 @@ async fn use_lock(cluster: &Cluster, holders: &Holders, node: usize, db: &Db) ->
 async fn work(cluster: Cluster, holders: Arc<Holders>, node: usize) {
     loop {
         if let Some(db) = cluster.db(node) {
-            // What hangs on a dead node never ends.
+            // A call on a crashed node may never return.
             let used = use_lock(&cluster, &holders, node, &db);
             let _ = timeout(Duration::from_secs(25), used).await;
         }
@@ -102,7 +102,7 @@ async fn harm(cluster: &Cluster, holders: &Holders) {
     pause(cluster, 3_000).await;
 }
 
-/// What went wrong, and how often the lock was taken.
+/// Runs one seed; returns the failures and the number of acquisitions.
 fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
     let holders = Arc::new(Holders::default());
     let used = Arc::clone(&holders);

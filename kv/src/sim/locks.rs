@@ -13,13 +13,13 @@ use crate::sim::clients::{Client, History, ask_ahead, splits};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::txn::{Db, Key, LockStrength, LockWait, Txn, TxnOptions};
 
-/// Longer than anything takes here, in simulated time.
+/// A timeout that no operation should reach, in simulated time.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Longer than leaders move in a new cluster.
+/// Long enough for leader rebalancing in a new cluster to finish.
 const SETTLED: Duration = Duration::from_secs(20);
 
-/// Runs something over three nodes that are well. Returns what went wrong.
+/// Runs `what` on a healthy three-node cluster, and returns the recorded failures.
 pub(super) fn among_three<F: Future<Output = ()>>(
     seed: u64,
     bug: Bug,
@@ -42,7 +42,7 @@ pub(super) fn among_three<F: Future<Output = ()>>(
             assert!(since.elapsed() < PATIENCE, "the cluster does not start");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        // A new leader has no locks: until leaders are balanced some move.
+        // Wait for leader rebalancing, since a leader change may lose locks.
         tokio::time::sleep(SETTLED).await;
         what(cluster.clone()).await;
         let failures = cluster.failures();
@@ -112,7 +112,7 @@ fn a_lock_excludes_transactions_of_all_nodes() {
                     let late = lock(&other, &row, LockWait::Wait(Some(300))).await;
                     assert!(matches!(late, Err(Error::LockNotAvailable)), "{late:?}");
                 }
-                // Whoever waits gets it when the holder commits, and sees what it wrote.
+                // The waiters get the lock after the holder commits, and see its write.
                 let (second, third) = (begin(&dbs[1], 2).await, begin(&dbs[2], 3).await);
                 let waiting = [(second, row.clone()), (third, row.clone())];
                 let waiting = waiting.map(|(txn, row)| {
@@ -223,7 +223,7 @@ fn a_transaction_that_begins_again_keeps_its_locks() {
                         "{refused:?}"
                     );
                 }
-                // It has it already.
+                // The transaction still holds the lock.
                 lock(&txn, &row, LockWait::NoWait).await.unwrap();
             }
             txn.put(row.clone(), "1".into()).unwrap();
@@ -240,7 +240,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (leader, other) = leader_and_other(&dbs, &row).await;
         let mut longest = Duration::ZERO;
-        // At several moments: what is left is given back every two seconds, perhaps at once.
+        // Try several times: the sweep for abandoned locks, every two seconds, may release it at once.
         for _ in 0..4 {
             let before = begin(other, 11).await;
             let owner = Owner {
@@ -249,7 +249,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
                 session: 11,
             };
             drop(before);
-            // As if the message that gives it back were late.
+            // Simulates a delayed unlock request.
             let replica = leader.node().ranges.at(&row).unwrap();
             replica.lead().await.unwrap();
             let locks = &replica.state().locks;
@@ -311,7 +311,7 @@ fn what_is_asked_for_ahead_is_read_and_locked_up_to_what_is_not_free() {
         by_index.ask_ahead([wanted]).unwrap().await;
         let third = lock(&begin(leader, 3).await, &behind, LockWait::NoWait).await;
         assert!(matches!(third, Err(Error::LockNotAvailable)), "{third:?}");
-        // Neither needs another message: these take their time here.
+        // Neither transaction needs another RPC, which would advance the simulated clock.
         let since = Instant::now();
         assert_eq!(txn.get(&a).await.unwrap().unwrap(), "1");
         assert_eq!(txn.get(&absent).await.unwrap(), None);
@@ -339,7 +339,7 @@ fn locks_of_a_node_that_is_gone_end() {
         let waits = begin(&other, 2).await;
         let since = Instant::now();
         for row in [a, b] {
-            // While its range has no leader there is an error now and then.
+            // Attempts may fail while the range has no leader.
             while let Err(error) = lock(&waits, &row, LockWait::Wait(Some(1_000))).await {
                 assert!(since.elapsed() < PATIENCE, "{error}");
             }
@@ -348,7 +348,7 @@ fn locks_of_a_node_that_is_gone_end() {
     });
 }
 
-/// Lets another node lead the range of a row, with the locks there.
+/// Transfers the leadership and the locks of a row's range to `next`.
 async fn hand_over(row: &Key, leader: &Db, next: &Db) {
     let replica_of = |db: &Db| db.node().ranges.at(row).unwrap();
     let (here, there) = (replica_of(leader), replica_of(next));
@@ -370,7 +370,7 @@ fn locks_go_with_a_range_to_its_next_leader() {
             for holds_on_leader in [true, false] {
                 let (leader, next) = leader_and_other(&dbs, &row).await;
                 let holder = begin(if holds_on_leader { leader } else { next }, 1).await;
-                // What was given back a moment ago may have been on its way while the range moved.
+                // The previous unlock may have been in flight during the transfer.
                 let soon = LockWait::Wait(Some(500));
                 lock(&holder, &row, soon).await.unwrap();
                 hand_over(&row, leader, next).await;
@@ -403,7 +403,7 @@ fn a_commit_gives_back_locks_that_came_home_with_their_range() {
             hand_over(&row, leader, home).await;
             holder.put(row.clone(), "1".into()).unwrap();
             holder.commit().await.unwrap();
-            // Sooner than anybody looks for locks that were left.
+            // Shorter than the interval of the sweep for abandoned locks.
             let soon = LockWait::Wait(Some(100));
             for db in &dbs {
                 lock(&begin(db, 2).await, &row, soon).await.unwrap();

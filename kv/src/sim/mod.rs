@@ -1,29 +1,28 @@
-//! The simulator: three nodes, or one, in one process, on a paused clock, a network and disks in memory,
-//! everything drawn from a seed.
+//! The deterministic simulator: up to four nodes in one process, with a paused clock, an in-memory
+//! network and disks, and all randomness drawn from a seed.
 //!
-//! A run builds a cluster, lets clients work on it while faults strike (power failures that lose
-//! what was not synced, cut links, lost and late messages), heals it, waits until the replicas
+//! A run builds a cluster, lets clients work on it under injected faults (power failures that lose
+//! unsynced writes, partitions, lost and late messages), heals it, waits until the replicas
 //! agree, and checks the history:
 //! * acknowledged operations, ordered by their timestamps, explain every read (no lost write, no
-//!   stale read, no write from nowhere);
-//! * timestamps respect real time: what ended before another began has the smaller one;
-//! * every snapshot of the bank has the same total, and somebody is always on call (write skew);
-//! * what is remembered of the catalog is what a read of it would find, and what was written by an old
-//!   one was committed before it changed;
-//! * what a watch of the metadata tells, from whichever node, is what scans of it find;
-//! * rows that a client keeps are, with what it hears has changed, those that a scan finds;
+//!   stale read, no read of a failed write);
+//! * timestamps respect real time: an operation that ended before another began has the smaller one;
+//! * every snapshot of the bank has the same total, and one person is always on call (write skew);
+//! * the cached catalog equals a fresh read, and a write that depends on an old catalog version
+//!   commits before the catalog changes;
+//! * metadata watches agree with scans, on every node;
+//! * a client's cached rows, updated by a span watch, agree with a scan;
 //! * in the end the replicas hold the same rows;
 //! * no replica has died, and none refuses to start;
-//! * nothing has panicked, also in tasks for whose end nobody waits.
+//! * no task has panicked, including detached ones.
 //!
-//! All clients rest together now and then, so that ranges become quiescent and are woken again.
+//! All clients pause together periodically, so that ranges become quiescent and are woken again.
 //!
-//! `PONTOON_SIM_SEED=n` replays one seed, `PONTOON_SIM_SEEDS=n` sets how many are run with three nodes,
-//! every second of them with what clients touch parted into six ranges, which are split and merged while
-//! clients work; a quarter as many are run with one node, likewise; a quarter as many with four nodes
-//! among which replicas move, an eighth with leaders that change again and again, and an eighth in which
-//! messages are late and lost all the time. The seeds are dealt out to a few test cases, so that a runner
-//! of tests uses every core.
+//! `PONTOON_SIM_SEED=n` replays one seed. `PONTOON_SIM_SEEDS=n` sets how many seeds run with three
+//! nodes; every second one starts with six ranges, which are split and merged during the workload.
+//! A quarter as many run likewise with one node, a quarter with four nodes and moving replicas, an
+//! eighth with frequent leader changes, and an eighth with constant message delay and loss. The
+//! seeds are sharded over several test cases, so that the test runner uses every core.
 
 #![expect(
     clippy::disallowed_methods,
@@ -51,12 +50,12 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Seeds that are run where nobody says how many.
+/// The default number of seeds.
 const SEEDS_USUAL: u64 = 60;
-/// Test cases among which the seeds are dealt out.
+/// The number of test cases over which the seeds are sharded.
 const SHARDS: u64 = 8;
 
-/// One seed of eight; the one that is replayed in any case.
+/// The seeds of one shard. A replayed seed runs in every shard.
 fn seeds(shard: u64) -> impl Iterator<Item = u64> {
     let replayed = number("PONTOON_SIM_SEED");
     let seeds = match replayed {
@@ -263,7 +262,7 @@ fn a_seed_repeats_itself() {
     }
 }
 
-/// A planted bug is found within so many seeds.
+/// Asserts that an injected bug is detected within `seeds` seeds.
 fn is_found(shape: Shape, bug: Bug, seeds: u64) {
     let found = (0..seeds).find_map(|seed| Some((seed, run_seed(shape, seed, bug).err()?)));
     let Some((seed, found)) = found else {
@@ -296,7 +295,7 @@ fn watches_that_do_not_wait_are_found() {
 
 #[test]
 fn inserts_that_are_believed_are_found() {
-    // Only a change of leaders lets two at the same key.
+    // Only a leader change lets two transactions lock the same key.
     is_found(THREE_BOUNCES, Bug::BelieveInserts, 1_000);
 }
 

@@ -1,5 +1,5 @@
-//! Panics of tasks. The runtime catches them, and who waited for the task sees a lost answer, so a
-//! failed assertion would pass for a fault of the network.
+//! Detects task panics. The runtime catches them and the caller sees a lost response, so a failed
+//! assertion would otherwise look like a network fault.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -12,11 +12,11 @@ thread_local! {
     static WAITING: RefCell<Option<Waker>> = const { RefCell::new(None) };
 }
 
-/// Notes what panics on this thread.
+/// Records the first panic on this thread.
 pub(super) struct Panics;
 
 impl Panics {
-    /// Begins anew.
+    /// Starts recording, and clears any earlier panic.
     pub(super) fn watch() -> Self {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
@@ -35,7 +35,7 @@ impl Panics {
         Self
     }
 
-    /// Waits for the first panic. What has lost a task may go round in circles for ever.
+    /// Waits for the first panic, after which the run may never terminate.
     pub(super) async fn happen(&self) {
         let happened = |context: &mut std::task::Context<'_>| match self.first() {
             Some(_) => Poll::Ready(()),
@@ -47,7 +47,7 @@ impl Panics {
         poll_fn(happened).await;
     }
 
-    /// The first panic since then.
+    /// The first panic since recording started.
     pub(super) fn first(&self) -> Option<String> {
         FIRST.with_borrow(Clone::clone)
     }

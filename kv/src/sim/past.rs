@@ -1,4 +1,4 @@
-//! Reads of the past from replicas that do not lead.
+//! Tests of historical reads, including follower reads.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -58,8 +58,8 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
                     Some(&b"old"[..])
                 );
             }
-            // The others are gone: what was closed is there yet. (A new transaction would want to know
-            // what time it is.)
+            // With the other nodes down, the follower still serves reads up to its closed
+            // timestamp. Read the replica directly, since a new transaction would need the oracle.
             let last = dbs.iter().position(|db| {
                 let replica = db.node().ranges.at(&row).unwrap();
                 !replica.leads()
@@ -76,8 +76,8 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
     }
 }
 
-/// Reads a moment from a follower while a commit that belongs to it is held up in front of the log, and
-/// once more when it is there.
+/// Reads from a follower twice at one timestamp: while an earlier commit is delayed before its
+/// proposal, and after that commit is applied.
 fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
     let found = Cell::new([None, None]);
     let read = |cluster: Cluster| async {
@@ -99,7 +99,7 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
         let reading = async {
             tokio::time::sleep(Duration::from_millis(80)).await;
             let at = dbs[leader].now().await.unwrap();
-            // What is more recent is read from the leader.
+            // A more recent timestamp would be read from the leader.
             tokio::time::sleep(Duration::from_millis(120)).await;
             let first = as_of(follower, at).await.unwrap().get(&row).await;
             tokio::time::sleep(Duration::from_secs(2)).await;
@@ -117,7 +117,7 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
 fn a_moment_that_was_read_stays_as_it_was() {
     let new = Some(Value::from_static(b"new"));
     assert_eq!(read_during_a_commit(None), [new.clone(), new.clone()]);
-    // One who does not wait for the commit is found by this.
+    // The test detects a leader that closes the timestamp without waiting for the commit.
     let [first, second] = read_during_a_commit(Some(Fault::ClosesEarly));
     assert_eq!((first.as_deref(), second), (Some(&b"old"[..]), new));
 }
@@ -142,7 +142,7 @@ fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
         for txn in old {
             let found = txn.get(&row).await.unwrap();
             assert_eq!(found.as_deref(), Some(&b"old"[..]));
-            // Its commit, for which nothing is validated, finds out for certain that it came too late.
+            // Even without read validation, the commit fails with a definite write conflict.
             txn.put(row.clone(), "late".into()).unwrap();
             txn.put(other.clone(), "late".into()).unwrap();
             let late = txn.commit().await;

@@ -26,9 +26,9 @@ const CHILD_TABLE: u32 = 6;
 const PARENTS: u8 = 4;
 const CLIENTS: u64 = 6;
 const WORK: Duration = Duration::from_secs(6);
-/// A client gives up on an operation after so long.
+/// Timeout for a client operation.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How often the healed cluster is asked for its rows.
+/// The maximum number of attempts at the final check of the healed cluster.
 const LAST_LOOKS: usize = 100;
 const WAIT: LockWait = LockWait::Wait(Some(300));
 const LEVELS: [IsolationLevel; 3] = [
@@ -96,14 +96,15 @@ impl Referrer {
 
     async fn work(mut self, until: Instant) -> Counts {
         while Instant::now() < until {
-            // Conflicts and unknown outcomes are expected; only what snapshots hold counts.
+            // Conflicts and unknown outcomes are expected; only the contents of snapshots are checked.
             let _ = timeout(PATIENCE, self.operation()).await;
             sleep(Duration::from_millis(self.rng.random_range(1..30))).await;
         }
         self.counts
     }
 
-    /// Whether the parent exists. An orphan fails the run; no parent is inserted without this look.
+    /// Whether the parent exists. An orphan fails the run; this check precedes every insert of a
+    /// parent.
     async fn audit(&self, txn: &Txn, parent: u8) -> Result<bool, Error> {
         let row = key(PARENT_TABLE, &[parent]);
         let exists = txn.unvalidated().get(&row).await?.is_some();

@@ -19,26 +19,26 @@ use crate::sim::watcher::{Watcher, tinker};
 use crate::storage::Space;
 use crate::txn::Span;
 
-/// What a run without failure looked like.
+/// The statistics of a successful run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Report {
     /// A hash of the whole history.
     pub(super) hash: u64,
-    /// The history, a line an operation.
+    /// The history, one line per operation.
     pub(super) lines: Vec<String>,
     /// Acknowledged operations.
     pub(super) operations: usize,
-    /// Ranges in the end.
+    /// The final number of ranges.
     pub(super) ranges: usize,
-    /// Quiescent replicas, added up over looks at them all.
+    /// Quiescent replicas, summed over all samples.
     pub(super) rested: usize,
-    /// Ranges that became parts of others.
+    /// Completed merges.
     pub(super) merged: usize,
-    /// Changes of metadata that a watch has told.
+    /// Metadata changes that the watcher received.
     pub(super) watched: usize,
 }
 
-/// How often it is looked who is quiescent.
+/// The interval at which quiescent replicas are counted.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Counts quiescent replicas for as long as it is polled.
@@ -55,7 +55,7 @@ async fn watch_rest(cluster: &Cluster, rested: &mut usize) {
 const CLIENTS: u64 = 6;
 /// How long clients work, in simulated time.
 const WORK_MS: u64 = 7_000;
-/// How long the cluster may take to agree after it was healed.
+/// How long the cluster may take to converge after it is healed.
 const HEALING_MS: u64 = 30_000;
 
 /// Runs one seed; the error says what was found.
@@ -74,7 +74,7 @@ pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Resul
     let outcome = runtime.block_on(async {
         tokio::select! {
             biased;
-            // Told below.
+            // The panic is reported below.
             () = panics.happen() => Err(String::new()),
             outcome = run => outcome,
         }
@@ -87,7 +87,7 @@ pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Resul
     }
 }
 
-/// A cluster that answers, and the history of its first rows.
+/// Starts a cluster and writes its initial rows; returns it with an empty history.
 pub(super) async fn started(
     shape: Shape,
     seed: u64,
@@ -175,7 +175,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     })
 }
 
-/// Lets things go wrong until the clients are done.
+/// Injects random faults until the deadline.
 pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0xfa17);
     while Instant::now() < until {
@@ -255,7 +255,7 @@ pub(super) async fn heal(cluster: &Cluster) {
     }
 }
 
-/// Reads everything once more: what was acknowledged must be there.
+/// Reads everything once more, so that the checker detects lost writes.
 async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<(), String> {
     let mut reads: Vec<What> = (0..REGISTERS)
         .map(|register| What::Read { register, value: 0 })
@@ -313,7 +313,7 @@ async fn agree(cluster: &Cluster) -> Result<(), String> {
     }
 }
 
-/// How the replicas of all nodes stand.
+/// Formats the state of all replicas for a failure report.
 fn dump(cluster: &Cluster) -> String {
     let mut text = String::new();
     for node in 0..cluster.nodes() {
@@ -354,7 +354,7 @@ fn dump(cluster: &Cluster) -> String {
 /// The members of a range, on their nodes.
 type Members = Vec<(Db, Span)>;
 
-/// The members of all ranges, when they have applied the same entries; otherwise who has not.
+/// The members of all ranges if they have applied the same entries; otherwise the first mismatch.
 fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
     let mut found = Vec::new();
     let mut covered = BTreeMap::new();
@@ -414,8 +414,8 @@ fn compare(ranges: &[Members]) -> Result<(), String> {
     Ok(())
 }
 
-/// The newest rows of a span. A tombstone below the safe point may be gone from some replicas
-/// already, so none counts.
+/// The newest rows of a span, without tombstones: some replicas may already have collected those
+/// below the safe point.
 fn live_rows(db: &Db, span: &Span) -> Vec<(Bytes, Bytes)> {
     let snapshot = db.node().engine.snapshot();
     let mut rows = snapshot.scan(Space::Kv, &span.start, &span.end, false);

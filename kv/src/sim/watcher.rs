@@ -1,5 +1,5 @@
-//! Somebody who watches the metadata of the cluster while somebody else changes it: what the watch
-//! tells must lead from what was known to what a scan finds, page by page and from node to node.
+//! Checks metadata watches under concurrent writes: after every response, from any node, the
+//! watcher's copy must equal a scan at that revision.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,28 +16,28 @@ use crate::sim::cluster::Cluster;
 use crate::timestamp::Timestamp;
 use crate::txn::{Db, ScanOptions, TxnOptions};
 
-/// Longer than any question should take.
+/// Timeout for a request.
 const PATIENCE: Duration = Duration::from_millis(4_000);
-/// Settings and splits that are written are so many.
+/// The number of distinct settings, and of split keys, that the writer changes.
 const NUMBERS: u32 = 4;
-/// A table a row of which is written together with them.
+/// A user table that some of those transactions also write.
 const TABLE: u32 = 5;
-/// One look in so many begins again where an earlier one was.
+/// One in this many requests resumes from an earlier revision.
 const BACK_EVERY: u32 = 8;
 
 /// Rows of metadata.
 type Rows = BTreeMap<(Topic, Bytes), Bytes>;
 
-/// Somebody who watches.
+/// A client that maintains a copy of the metadata through a watch.
 pub(super) struct Watcher {
     cluster: Cluster,
     rng: SmallRng,
     node: usize,
     since: Timestamp,
     rows: Rows,
-    /// What was known at an earlier moment.
+    /// An earlier revision and its rows.
     earlier: (Timestamp, Rows),
-    /// Changes that were told.
+    /// The number of changes received.
     told: usize,
 }
 
@@ -72,8 +72,8 @@ impl Watcher {
         self
     }
 
-    /// Looks at a cluster that is well, until its nodes know what is told. Returns how many changes
-    /// were told in all.
+    /// Polls the healed cluster until every node's metadata matches the watcher's. Returns the
+    /// total number of changes received.
     pub(super) async fn last_look(mut self, deadline: Instant) -> Result<usize, String> {
         while !(self.look(Duration::ZERO).await && self.all_know()) {
             if Instant::now() > deadline {
@@ -85,7 +85,7 @@ impl Watcher {
         Ok(self.told)
     }
 
-    /// Whether every node knows of nodes and splits what was told.
+    /// Whether every node has the same node keys and split keys as the watcher.
     fn all_know(&self) -> bool {
         let rows = |topic| {
             let rows = self.rows.keys().filter(move |(of, _)| *of == topic);
@@ -97,7 +97,8 @@ impl Watcher {
         known.all(|known| known == told)
     }
 
-    /// Asks once, and compares what it knows then with what is there; whether it was answered.
+    /// Sends one watch request and compares the updated copy with a scan; returns whether it got a
+    /// response.
     async fn look(&mut self, wait: Duration) -> bool {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
@@ -169,7 +170,7 @@ async fn rows_at(db: &Db, at: Timestamp) -> Result<Rows, Error> {
     Ok(rows)
 }
 
-/// Changes settings and wanted splits until the deadline, some of them together with rows of other ranges.
+/// Changes settings and pinned split keys until the deadline, sometimes in multi-range transactions.
 pub(super) async fn tinker(cluster: Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0x71c4);
     while Instant::now() < until {
@@ -177,7 +178,7 @@ pub(super) async fn tinker(cluster: Cluster, seed: u64, until: Instant) {
         let Some(db) = cluster.db(rng.random_range(0..cluster.nodes())) else {
             continue;
         };
-        // Whatever becomes of it, the watch tells the same as a scan.
+        // Whatever the outcome, the watch must agree with a scan.
         let _ = tokio::time::timeout(PATIENCE, write(&db, &mut rng)).await;
     }
 }
@@ -188,7 +189,7 @@ async fn write(db: &Db, rng: &mut SmallRng) -> Result<(), Error> {
         let number = rng.random_range(0..NUMBERS);
         let key = match rng.random_bool(0.7) {
             true => keys::setting_key(&number.to_string()),
-            // Nobody splits there; nobody would merge what begins there.
+            // This row causes no split; it only prevents a merge at the key.
             false => keys::wanted_split_key(&keys::table_prefix(TABLE, number)),
         };
         let value = rng.random::<u64>().to_be_bytes();
