@@ -3,19 +3,19 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Threads count in so many places, so that they seldom write the same cache line.
+/// Shards per counter, so that threads seldom write the same cache line.
 const SHARDS: usize = 16;
 
 #[derive(Default)]
 #[repr(align(128))]
 struct Shard(AtomicU64);
 
-/// A number that only grows.
+/// A monotonic counter, sharded by thread.
 #[derive(Default)]
 pub struct Counter(Box<[Shard; SHARDS]>);
 
 impl Counter {
-    /// One more.
+    /// Increments the counter.
     pub fn add(&self) {
         self.add_many(1);
     }
@@ -30,7 +30,7 @@ impl Counter {
         }
     }
 
-    /// Its value.
+    /// The sum of all shards.
     pub fn value(&self) -> u64 {
         self.0
             .iter()
@@ -45,7 +45,7 @@ const BOUNDS_US: [u64; 12] = [
     60_000_000,
 ];
 
-/// How many durations have fallen into each bucket.
+/// A histogram of durations with fixed buckets.
 #[derive(Default)]
 pub struct Histogram {
     /// The last one has no upper bound.
@@ -62,7 +62,7 @@ impl Histogram {
         self.sum_us.add_many(micros);
     }
 
-    /// The upper bound of each bucket, and how many durations were no longer. The last has no bound.
+    /// Each bucket's inclusive upper bound and cumulative count. The last bucket has no bound.
     pub fn cumulative(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         let bounds = BOUNDS_US
             .iter()

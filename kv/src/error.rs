@@ -1,4 +1,4 @@
-//! What can go wrong below SQL: one variant for each decision that a caller takes.
+//! The errors of the key-value layer: one variant for each decision that a caller takes.
 
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
@@ -13,16 +13,16 @@ pub enum Error {
     /// work at a new timestamp may succeed (SQLSTATE 40001).
     #[error("could not serialize access due to {reason}")]
     Conflict {
-        /// What of.
+        /// The kind of conflict.
         reason: ConflictReason,
     },
     /// This transaction was chosen as the victim of a deadlock (SQLSTATE 40P01).
     #[error("deadlock detected")]
     Deadlock {
-        /// Who waits for whom, in PostgreSQL's words.
+        /// The wait-for cycle, in PostgreSQL's wording.
         detail: String,
     },
-    /// The lock was not free and the caller did not want to wait, or waited too long (55P03).
+    /// The lock is held, and the caller asked not to wait or the wait timed out (55P03).
     #[error("could not obtain lock")]
     LockNotAvailable,
     /// The outcome of the commit is unknown: it may have happened (SQLSTATE 08007).
@@ -53,11 +53,10 @@ pub enum Error {
         /// Oldest timestamp that can still be read.
         safe_point: Timestamp,
     },
-    /// The commit would eat into the reserve of the disk. Nothing was proposed; reads go on
-    /// (SQLSTATE 53100).
+    /// The commit would use the disk reserve. Nothing was proposed; reads still work (SQLSTATE 53100).
     #[error("could not extend the data directory: no space left on device")]
     NoRoom {
-        /// Bytes that the commit may take.
+        /// Estimated disk space that the commit needs.
         needed_bytes: u64,
         /// Bytes that are free.
         free_bytes: u64,
@@ -73,7 +72,7 @@ pub enum Error {
         /// What failed, which file, what to do.
         message: String,
     },
-    /// The node was not let into the cluster, and will not be (58030).
+    /// The node's request to join the cluster was rejected permanently (58030).
     #[error("{message}")]
     NotAdmitted {
         /// Why, and what to do.
@@ -82,15 +81,15 @@ pub enum Error {
     /// The operation was cancelled by its caller.
     #[error("operation was cancelled")]
     Cancelled,
-    /// A key is longer than the store takes; nothing was written (54000).
+    /// A key exceeds the size limit; nothing was written (54000).
     #[error("key size {bytes} exceeds maximum {limit}")]
     KeyTooLong {
-        /// Bytes of the key, as the store writes it.
+        /// Size of the encoded key.
         bytes: usize,
         /// Bytes allowed.
         limit: usize,
     },
-    /// A value is longer than the store takes; nothing was written (54000).
+    /// A value exceeds the size limit; nothing was written (54000).
     #[error("row is too big: size {bytes}, maximum size {limit}")]
     ValueTooLong {
         /// Bytes of the value.
@@ -101,17 +100,17 @@ pub enum Error {
     /// [`Self::NoRoom`] on another node that holds a replica of the range (53100).
     #[error("could not extend the data directory of {node}: no space left on device")]
     ReplicaFull {
-        /// That node.
+        /// The node with the full disk.
         node: NodeId,
     },
 }
 
-/// What two transactions are in conflict about.
+/// The kind of conflict between two transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ConflictReason {
-    /// Both have written the same.
+    /// Both wrote the same key.
     ConcurrentUpdate,
-    /// One has written what the other has read.
+    /// One wrote a key that the other read.
     ReadWrite,
 }
 
@@ -150,7 +149,7 @@ impl Error {
         matches!(self, Self::Ambiguous)
     }
 
-    /// The text for a sentence that names the range itself.
+    /// The message without the "range is unavailable" prefix, for callers that name the range.
     pub(crate) fn reason(self) -> String {
         match self {
             Self::Unavailable { message } => message,

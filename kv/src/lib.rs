@@ -1,7 +1,7 @@
 //! The transactional key-value store: ranges of one ordered keyspace, each replicated by a Raft
 //! group, with MVCC, a timestamp oracle and strictly serializable transactions.
 //!
-//! The layer above holds a [`Db`] (one a node) and opens a [`Txn`] for each transaction. This crate
+//! The layer above holds one [`Db`] per node and opens a [`Txn`] for each transaction. This crate
 //! knows nothing of SQL: keys and values are bytes.
 
 pub mod cluster;

@@ -1,4 +1,4 @@
-//! Points in the cluster's time, as the timestamp oracle hands them out.
+//! Cluster timestamps, issued by the timestamp oracle.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,8 +7,7 @@ use std::fmt;
 /// Bits of the counter within one millisecond.
 pub const LOGICAL_BITS: u32 = 18;
 
-/// A point in the cluster's time: 46 bits of milliseconds since 1970-01-01 UTC, then 18 bits of
-/// counter.
+/// A cluster timestamp: 46 bits of milliseconds since 1970-01-01 UTC, then an 18-bit logical counter.
 ///
 /// Invariant: of two transactions in real-time order the later one has the larger timestamp.
 #[derive(
@@ -17,9 +16,9 @@ pub const LOGICAL_BITS: u32 = 18;
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// Before all others; never handed out.
+    /// The smallest timestamp; never issued.
     pub const ZERO: Self = Self(0);
-    /// After all others; never handed out.
+    /// The largest timestamp; never issued.
     pub const MAX: Self = Self(u64::MAX);
 
     /// The timestamp of a wall-clock reading with the counter at zero.
