@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::ids::{LogPosition, ReplicaId};
 
-/// What peers have acknowledged to the leader of one term.
+/// The log positions that peers have acknowledged to the leader of one term.
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
     state: Mutex<State>,
@@ -31,9 +31,9 @@ struct State {
 
 #[derive(Clone, Copy, Debug)]
 struct Peer {
-    /// The last entry that it has acknowledged.
+    /// The last entry that the peer has acknowledged.
     upto: LogPosition,
-    /// It lacks an entry at or below that.
+    /// The peer lacks an entry at or below `upto`.
     has_lost: bool,
 }
 

@@ -1,8 +1,8 @@
-//! [`Applier`]: the state machine of a replica, and what of its group follows from applying.
+//! [`Applier`]: applies entries to a replica's state machine and tracks the applied position and membership.
 //!
-//! Both ways in which a replica runs end here: under openraft ([`super::machine`]) and alone
-//! ([`super::alone`]). A batch of which the state machine says that it will not block is applied in
-//! place; any other on a thread for blocking work, since the caller's task has more to do.
+//! Used both under openraft ([`super::machine`]) and in single-replica mode ([`super::alone`]). A batch that
+//! the state machine declares non-blocking is applied inline; any other runs on the blocking pool, so that it
+//! does not stall the caller's task.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,7 +19,7 @@ use crate::membership::Membership;
 use crate::snapshot::SpooledSnapshot;
 use crate::state_machine::{AppliedState, Entry, EntryPayload, StateMachine, StorageError};
 
-/// Opens the state machine of a replica, at first and again after its group has died.
+/// Opens the state machine of a replica, initially and after each failure of its group.
 pub(crate) type MachineFactory =
     Arc<dyn Fn() -> Result<Box<dyn StateMachine>, StorageError> + Send + Sync>;
 
@@ -28,10 +28,10 @@ pub(super) const BATCH_ENTRIES_MAX: usize = 256;
 /// Most bytes of commands in one batch.
 pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The state machine of a replica. Clones are the same.
+/// The state machine of a replica. Clones share state.
 ///
-/// Invariant: reading what is applied never waits for the state machine, which its store may hold up for
-/// seconds. Locks are taken in the order of the fields.
+/// Invariant: reading the applied position never waits for the state machine, which its store may stall for
+/// seconds. Locks are taken in field order.
 #[derive(Clone)]
 pub(crate) struct Applier {
     inner: Arc<Mutex<Inner>>,
@@ -47,7 +47,7 @@ pub(super) struct Inner {
     _alive: Arc<()>,
 }
 
-/// What has been applied.
+/// The applied position and memberships.
 struct Progress {
     applied: Option<LogPosition>,
     /// Memberships applied, oldest first: the one as of the durable position and those after it.
@@ -86,7 +86,7 @@ impl Applier {
         Ok(applier)
     }
 
-    /// Tells the cell, which knows nothing, what is applied.
+    /// Publishes the applied position and membership to a freshly reset leader cell.
     pub(super) fn tell_cell(&self) {
         let progress = self.progress.lock();
         if let Some(membership) = progress.memberships.back() {
@@ -143,7 +143,7 @@ impl Applier {
         Ok((durable, membership.unwrap_or_default()))
     }
 
-    /// Whether the state machine has panicked: its group shall be opened anew.
+    /// Whether the state machine has panicked, so that its group must be reopened.
     pub(crate) fn has_panicked(&self) -> bool {
         self.panicked.load(Ordering::Acquire)
     }
@@ -174,7 +174,7 @@ impl Applier {
         applied.await?
     }
 
-    /// Whether so many entries with so many bytes must not be applied on a thread of the runtime.
+    /// Whether a batch of this size may block, and so must not be applied on a runtime worker thread.
     pub(super) fn may_block(&self, entries: usize, bytes: usize) -> bool {
         self.inner.lock().machine.apply_may_block(entries, bytes)
     }
@@ -188,12 +188,12 @@ impl Applier {
             let mut inner = self.inner.lock();
             let machine = &mut inner.machine;
             let replies = catch_unwind(AssertUnwindSafe(|| machine.apply(entries)));
-            // Before another batch can be applied.
+            // Recorded under the lock, before another batch can be applied.
             replies.map(|replies| self.note_applied(entries, replies))
         };
         entries.clear();
         let Ok(applied) = replies else {
-            // openraft would notice with the next command only, and the group hang until then.
+            // openraft would notice only at the next command, and the group would hang until then.
             self.note_panic();
             return Err(io::Error::other("state machine panicked"));
         };
@@ -269,7 +269,7 @@ impl Applier {
     }
 }
 
-/// What came of a batch of entries.
+/// The result of applying a batch.
 struct Applied {
     /// One for each entry.
     replies: Vec<Bytes>,

@@ -1,4 +1,4 @@
-//! [`Core`]: a replica that runs under openraft, and what is asked of it.
+//! [`Core`]: proposals, read barriers and membership changes of a replica that runs under openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -30,10 +30,10 @@ use crate::log_store::GroupLog;
 use crate::membership::Peer;
 use crate::snapshot::Staging;
 
-/// How often a call that met an expired lease tries again after a round to a majority.
+/// Retries of a call that finds the lease expired, each after a quorum round trip.
 const LEASE_RETRIES: usize = 2;
 
-/// A running openraft core and what belongs to its life.
+/// A running openraft core and the state that shares its lifetime.
 pub(crate) struct Core {
     pub(crate) raft: Raft,
     pub(crate) metrics: MetricsWatch,
@@ -42,12 +42,12 @@ pub(crate) struct Core {
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) applier: Applier,
     pub(crate) staging: Mutex<Staging>,
-    /// Until then no votes are granted to others and none is asked for.
+    /// Until this instant the replica neither grants votes nor campaigns.
     pub(crate) vote_guard: Option<Instant>,
     pub(crate) quiescence: Quiescence,
-    /// When a leader was heard last, or when this began to run.
+    /// When the last message from a leader arrived, or when the core started.
     pub(crate) heard: Mutex<Instant>,
-    /// Why the store must not be used any more, although no call has failed.
+    /// The error to report once the log is found to have lost acknowledged entries.
     pub(crate) lost: OnceLock<String>,
 }
 
@@ -82,7 +82,7 @@ impl Core {
         if let Some(reason) = self.lost.get() {
             return Some(CoreFailure::Storage(reason.clone()));
         }
-        // First: an error that follows from a panic looks like one of the store.
+        // Checked first: an error caused by a panic looks like a storage error.
         if self.panicked.has() {
             return Some(CoreFailure::Panic(
                 "a task of openraft has panicked".to_owned(),
@@ -100,12 +100,12 @@ impl Core {
         self.vote_guard.is_some_and(|until| Instant::now() < until)
     }
 
-    /// A leader has been heard.
+    /// Records a message from a leader.
     pub(super) fn note_leader(&self) {
         *self.heard.lock() = Instant::now();
     }
 
-    /// Whether a leader was heard less than that ago.
+    /// Whether a message from a leader arrived within the last `time`.
     pub(super) fn has_heard_within(&self, time: Duration) -> bool {
         Instant::now() < *self.heard.lock() + time
     }
@@ -125,7 +125,7 @@ impl Core {
         })
     }
 
-    /// Proposes a command whose commitment is enough in the term `enough_in`; 0 for none.
+    /// Proposes a command. May return before apply if it commits in the term `enough_in`; 0 disables that.
     pub(super) async fn submit(
         &self,
         group: &GroupInner,
@@ -173,10 +173,10 @@ impl Core {
         Err(ProposeError::NotLeader { hint: None })
     }
 
-    /// Whether a majority has answered this leader of `term` less than a lease ago.
+    /// Whether this replica leads `term` and a quorum has acknowledged it within the lease duration.
     pub(super) fn holds_lease(&self, group: &GroupInner, term: u64) -> bool {
         let lease = group.wiring.config.timing.lease();
-        // Read before the lease is compared with the time: a suspension between the two serves nothing.
+        // Acknowledgements from before the last detected suspension do not count for the lease.
         let suspended = group.wiring.suspensions.last_detected();
         let metrics = self.metrics.borrow_watched();
         metrics.last_quorum_acked.is_some_and(|acked| {
@@ -188,7 +188,7 @@ impl Core {
         })
     }
 
-    /// A round to a majority that proves leadership at a moment within this call.
+    /// Confirms with a quorum round trip (ReadIndex) that this replica led at some instant during the call.
     pub(super) async fn confirm(&self, group: &GroupInner) -> Result<Leadership, BarrierError> {
         let timeout = group.wiring.config.timing.lease();
         for _ in 0..=LEASE_RETRIES {
@@ -245,8 +245,8 @@ impl Core {
         })
     }
 
-    /// Waits until `is_so`, which is looked at whenever openraft tells of something; false when it
-    /// stops before.
+    /// Waits until `is_so` holds, checking on each change of openraft's metrics. Returns false if openraft
+    /// stops first.
     pub(super) async fn wait(&self, is_so: impl Fn() -> bool) -> bool {
         let mut metrics = self.metrics.clone();
         loop {
@@ -294,7 +294,7 @@ impl Core {
         to: ReplicaId,
     ) -> Result<(), MembershipError> {
         let successor = self.voter(to).ok_or(MembershipError::no_voter(to))?;
-        // From the transfer on nobody leads until the successor does, so it has to be there.
+        // The group has no leader until the successor takes over, so check first that it is reachable.
         if !group.answers(successor).await {
             return Err(MembershipError::no_answer(to));
         }

@@ -1,7 +1,7 @@
-//! [`Group`]: what the layer above holds of a replica.
+//! [`Group`]: the public handle to a replica.
 //!
-//! The handle outlives what runs the replica, a [`Running`]: when that dies the host opens a new
-//! one from disk and the same handle goes on. In between, calls answer `Stopped`.
+//! The handle outlives the [`Running`] instance behind it: when that fails, the host reopens the replica from
+//! disk and the handle stays valid. In between, calls return `Stopped`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -28,9 +28,9 @@ use crate::transport::Transport;
 /// A command that has been applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proposed {
-    /// Where it stands in the log.
+    /// Its position in the log.
     pub position: LogPosition,
-    /// What the state machine answered.
+    /// The state machine's reply.
     pub reply: Bytes,
 }
 
@@ -39,32 +39,32 @@ pub struct Proposed {
 pub enum Committed {
     /// It is applied here.
     Applied(Proposed),
-    /// It will be applied, here and everywhere.
+    /// It will be applied on every replica, including this one.
     Unapplied,
 }
 
-/// A look at a replica, for people and for placement. Not for decisions about reads.
+/// The status of a replica, for monitoring and placement. Must not be used to authorize reads.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
     /// Whether the replica runs; false while its group is down.
     pub running: bool,
-    /// Why it does not.
+    /// The error that stopped the replica.
     pub failure: Option<String>,
     /// The current term.
     pub term: u64,
     /// Whether it believes that it leads.
     pub leads: bool,
-    /// Whether its timers are off, since nobody asks the group for anything.
+    /// Whether its timers are off because the group is idle.
     pub quiescent: bool,
-    /// Who is believed to lead.
+    /// The last known leader.
     pub leader: Option<Peer>,
     /// The end of its log.
     pub last: Option<LogPosition>,
-    /// What is known to be committed.
+    /// The last entry known to be committed.
     pub committed: Option<LogPosition>,
-    /// What is applied.
+    /// The last applied entry.
     pub applied: Option<LogPosition>,
-    /// What is purged from the log.
+    /// The last purged entry.
     pub purged: Option<LogPosition>,
     /// The newest membership, committed or not.
     pub membership: Membership,
@@ -77,19 +77,18 @@ pub struct GroupStatus {
 /// A change of the members of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
-    /// A member without a vote, which begins to receive the log. Its replica must be open at its
-    /// place.
+    /// Adds a learner, which starts to receive the log. Its replica must already be open on its store.
     AddLearner(Peer),
-    /// Exactly these vote, who must be members. Those that lose their vote leave the group.
+    /// Replaces the set of voters; all must already be members. Former voters leave the group.
     Voters(BTreeSet<ReplicaId>),
-    /// Members without a vote leave.
+    /// Removes learners.
     RemoveLearners(BTreeSet<ReplicaId>),
 }
 
-/// Tells by the first piece of a snapshot whether a replica that has nothing may begin with it.
+/// Decides from the first chunk of a snapshot whether an empty replica may be initialized from it.
 pub(crate) type Admits = Arc<dyn Fn(&Bytes) -> bool + Send + Sync>;
 
-/// What the groups of a host share.
+/// State shared by all groups of a host.
 pub(crate) struct Wiring {
     pub(crate) config: HostConfig,
     pub(crate) raft_config: Arc<openraft::Config>,
@@ -125,22 +124,22 @@ impl Wiring {
     }
 }
 
-/// How a replica runs: a member of a group among others, or the only one.
+/// How a replica runs: under openraft or in single-replica mode.
 #[derive(Clone)]
 pub(crate) enum Running {
     Core(Arc<Core>),
     Alone(Arc<Alone>),
 }
 
-/// The part of a replica that survives what runs it.
+/// The state of a replica that survives restarts and mode switches.
 pub(crate) struct GroupInner {
     pub(crate) id: GroupId,
     pub(crate) me: Peer,
     pub(crate) wiring: Arc<Wiring>,
     pub(crate) cell: Arc<LeaderCell>,
     pub(crate) factory: MachineFactory,
-    /// The replica joined a group that has run for a while: it begins with a snapshot that this
-    /// admits, and with no log.
+    /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
+    /// from the log.
     pub(crate) admits: Option<Admits>,
     pub(crate) running: RwLock<Option<Running>>,
     /// Set when the group must not become quiescent.
@@ -149,12 +148,12 @@ pub(crate) struct GroupInner {
     pub(crate) is_paused: AtomicBool,
     /// Set when the group is closed on purpose: it must not be reopened.
     pub(crate) closed: AtomicBool,
-    /// Whether the state machine of the last core still lives: it may be applying yet while its
-    /// core is dead, and no other may be opened beside it.
+    /// Whether the previous core's state machine still exists. It may still be applying after its core has
+    /// failed, and no second one may be opened until it is dropped.
     pub(crate) machine_alive: Mutex<Weak<()>>,
     /// Held while a core is started or stopped; true once one has been started.
     pub(crate) starting: tokio::sync::Mutex<bool>,
-    /// How often in a row the group could not be reopened.
+    /// Consecutive failures to reopen the group.
     pub(crate) reopen_failures: AtomicU32,
     /// Rounds of the supervisor until the next attempt.
     pub(crate) reopen_wait: AtomicU32,
@@ -162,12 +161,12 @@ pub(crate) struct GroupInner {
     pub(crate) panics: Mutex<Panics>,
 }
 
-/// Panics of a state machine that has not got any further.
+/// Consecutive state machine panics at the same applied index.
 #[derive(Default)]
 pub(crate) struct Panics {
-    /// What was applied before.
+    /// The applied index at the time of the panics.
     applied: u64,
-    /// How many there were.
+    /// The number of panics.
     count: u32,
     reason: String,
 }
@@ -178,19 +177,19 @@ impl Panics {
     }
 }
 
-/// From this on, panics at the same entry are taken for more than an accident.
+/// After this many panics at the same entry, the failure counts as permanent.
 const PANICS_MAX: u32 = 3;
 
 impl GroupInner {
-    /// Whether the replica waits for the snapshot that it begins with.
+    /// Whether the replica is waiting for its initial snapshot.
     ///
-    /// Invariant: it applies no entry before that, since it lacks what those before them did.
+    /// Invariant: it applies no entry until then, since it lacks the state that the entries build on.
     pub(crate) fn awaits_snapshot(&self) -> bool {
         self.admits.is_some() && self.cell.applied_index() == 0
     }
 
-    /// Notes that the state machine has panicked at what comes after `applied`. Another attempt is
-    /// made later and later, since it will most likely end the same way.
+    /// Records a state machine panic after the index `applied`. Reopening backs off, since the panic is
+    /// likely to repeat.
     pub(crate) fn note_panic(&self, applied: u64, reason: String) {
         let mut panics = self.panics.lock();
         if panics.applied != applied {
@@ -204,7 +203,7 @@ impl GroupInner {
         self.reopen_failures.store(panics.count, Ordering::Relaxed);
     }
 
-    /// Why the group cannot go on, if it has panicked at one place again and again.
+    /// The failure reason, if the group keeps panicking at the same entry.
     pub(crate) fn failure(&self) -> Option<String> {
         let panics = self.panics.lock();
         let stuck = panics.count >= PANICS_MAX && self.cell.applied_index() <= panics.applied;
@@ -233,8 +232,8 @@ impl Group {
         self.inner.me.replica
     }
 
-    /// Gives a new group its first members. Call it once, on one of them; every other replica is
-    /// just opened and waits to be told.
+    /// Sets the initial members of a new group. Call it once, on one member; the others are only opened and
+    /// learn the membership from the leader.
     pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
@@ -254,15 +253,14 @@ impl Group {
     pub async fn propose(&self, command: Bytes) -> Result<Proposed, ProposeError> {
         match self.submit(command, 0).await? {
             Committed::Applied(proposed) => Ok(proposed),
-            // Nobody says so who was not asked.
+            // Not reached: `Unapplied` is returned only on request.
             Committed::Unapplied => Err(ProposeError::Ambiguous { hint: None }),
         }
     }
 
-    /// Like [`Self::propose`], but may return as soon as the command is committed in `term`, before
-    /// it is applied. What the state machine will then answer to a command of that term is for the
-    /// caller to know beforehand, and to see to it that nobody reads what it changes until it is
-    /// applied.
+    /// Like [`Self::propose`], but may return as soon as the command is committed in `term`, before it is
+    /// applied. The caller must know the state machine's reply to a command of that term in advance, and must
+    /// block reads of the affected state until the command is applied.
     pub async fn propose_unapplied(
         &self,
         command: Bytes,
@@ -271,7 +269,7 @@ impl Group {
         self.submit(command, term).await
     }
 
-    /// Proposes a command whose commitment is enough in the term `enough_in`; 0 for none.
+    /// Proposes a command. May return before apply if it commits in the term `enough_in`; 0 disables that.
     async fn submit(&self, command: Bytes, enough_in: u64) -> Result<Committed, ProposeError> {
         let limit = self.inner.wiring.config.command_bytes_max;
         if command.len() > limit {
@@ -290,12 +288,12 @@ impl Group {
         }
     }
 
-    /// Whether this replica may serve reads at this moment: it leads, an entry of its own term is
-    /// applied, and its lease holds at a clock reading taken inside this call. Costs a few atomic
-    /// loads for a single voter, and a look at a shared value and the clock otherwise.
+    /// Whether this replica may serve reads now: it leads, an entry of its own term is applied, and its lease
+    /// is valid at a clock reading taken inside this call. Costs a few atomic loads for a single voter;
+    /// otherwise it also reads openraft's metrics and the clock.
     ///
-    /// A read is linearizable when the state is read after this call (the pause between them does
-    /// not matter, since the read's place in time may be the moment of this call).
+    /// A read of the state after this call is linearizable. A delay between the two does not matter, since
+    /// this call can serve as the linearization point.
     pub fn leadership(&self) -> Option<Leadership> {
         let term = match self.inner.cell.view() {
             CellView::No => return None,
@@ -307,7 +305,7 @@ impl Group {
             return None;
         };
         let holds = core.holds_lease(&self.inner, term);
-        // The view again: a transfer may have begun since.
+        // Check again: a leadership transfer may have started meanwhile.
         let leads = holds && self.inner.cell.view() == CellView::Leased(term);
         if leads {
             core.note_use();
@@ -326,7 +324,7 @@ impl Group {
                 self.inner.use_core(&core);
                 core.confirm(&self.inner).await
             }
-            // It leads as soon as what is in its log is applied.
+            // A single replica leads as soon as its log is applied.
             Running::Alone(alone) => {
                 let ready = alone.wait(|| self.leadership().is_some());
                 let _ = tokio::time::timeout(self.lease(), ready).await;
@@ -344,7 +342,7 @@ impl Group {
         }
     }
 
-    /// Who leads as far as this replica knows.
+    /// The last known leader.
     pub fn leader_hint(&self) -> Option<Peer> {
         match &*self.inner.running.read() {
             None => None,
@@ -353,8 +351,8 @@ impl Group {
         }
     }
 
-    /// Whether this replica leads and a majority follows it, or has heard a leader lately, or rests:
-    /// for people, as it may be late by the time that followers wait before they campaign.
+    /// Whether this replica leads with a quorum, has recently heard from a leader, or is quiescent. For
+    /// monitoring only: it may be stale by two election timeouts.
     pub fn has_leader(&self) -> bool {
         match self.inner.running() {
             None => false,
@@ -366,7 +364,7 @@ impl Group {
         }
     }
 
-    /// Waits until this replica may serve reads, asking nobody. Fails when the group stops.
+    /// Waits until this replica may serve reads, without contacting peers. Fails when the group stops.
     pub async fn wait_leadership(&self) -> Result<Leadership, BarrierError> {
         self.wait(|| self.leadership().is_some()).await?;
         self.leadership().ok_or(BarrierError::Stopped)
@@ -385,9 +383,9 @@ impl Group {
         is_so.then_some(()).ok_or(BarrierError::Stopped)
     }
 
-    /// Changes the members, in one or two entries of the log; returns when the new membership is
-    /// committed. With `only_if`, the change is made only while the newest membership is the one
-    /// that this entry has set: whoever decided by another one is refused.
+    /// Changes the membership, in one or two log entries, and returns when the change is committed. With
+    /// `only_if`, the change is refused unless the newest membership is the one at that position, so a
+    /// decision based on a stale membership has no effect.
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -411,10 +409,10 @@ impl Group {
         core.change_members(change, only_if).await
     }
 
-    /// Hands leadership to another voter and waits, up to two leases, until this replica has
-    /// heard of a successor. One that does not answer is refused, and this replica leads on. Once it
-    /// has answered, this replica serves no reads; should the successor be lost then, the group is
-    /// without a leader until an election timeout has passed.
+    /// Transfers leadership to another voter and waits up to two lease durations for a new leader. If the
+    /// target does not respond, the transfer is refused and this replica remains leader. Otherwise this
+    /// replica stops serving reads; if the target then fails, the group has no leader until an election
+    /// timeout expires.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), MembershipError> {
         match self.inner.running().ok_or(MembershipError::Stopped)? {
             Running::Core(core) => {
@@ -425,25 +423,25 @@ impl Group {
         }
     }
 
-    /// Campaigns now instead of after an election timeout, unless a leader was heard lately, here or by
-    /// a majority: its lease counts on that. For the replica that led a range before it was split.
+    /// Campaigns without waiting for an election timeout, unless this replica or a quorum has recently heard
+    /// from a leader, whose lease must be respected. Used after a split by the parent range's leader.
     pub async fn campaign(&self) -> Result<(), BarrierError> {
         match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => {
                 core.rouse();
-                // It may have heard a leader before it was opened.
+                // The replica may have acknowledged a leader before it was reopened.
                 if core.vote_guard_holds() {
                     return Ok(());
                 }
                 let elected = core.raft.trigger().elect(true).await;
                 elected.map_err(|_| BarrierError::Stopped)
             }
-            // It leads.
+            // A single replica is always the leader.
             Running::Alone(_) => Ok(()),
         }
     }
 
-    /// A look at the replica.
+    /// The current status of the replica.
     pub fn status(&self) -> GroupStatus {
         match &*self.inner.running.read() {
             None => GroupStatus::default(),
@@ -452,25 +450,25 @@ impl Group {
         }
     }
 
-    /// Why the replica cannot go on, if its state machine panics at one entry whenever it is opened.
-    /// It is still tried now and then.
+    /// The failure reason, if the state machine panics at the same entry after every reopen. The host keeps
+    /// retrying with backoff.
     pub fn failure(&self) -> Option<String> {
         self.inner.failure()
     }
 
-    /// The lease of the host this replica lives on; see [`crate::Timing`].
+    /// The lease duration of this replica's host; see [`crate::Timing`].
     pub fn lease(&self) -> Duration {
         self.inner.wiring.config.timing.lease()
     }
 }
 
-/// Runs what must not be left half done when the caller goes away.
+/// Runs `change` to completion in its own task, even if the caller is cancelled.
 async fn whole<T: Send + 'static>(
     change: impl Future<Output = Result<T, MembershipError>> + Send + 'static,
 ) -> Result<T, MembershipError> {
     let (sender, receiver) = oneshot::channel();
     crate::shell::spawn_task(async move {
-        // Nobody may wait for it any more.
+        // The caller may have been cancelled.
         let _ = sender.send(change.await);
     });
     receiver.await.unwrap_or(Err(MembershipError::Stopped))

@@ -1,21 +1,18 @@
-//! Whether this replica may serve reads now: the check on the hot path.
+//! The hot-path check of whether this replica may serve reads.
 //!
-//! [`LeaderCell`] is written by the log adapter (votes and memberships pass through it before
-//! anything they allow can happen) and by the state machine adapter, and read by
-//! [`super::Group::leadership`] without a lock.
+//! [`LeaderCell`] is written by the log adapter, which sees votes and memberships before they take effect,
+//! and by the state machine adapter. [`super::Group::leadership`] reads it without a lock.
 //!
-//! Why it is safe to read from a replica for which the cell says yes:
-//! * `led_term` is T: a majority granted this replica the term T, and it has not since voted for
-//!   anybody else (the cell is cleared before such a vote is on disk, and the vote is answered
-//!   after that).
-//! * The newest applied entry is of term T: so everything committed before T began is applied.
-//!   What this leader has acknowledged since is applied too, for it acknowledges after applying,
-//!   save what was asked for by [`super::Group::propose_unapplied`].
-//! * Nobody else can have been elected since: either this replica is the only voter, and nobody
-//!   else can be without an entry in this replica's log; or a majority has answered a message
-//!   sent less than a lease ago, and refuses to vote for others until the lease is over (a
-//!   restarted replica refuses for a whole lease). A transfer of leadership breaks that promise
-//!   on purpose, so it clears the cell first.
+//! Why a read is safe when the check passes:
+//! * `led_term` is T: a quorum elected this replica in term T, and it has not voted for another candidate
+//!   since (the cell is cleared before such a vote is persisted, and thus before the response).
+//! * The last applied entry is of term T, so all entries committed before T are applied. So are all entries
+//!   that this leader has acknowledged, since it acknowledges after applying, except for
+//!   [`super::Group::propose_unapplied`].
+//! * No other leader can have been elected since. Either this replica is the only voter, which only an entry
+//!   in its own log can change; or a quorum has acknowledged a message sent within the lease duration and
+//!   refuses other candidates until the lease expires (a restarted replica refuses for a whole lease). A
+//!   leadership transfer bypasses that refusal, so it clears the cell first.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -28,11 +25,11 @@ use crate::transport::Vote;
 /// Proof that this replica led `term` at a moment within the call that returned it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Leadership {
-    /// The term. It names one leadership: no two replicas ever lead the same term.
+    /// The term. It identifies one leadership: no two replicas ever lead the same term.
     pub term: u64,
 }
 
-/// What the check needs to know.
+/// The state behind the leadership check.
 #[derive(Debug)]
 pub(crate) struct LeaderCell {
     replica: ReplicaId,
@@ -50,7 +47,7 @@ pub(crate) struct LeaderCell {
     newest_membership: Mutex<u64>,
 }
 
-/// What the cell says about leadership, before the lease is looked at.
+/// The leadership state in the cell, before the lease is checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CellView {
     /// Not the leader, or not yet ready, or leaving.
@@ -98,8 +95,8 @@ impl LeaderCell {
         self.applied_index.load(Ordering::Acquire)
     }
 
-    /// A vote is about to be stored; whether a leadership begins with it here. Invariant: called
-    /// before the vote can be on disk.
+    /// Records a vote; returns whether it starts a new leadership of this replica. Invariant: called before
+    /// the vote can be on disk.
     pub(crate) fn on_vote(&self, vote: &Vote) -> bool {
         let led = vote.committed && vote.candidate == self.replica;
         let term = if led { vote.term } else { 0 };
@@ -143,7 +140,7 @@ impl LeaderCell {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// The replica has stopped; what it knew is worth nothing when it is opened again.
+    /// Clears the cell when the replica stops: its state is invalid after a reopen.
     pub(crate) fn reset(&self) {
         self.led_term.store(0, Ordering::Release);
         self.applied_term.store(0, Ordering::Release);

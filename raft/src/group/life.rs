@@ -1,4 +1,4 @@
-//! Start and stop of what runs a replica, and the change from one to the other.
+//! Replica lifecycle: start, restart, stop, and switching between single-replica mode and openraft.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -62,7 +62,7 @@ impl GroupInner {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Opens log and state machine and starts openraft on them, for the first time.
+    /// Opens the log and the state machine and starts the replica for the first time.
     pub(crate) async fn start(&self) -> Result<(), OpenError> {
         let mut started = self.starting.lock().await;
         if self.is_closed() {
@@ -73,7 +73,7 @@ impl GroupInner {
         Ok(())
     }
 
-    /// Starts anew what has been taken down. `Ok(false)`: there is nothing to do, or not yet.
+    /// Restarts a failed replica. `Ok(false)`: no restart is needed, or it is not due yet.
     pub(crate) async fn restart(&self, rounds_max: u32) -> Result<bool, OpenError> {
         // Invariant: never two cores of one replica.
         let started = self.starting.lock().await;
@@ -86,7 +86,7 @@ impl GroupInner {
         }
         let outcome = self.open().await;
         match &outcome {
-            // Unless it has panicked before: then it shows only later how long it lasts.
+            // After a panic the backoff stays: a successful open does not rule out another panic.
             Ok(()) if self.panics.lock().is_empty() => {
                 self.reopen_failures.store(0, Ordering::Relaxed);
             }
@@ -151,7 +151,7 @@ impl GroupInner {
         Ok(())
     }
 
-    /// Starts a replica that is the only member of its group. The cell knows what is applied.
+    /// Starts the replica in single-replica mode. The cell must already hold the applied position.
     async fn start_alone(
         &self,
         log: Arc<dyn GroupLog>,
@@ -176,7 +176,7 @@ impl GroupInner {
             return Err(MembershipError::founded());
         }
         self.running.write().take();
-        // Nothing was ever given to the state machine: it is as good as new.
+        // No entry was applied, so the state machine can be reused.
         let _ = core.raft.shutdown().await;
         self.cell.reset();
         let members = BTreeMap::from([(self.me.replica, self.me.place)]);
@@ -192,11 +192,11 @@ impl GroupInner {
         Ok(())
     }
 
-    /// Has openraft run a replica that was alone, since it shall have peers, and waits until it
+    /// Switches from single-replica mode to openraft, so that peers can be added, and waits until the replica
     /// leads again.
     ///
-    /// Invariant: openraft begins on a log whose every entry is durable and applied, and nobody
-    /// appends to it beside openraft.
+    /// Invariant: openraft starts on a log whose entries are all durable and applied, and is its only writer
+    /// from then on.
     pub(super) async fn take_peers(&self) -> Result<Arc<Core>, MembershipError> {
         let core = {
             let _starting = self.starting.lock().await;
@@ -205,7 +205,7 @@ impl GroupInner {
                 Some(Running::Core(core)) => return Ok(core),
                 _ => return Err(MembershipError::Stopped),
             };
-            // A failure is for the host to see, who takes the replica down.
+            // On failure, the host's supervisor stops the replica.
             alone.drain().await.map_err(|_| MembershipError::Stopped)?;
             self.running.write().take();
             self.cell.reset();
@@ -219,7 +219,7 @@ impl GroupInner {
             applier.tell_cell();
             let core = self.start_core(log, applier).await;
             let core = core.map_err(|error| {
-                // The host opens it anew, from disk.
+                // The host reopens the replica from disk.
                 tracing::error!("range {} cannot get further replicas: {error}", self.id.0);
                 MembershipError::Stopped
             })?;
@@ -234,7 +234,7 @@ impl GroupInner {
         }
     }
 
-    /// Starts openraft. The cell knows what is applied.
+    /// Starts openraft. The cell must already hold the applied position.
     async fn start_core(
         &self,
         log: Arc<dyn GroupLog>,
@@ -286,7 +286,7 @@ impl GroupInner {
             })
             .await
             .map_err(|error| fatal(error.to_string()))?;
-        // A sole voter cannot have promised its vote to anybody else.
+        // No other leader's lease can depend on a sole voter.
         let vote_guard =
             (voted && !sole).then(|| Instant::now() + self.wiring.config.timing.promise());
         if vote_guard.is_none() {
@@ -311,14 +311,14 @@ impl GroupInner {
         }))
     }
 
-    /// Stops what runs the replica, for good.
+    /// Stops the replica permanently.
     pub(crate) async fn stop(&self) {
         self.closed.store(true, Ordering::Release);
         let _starting = self.starting.lock().await;
         self.end().await;
     }
 
-    /// Stops what runs the replica.
+    /// Stops the running instance; the host may reopen the replica.
     pub(crate) async fn end(&self) {
         let running = self.running.write().take();
         self.cell.reset();

@@ -1,7 +1,7 @@
 //! openraft's log storage on top of a [`GroupLog`].
 //!
-//! `append` returns when the entries can be read; openraft hears that they are durable by the
-//! callback. Only votes are waited for, since openraft may send what they allow right after.
+//! `append` returns when the entries are readable and reports durability through the callback. Only
+//! `save_vote` waits for the sync, since openraft may act on a vote immediately afterwards.
 
 use std::fmt::Debug;
 use std::io;
@@ -140,7 +140,7 @@ impl RaftLogStorage<Types> for LogAdapter {
             }
             callback.io_completed(result.map_err(io::Error::from));
         };
-        // A leader has them sent meanwhile; what a follower is to say next is that they are on disk.
+        // A follower cannot respond before the sync, so it writes inline; a leader replicates meanwhile.
         if self.cell.led_term() == 0 {
             self.log.append_later(entries, Box::new(done));
             self.log.write_here();

@@ -1,10 +1,10 @@
 //! openraft's state machine on top of an [`Applier`].
 //!
-//! Applying: what openraft hands over is gathered up to a bound and applied as one batch.
+//! Committed entries are applied in batches of bounded size.
 //!
-//! Snapshots: building one returns metadata only, namely the position that is durable, since the
-//! state machine keeps its data; data is read when a peer needs it. That is what allows the log
-//! to be purged, and never above what is durable.
+//! Building a snapshot returns only metadata, the durable applied position, since the state machine persists
+//! its own data; the data is read when a peer needs it. openraft can thus purge the log up to the durable
+//! position and never beyond.
 
 use std::io;
 use std::sync::Arc;
@@ -53,8 +53,8 @@ impl Machine {
         }
     }
 
-    /// Notes in the log, durably, that the data may be ahead of it from now on; without that note
-    /// a log behind its data is a log that has lost records.
+    /// Durably records in the log that a snapshot may move the data ahead of it. Without this record, a log
+    /// that is behind the data is treated as having lost records.
     async fn expect_snapshot(&self, position: LogPosition) -> Result<(), io::Error> {
         let (sender, receiver) = oneshot::channel();
         let done = move |result| {
@@ -67,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// Applies `entries`, answers those who wait, and leaves `entries` empty.
+    /// Applies `entries`, responds to their proposers, and leaves `entries` empty.
     async fn apply_batch(
         &self,
         entries: &mut Vec<Entry>,
@@ -145,7 +145,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn install_snapshot(&mut self, meta: &Meta, data: SnapshotData) -> Result<(), io::Error> {
         let pieces = match data {
             SnapshotData::Staged(pieces) => pieces,
-            // Not from a peer: openraft's own suite does that.
+            // Only openraft's storage test suite installs a local snapshot.
             SnapshotData::Live(source) => {
                 let mut pieces = MemorySpool::default().begin(GroupId(0))?;
                 source.write(&mut |piece| pieces.append(piece))?;

@@ -1,7 +1,6 @@
 //! One replica of one consensus group: propose, read barrier, leadership, membership.
 //!
-//! This module alone, and the host's supervisor, name openraft's types; the rest of the crate, and everything above, sees
-//! [`Group`] and plain values.
+//! Only this module and the host use openraft's types; all other code sees [`Group`] and plain values.
 //!
 //! ```text
 //!  propose --> openraft core --append--> GroupLog (shared log) --synced--> core

@@ -1,7 +1,7 @@
 //! openraft's network on top of a [`Transport`].
 //!
-//! Traps of openraft's defaults that this closes: a missing `pre_vote` grants, a missing
-//! `transfer_leader` fails, and the time limit of a call is for the network to enforce.
+//! Covers three pitfalls of openraft: the default `pre_vote` always grants, the default `transfer_leader`
+//! fails, and the network must enforce RPC timeouts itself.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -39,22 +39,21 @@ use crate::transport::{
     SnapshotReply, Transport, TransportError, VoteRequest,
 };
 
-/// The answers of a peer to what is appended there, as they come.
+/// The stream of a peer's append responses.
 type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
 type Appending<'s> = BoxFuture<'s, Result<Answers<'s>, RPCError<Types>>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
-/// A piece of a snapshot is answered by then, and the time that its bytes take, or sent again.
+/// Timeout of a snapshot chunk, on top of its transfer time. The chunk is then resent.
 const CHUNK_ANSWER: Duration = Duration::from_secs(5);
-/// Bytes that a peer receives in a millisecond at least, and has on its disk: 1 Mbit/s.
+/// The lowest assumed rate at which a peer receives and persists data: 1 Mbit/s.
 ///
-/// What is given up before it has arrived is sent again, and behind the first copy, which the line
-/// carries yet: a limit that is too short stops a peer for ever. One that is too long costs nothing,
-/// since a peer that is gone is noticed by its connection.
+/// A request that times out in transit is resent and queues behind the first copy, so too short a timeout
+/// stalls the peer forever. A long one costs nothing, since the connection detects a dead peer.
 const BYTES_PER_MS_MIN: u64 = 128;
-/// How often a piece is sent before the transfer is given up.
+/// Attempts per chunk before the snapshot transfer is aborted.
 const CHUNK_TRIES: usize = 4;
-/// Pieces of a snapshot read ahead of the network.
+/// Snapshot chunks read ahead of the network.
 const SNAPSHOT_READ_AHEAD: usize = 4;
 
 /// Makes the connections of one replica to its peers.
@@ -68,7 +67,7 @@ pub(crate) struct Network {
     pub(super) pace: Arc<Pace>,
     pub(super) acknowledged: Arc<Acknowledged>,
     pub(super) unanswered: Arc<Unanswered>,
-    /// How long a peer may take to answer entries, beside the time that their bytes take.
+    /// Timeout of an append request, on top of its transfer time.
     pub(super) patience: Duration,
 }
 
@@ -96,7 +95,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// The way to one peer.
+/// openraft's client for one peer.
 pub(crate) struct Connection {
     group: GroupId,
     from: Peer,
@@ -146,19 +145,19 @@ impl Connection {
         }
     }
 
-    /// Tells a peer that it lacks what it has acknowledged up to `acknowledged`.
+    /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
     async fn tell_of_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
         let told = self.call(lost, RPCTypes::AppendEntries, self.patience);
         if let Ok(Reply::LogLost { confirmed: false }) = told.await {
-            // It has all of it again, or never lacked it.
+            // The peer has the entries again, or never lost them.
             self.acknowledged.forget(self.to.replica);
         }
         let reason = "the peer lacks entries that it has acknowledged";
         RPCError::Unreachable(Unreachable::from_string(reason))
     }
 
-    /// A peer does not have the entry that it was sent others behind.
+    /// Handles an append conflict: the peer lacks the entry that precedes those sent.
     fn note_missing(&self, term: u64, missing: Option<LogPosition>) {
         let peer = self.to.replica;
         if missing.is_some_and(|missing| self.acknowledged.contradicts(term, peer, missing)) {
@@ -196,8 +195,8 @@ impl Connection {
         }
     }
 
-    /// Sends one piece, again when there is no answer, and the last one until the snapshot is
-    /// installed; `Ok(Some(vote))` ends the transfer.
+    /// Sends one chunk, retrying on timeout; the last chunk is repeated until the snapshot is installed.
+    /// `Ok(Some(vote))` ends the transfer.
     async fn send_chunk(
         &self,
         chunk: SnapshotChunk,
@@ -282,11 +281,11 @@ impl Connection {
     }
 }
 
-/// The pieces of a snapshot while it is being read.
+/// The chunks of a snapshot that is being read.
 enum Pieces {
-    /// Read as a whole: on a single-threaded runtime, where other threads would make runs differ.
+    /// Read up front on a single-threaded runtime, where another thread would break determinism.
     Whole(VecDeque<Bytes>, Result<(), StorageError>),
-    /// Read by another thread, as fast as they are taken; closed when all are read.
+    /// Read by another thread, with backpressure; the channel closes after the last chunk.
     Reading(mpsc::Receiver<Result<Bytes, StorageError>>),
 }
 
@@ -327,7 +326,7 @@ fn odd_reply() -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::new(&Refusal::Malformed))
 }
 
-/// What a peer is given to receive so many bytes and to have them on its disk.
+/// The time allowed for a peer to receive and persist `bytes` bytes.
 fn time_for(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 / BYTES_PER_MS_MIN)
 }
@@ -354,8 +353,8 @@ impl RaftNetworkV2<Types> for Connection {
             let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.patience);
             probe.await?;
         }
-        // openraft would have the answer before the next heartbeat, however far the peer is and
-        // whatever it is sent. Heartbeats it gives up itself.
+        // openraft's timeout is one heartbeat interval, regardless of latency and request size, so it is
+        // ignored. openraft times out heartbeats itself.
         let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
         let ttl = self.patience + time_for(bytes.sum());
         let last = request.entries.last().map(|entry| entry.position);

@@ -1,16 +1,15 @@
-//! When requests to append go to a peer. openraft sends a peer one at a time, and each costs both sides
-//! and the disk there about the same, whatever is in it.
+//! Paces append requests. openraft keeps one request in flight per peer, and each costs both nodes and the
+//! peer's disk about the same regardless of its size.
 //!
-//! * **One that only tells of a commit gives way to entries.** openraft asks for it as soon as a commit
-//!   is known that no request has told yet. Under load the next entries are there moments later, and had
-//!   to wait for its answer: one message in four carried nothing, and held up another.
-//! * **Who is not needed for a majority takes its time.** With three members a commit needs one peer
-//!   beside the leader. The other one gets its entries at most [`LAG`] later, many with one request. Who
-//!   that is shows itself: whoever is behind. When the one in front fails to answer, the other is in front
-//!   with its next answer, and is hurried from then on.
+//! * **A commit-only request is superseded by one with entries.** openraft issues it as soon as the commit
+//!   index advances. Under load, new entries follow moments later and would wait for its response: without
+//!   pacing, one message in four is empty and delays another.
+//! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
+//!   The one that is further behind receives its entries up to [`LAG`] later, many per request. If the faster
+//!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
 //!
-//! Invariant (nobody counts as heard who was not): a request that gave way is never answered. openraft
-//! hears of the peer by the answer to a later one.
+//! Invariant (no false acknowledgements): a superseded request gets no response. openraft learns the peer's
+//! state from the response to a later request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -27,18 +26,18 @@ use super::types::Types;
 use crate::ids::ReplicaId;
 use crate::membership::Membership;
 
-/// A peer that gets no entries hears of a commit this much later.
+/// How long a commit-only request waits to be superseded.
 const NOTICE_DELAY: Duration = Duration::from_millis(10);
-/// A peer that is not needed for a majority is asked again this long after it has answered.
+/// Delay between a response and the next request for a peer outside the quorum.
 const LAG: Duration = Duration::from_millis(4);
-/// Behind a request with so many entries there are more, which do not wait.
+/// A request with this many entries indicates a backlog, so the next one is not delayed.
 const MANY_ENTRIES: usize = 64;
 /// The same for bytes of commands.
 const MANY_BYTES: usize = 64 << 10;
 
 type Appends = AppendEntriesRequest<Types>;
 
-/// How far the peers of a leader are.
+/// The replication progress of a leader's peers.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     state: Mutex<State>,
@@ -48,7 +47,7 @@ pub(super) struct Pace {
 struct State {
     /// The voters: a majority of each set is needed.
     configs: Vec<BTreeSet<ReplicaId>>,
-    /// The index of the last entry that a peer has said to have on disk.
+    /// The last index that each peer has acknowledged as durable.
     stored: BTreeMap<ReplicaId, u64>,
 }
 
@@ -60,12 +59,12 @@ impl Pace {
         pace
     }
 
-    /// Other members count from now on.
+    /// Replaces the voter sets.
     pub(super) fn set_members(&self, membership: Membership) {
         self.state.lock().configs = membership.configs;
     }
 
-    /// Nothing is known of a peer.
+    /// Clears a peer's progress.
     pub(super) fn forget(&self, peer: ReplicaId) {
         self.state.lock().stored.remove(&peer);
     }
@@ -75,7 +74,7 @@ impl Pace {
         self.state.lock().stored.insert(peer, index);
     }
 
-    /// Whether enough others are in front of a peer for a majority with the leader.
+    /// Whether the leader and the voters ahead of `peer` form a quorum without it.
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
         let State { configs, stored } = &*self.state.lock();
         let place = |replica| stored.get(&replica).map(|index| (*index, replica));
@@ -90,18 +89,18 @@ impl Pace {
     }
 }
 
-/// The requests for a peer, each when it shall be sent.
+/// Applies pacing to the request stream of a peer.
 pub(super) fn paced<S>(requests: S, pace: Arc<Pace>, peer: ReplicaId) -> BoxStream<'static, Appends>
 where
     S: Stream<Item = Appends> + Send + Unpin + 'static,
 {
-    // The first may be a question how far the peer is.
+    // The first request may be a probe of the peer's log position.
     let hurry = true;
     unfold((requests.fuse(), hurry), move |(mut requests, hurry)| {
         let pace = Arc::clone(&pace);
         async move {
             if !hurry && pace.can_wait(peer) {
-                // Before it is asked for: it holds what has come by then.
+                // Sleep before pulling the request, so that it includes entries appended meanwhile.
                 tokio::time::sleep(LAG).await;
             }
             let first = requests.next().await?;
@@ -127,7 +126,7 @@ fn is_full(request: &Appends) -> bool {
     request.entries.len() >= MANY_ENTRIES || bytes.sum::<usize>() >= MANY_BYTES
 }
 
-/// A request without entries, or what comes soon behind it.
+/// Returns the empty request `notice`, or a later one that supersedes it within the delay.
 async fn overtaken<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
 where
     S: Stream<Item = Appends> + Unpin,
@@ -169,7 +168,7 @@ mod tests {
         }
     }
 
-    /// A request after entry `after`, with `count` more, that tells of the commit of `after`.
+    /// A request with `count` entries after entry `after`, and `after` as its commit index.
     fn request(after: u64, count: u64) -> Appends {
         let id = |index| convert::log_id(LogPosition { term: 1, index });
         let entry = |index| RaftEntry {
@@ -277,7 +276,7 @@ mod tests {
         assert!(timeout(early, sent.next()).await.is_err(), "it waits");
         let notice = timeout(Duration::from_millis(2), sent.next()).await;
         assert!(notice.unwrap().unwrap().entries.is_empty());
-        // What comes later is not lost.
+        // A later request is not lost.
         send.send(request(2, 1)).await.unwrap();
         assert_eq!(sent.next().await.unwrap().entries.len(), 1);
     }

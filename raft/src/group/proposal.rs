@@ -1,7 +1,7 @@
-//! [`Proposal`]: what a proposer and who replicates share of a command on its way.
+//! [`Proposal`]: the state of an in-flight command, shared by its proposer and the replication task.
 //!
-//! A proposer hears of two things: that its command is committed, and what came of applying it.
-//! Whoever may go on when the command can no longer be lost need not wait for the second.
+//! There are two events: the commit, and the result of applying. A proposer that needs only durability does
+//! not wait for the second.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 
 use super::types::{LogId, Types};
 
-/// A command on its way, with the answer `T`.
+/// An in-flight command with the result type `T`.
 pub(crate) struct Proposal<T> {
-    /// The term in which commitment is enough for the proposer; 0 for none.
+    /// The term in which the proposer waits only for the commit; 0 for none.
     enough_in: u64,
     stage: Mutex<Stage<T>>,
     proposer: AtomicWaker,
@@ -28,17 +28,17 @@ enum Stage<T> {
     Dropped,
 }
 
-/// What a proposer hears.
+/// An event delivered to the proposer.
 pub(crate) enum News<T> {
     /// The command is committed, in the term that the proposer named.
     Committed,
     Answered(T),
-    /// Nobody will answer any more: who replicates has ended with the command under way.
+    /// No result will come: replication stopped with the command in flight.
     Dropped,
 }
 
 impl<T> Proposal<T> {
-    /// One whose proposer waits for no more than commitment, if that is in the term `enough_in`.
+    /// Creates a proposal that completes at commit, before apply, if it commits in the term `enough_in`.
     pub(super) fn new(enough_in: u64) -> Arc<Self> {
         Arc::new(Self {
             enough_in,
@@ -47,7 +47,7 @@ impl<T> Proposal<T> {
         })
     }
 
-    /// Whether its proposer wants to hear that it is committed in `term`.
+    /// Whether a commit in `term` completes the proposer's wait.
     fn awaits_commit_in(&self, term: u64) -> bool {
         self.enough_in == term
     }
@@ -56,7 +56,7 @@ impl<T> Proposal<T> {
         matches!(*self.stage.lock(), Stage::Committed)
     }
 
-    /// Wakes the proposer at the first news only: it may be doing something else after that.
+    /// Wakes the proposer on the first event only: it may no longer be waiting afterwards.
     fn advance(&self, next: Stage<T>) {
         let before = std::mem::replace(&mut *self.stage.lock(), next);
         if matches!(before, Stage::UnderWay) {
@@ -90,13 +90,13 @@ impl<T> Proposer<T> {
         Self(Arc::clone(proposal))
     }
 
-    /// Waits for news. An answer is given once.
+    /// Waits for an event. The result is delivered once.
     pub(super) async fn news(&self) -> News<T> {
         std::future::poll_fn(|cx| self.0.poll(cx)).await
     }
 }
 
-/// The end of a proposal that who replicates holds.
+/// The replication task's end of a proposal.
 pub(crate) struct ProposalResponder<T>(Arc<Proposal<T>>);
 
 impl<T> ProposalResponder<T> {
@@ -104,7 +104,7 @@ impl<T> ProposalResponder<T> {
         Self(Arc::clone(proposal))
     }
 
-    /// Says that the command is committed in `term`.
+    /// Reports that the command is committed in `term`.
     pub(super) fn committed_in(&self, term: u64) {
         let proposal = &*self.0;
         if proposal.awaits_commit_in(term) && !proposal.is_committed() {
@@ -112,7 +112,7 @@ impl<T> ProposalResponder<T> {
         }
     }
 
-    /// Says what came of it.
+    /// Delivers the result.
     pub(super) fn answer(self, answer: T) {
         self.0.advance(Stage::Answered(answer));
     }

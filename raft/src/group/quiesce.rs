@@ -1,26 +1,23 @@
-//! Quiescence: a group that nobody asks for anything falls silent. No heartbeats, no ticks, no
-//! messages, until somebody asks again.
+//! Quiescence: an idle group stops its ticks and heartbeats until it is used again.
 //!
-//! A leader that was not used for a while, and whose members all have applied all of its log,
-//! stops its timers and tells the members, who stop theirs if they see it the same way. Should one
-//! of them not, the leader goes on as before, and its heartbeats wake those that agreed.
+//! An idle leader whose log is fully replicated and applied stops its timers and asks the members to do the
+//! same. A member agrees if its state matches. If any does not, the leader resumes, and its heartbeats wake
+//! the others.
 //!
-//! What wakes: a use of the leader; every message but those of this module; a use of a follower,
-//! which asks its leader to wake. A leader that does not answer is taken for lost, and the follower
-//! campaigns at once. So a group whose leader died in its sleep is led again as soon as it is
-//! needed; and sooner, if the layer above notices that a node is dead and wakes what it led, or
-//! when a follower asks, every minute or so, whether it is still so.
+//! A group wakes on a request to the leader, on any Raft message other than this module's, or on a request to
+//! a follower, which asks the leader to wake. If the leader does not respond, the follower campaigns at once.
+//! So a group whose leader fails while quiescent elects a new one on first use; or sooner, when the layer
+//! above detects the dead node and wakes the groups it led, or when a follower probes the leader, about once
+//! a minute.
 //!
-//! A candidate gets no pre-vote from a quiescent replica, which wakes first: one node that starts
-//! again would take the lead of every group that sleeps.
+//! A quiescent replica refuses a pre-vote and wakes instead; otherwise a restarting node would take over
+//! every quiescent group.
 //!
-//! Nothing about safety rests on this. A quiescent leader's lease ends by itself, and from then on
-//! it answers nothing before it has asked a majority; timers matter to whether there is a leader,
-//! never to who may be one.
+//! Safety does not depend on this module. A quiescent leader's lease expires as usual, after which it serves
+//! nothing without a quorum round trip. Timers affect only liveness.
 //!
-//! Invariant: a replica whose timers are off has a leader that it believes in, and a log that is
-//! applied to its end.
-//! Invariant: while a leader's timers run, those of its members run, a heartbeat later at most.
+//! Invariant: a replica whose timers are off knows a leader and has applied its whole log.
+//! Invariant: while a leader's timers run, so do its members', after at most one heartbeat.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -39,21 +36,21 @@ use crate::ids::{LogPosition, ReplicaId};
 use crate::membership::Peer;
 use crate::transport::{Envelope, Quiesce, Reply, Request, TransportError};
 
-/// How often a follower asks whether its leader still sleeps, in milliseconds: a node with 600
-/// followers sends ten such messages a second.
+/// Interval at which a quiescent follower probes its leader, in milliseconds: a node with 600 followers sends
+/// ten probes a second.
 const PROBE_MS: u64 = 60_000;
-/// And how many rounds later at most, by the number of the group, so that not all ask at once.
+/// Probes are staggered by group id over this many supervisor rounds.
 const PROBE_SPREAD: u64 = 64;
 
-/// What a running replica knows of its rest. A replica that starts is awake.
+/// The quiescence state of a running replica. A replica starts awake.
 #[derive(Debug, Default)]
 pub(crate) struct Quiescence {
-    /// Held while timers are switched, so that what is said here and what they do agree.
+    /// Held while timers are switched, to keep them consistent with `quiescent`.
     switch: Mutex<()>,
     quiescent: AtomicBool,
-    /// Something was asked of the replica since the last round of its host.
+    /// The replica was used since the last supervisor round.
     used: AtomicBool,
-    /// Rounds of the host since that, or since it became quiescent.
+    /// Supervisor rounds since the last use, or since the replica became quiescent.
     rounds: AtomicU32,
     /// A follower is asking its leader to wake.
     waking: AtomicBool,
@@ -65,9 +62,9 @@ impl Core {
         self.quiescence.quiescent.load(Ordering::SeqCst)
     }
 
-    /// Notes a use that needs nothing more than the lease.
+    /// Records a use that is served under the lease, without contacting peers.
     pub(super) fn note_use(&self) {
-        // Mostly read: the hot path shares the line.
+        // Load before storing: threads on the hot path share this cache line.
         if !self.quiescence.used.load(Ordering::Relaxed) {
             self.quiescence.used.store(true, Ordering::Relaxed);
         }
@@ -83,8 +80,7 @@ impl Core {
             quiescence.quiescent.store(true, Ordering::SeqCst);
             self.raft.runtime_config().tick(false);
         }
-        // Whoever uses it notes that first and looks then whether it is quiescent: one of the two
-        // sees the other.
+        // `use_core` sets `used` and then checks `quiescent`, so at least one side sees the other's write.
         if quiescence.used.load(Ordering::SeqCst) {
             self.rouse();
         }
@@ -111,8 +107,8 @@ impl Core {
         (applied == Some(last)).then_some(last)
     }
 
-    /// What a leader tells its members when it may rest: every member has all of its log, and
-    /// nothing is under way.
+    /// The quiesce request and its recipients, if the leader may quiesce: every member has the whole log and
+    /// nothing is in flight.
     fn may_rest(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
         let last = self.is_settled()?;
         let metrics = self.metrics.borrow_watched();
@@ -138,7 +134,7 @@ impl Core {
 }
 
 impl GroupInner {
-    /// Notes that the replica is used for something that needs its peers, and wakes the group.
+    /// Records a use that needs the peers, and wakes the group.
     pub(super) fn use_core(&self, core: &Arc<Core>) {
         core.quiescence.used.store(true, Ordering::SeqCst);
         if core.is_quiescent() {
@@ -146,7 +142,7 @@ impl GroupInner {
         }
     }
 
-    /// Wakes the group: a leader itself, a follower by its leader.
+    /// Wakes the group: a leader restarts its timers, a follower asks its leader to.
     pub(super) fn wake(&self, core: &Arc<Core>) {
         if self.cell.led_term() != 0 {
             core.rouse();
@@ -165,7 +161,7 @@ impl GroupInner {
         let core = Arc::clone(core);
         crate::shell::spawn_task(async move {
             if let Ok(Reply::Wake { leads: true }) = asked.await {
-                // Its heartbeat comes, and with it the end of the rest.
+                // Wait for the leader's heartbeat, which wakes this replica.
                 tokio::time::sleep(Duration::from_millis(timing.heartbeat_ms * 2)).await;
             }
             core.quiescence.waking.store(false, Ordering::Release);
@@ -173,7 +169,7 @@ impl GroupInner {
         });
     }
 
-    /// Whether a follower answers now, awake.
+    /// Sends a follower a wake request; returns whether it responds.
     pub(super) async fn answers(&self, follower: Peer) -> bool {
         self.send(follower, Request::Wake).await.is_ok()
     }
@@ -197,8 +193,8 @@ impl GroupInner {
         }
     }
 
-    /// A round of the host: a leader without use goes to rest, a follower that rests asks now and
-    /// then whether its leader does.
+    /// Runs once per supervisor round: an idle leader quiesces, and a quiescent follower periodically probes
+    /// its leader.
     pub(crate) fn look_after_rest(self: &Arc<Self>, core: &Arc<Core>) {
         let config = &self.wiring.config;
         if config.quiesce_after_ms == 0 || self.stays_awake.load(Ordering::Relaxed) {
@@ -226,10 +222,10 @@ impl GroupInner {
         }
     }
 
-    /// Stops the leader's timers and has the others stop theirs.
+    /// Stops the leader's timers and asks the other members to stop theirs.
     fn go_to_rest(self: &Arc<Self>, core: &Arc<Core>, quiesce: Quiesce, others: Vec<Peer>) {
-        // First of all: whoever uses the leader from here on wakes it, and its heartbeats wake
-        // those that hear of the rest later.
+        // The leader quiesces first: any later use wakes it, and its heartbeats then wake the members that
+        // receive the quiesce request late.
         if !core.rest() {
             return;
         }
@@ -245,7 +241,7 @@ impl GroupInner {
         });
     }
 
-    /// Asks the leader whether it still sleeps where this follower does.
+    /// Asks the leader whether it is still quiescent at this follower's term and log position.
     fn probe(self: &Arc<Self>, core: &Arc<Core>) {
         let (Some(leader), Some(last)) = (core.leader_hint(), core.log.state().last) else {
             core.rouse();
@@ -261,7 +257,7 @@ impl GroupInner {
         });
     }
 
-    /// The leader goes to rest, or a follower asks whether it does.
+    /// Handles a leader's quiesce request or a follower's probe.
     pub(super) fn serve_quiesce(&self, core: &Core, from: Peer, quiesce: Quiesce) -> Reply {
         let same = core.is_settled() == Some(quiesce.last) && core.term() == quiesce.term;
         if self.cell.led_term() != 0 {
@@ -276,7 +272,7 @@ impl GroupInner {
         Reply::Quiesce { agreed }
     }
 
-    /// A follower wants the leader to wake.
+    /// Handles a wake request.
     pub(super) fn serve_wake(&self, core: &Arc<Core>) -> Reply {
         self.wake(core);
         Reply::Wake {
@@ -286,8 +282,8 @@ impl GroupInner {
 }
 
 impl super::Group {
-    /// Keeps the group from becoming quiescent, on this replica and so as a whole. For groups whose
-    /// leader has something to do though nobody asks it.
+    /// Keeps this replica, and thus the whole group, from quiescing. For groups whose leader has background
+    /// work.
     pub fn stay_awake(&self) {
         self.inner.stays_awake.store(true, Ordering::Relaxed);
         if let Some(Running::Core(core)) = self.inner.running() {
@@ -295,7 +291,7 @@ impl super::Group {
         }
     }
 
-    /// Whether the replica's timers are off, since nobody asks the group for anything.
+    /// Whether the replica's timers are off because the group is idle.
     pub fn is_quiescent(&self) -> bool {
         match &*self.inner.running.read() {
             Some(Running::Core(core)) => core.is_quiescent(),
@@ -311,9 +307,8 @@ impl super::Group {
         }
     }
 
-    /// Whether this replica leads, or led when the group became quiescent. Unlike
-    /// [`Self::leadership`] this is no use of the group, and a belief: not for decisions about
-    /// reads.
+    /// Whether this replica leads, or led when the group quiesced. Unlike [`Self::leadership`], this does not
+    /// count as a use and may be stale: it must not authorize reads.
     pub fn leads(&self) -> bool {
         let term = match self.inner.cell.view() {
             CellView::No => return false,

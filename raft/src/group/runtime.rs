@@ -1,8 +1,8 @@
-//! The runtime under openraft: tokio, made repeatable.
+//! The async runtime for openraft: tokio, made deterministic.
 //!
-//! Random draws come from seeds ([`super::types::seeded`]) and watch channels wake in order
-//! ([`super::watch`]). On a paused single-threaded tokio runtime nothing else is left to chance.
-//! The tasks of one core are one task of tokio ([`super::together`]).
+//! Randomness is seeded ([`super::types::seeded`]) and watch channels wake in order ([`super::watch`]). A
+//! paused single-threaded tokio runtime has no other source of nondeterminism. The tasks of one core run in
+//! one tokio task ([`super::together`]).
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -13,20 +13,20 @@ use openraft_rt::{AsyncRuntime, Instant as _, OptionalSend};
 use super::together::{self, TaskError, TaskHandle};
 use super::watch::OrderedWatch;
 
-/// Waits shorter than this are none: tokio's timer counts whole milliseconds and rounds up, while
-/// openraft asks for a microsecond between two notices of finished I/O.
+/// Shorter sleeps are skipped: tokio's timer rounds up to whole milliseconds, while openraft sleeps for a
+/// microsecond between two I/O completion notifications.
 const SHORTEST_WAIT: Duration = Duration::from_micros(100);
-/// So many of them at one instant; the next one is a wait. On a paused clock, which goes on when
-/// everybody waits, whoever waits again and again for one short moment would stop it for ever:
-/// ticks that are switched on again right before one is due.
+/// Maximum sleeps skipped at one instant. A paused clock advances only when all tasks are idle, so a task
+/// that loops on a skipped sleep would freeze it. That happens when ticks are re-enabled just before one is
+/// due.
 const AT_ONCE_MAX: u32 = 64;
 
 thread_local! {
-    /// The instant of the last wait that was none, and how many there were at it.
+    /// The instant of the last skipped sleep, and the number skipped at that instant.
     static AT_ONCE: Cell<Option<(Instant, u32)>> = const { Cell::new(None) };
 }
 
-/// Whether a wait that begins at `now` and is shorter than [`SHORTEST_WAIT`] is none.
+/// Whether to skip a sleep that starts at `now` and is shorter than [`SHORTEST_WAIT`].
 fn is_none(now: Instant) -> bool {
     let before = AT_ONCE.get().filter(|(at, _)| *at == now);
     let count = before.map_or(0, |(_, count)| count) + 1;
@@ -69,7 +69,7 @@ impl AsyncRuntime for OrderedTokio {
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         let now = Self::Instant::now();
         if deadline > now && deadline - now < SHORTEST_WAIT && is_none(now) {
-            // So long ago that it is over however it is rounded.
+            // Far enough in the past to have expired despite rounding.
             return TokioRuntime::sleep_until(now - Duration::from_millis(2));
         }
         TokioRuntime::sleep_until(deadline)

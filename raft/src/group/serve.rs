@@ -30,8 +30,8 @@ use crate::transport::{
 const INSTALL_ANSWER: Duration = Duration::from_secs(1);
 
 impl Group {
-    /// Has this replica refuse entries and snapshots, or accept them again. It is for a full disk. The
-    /// replica still hears heartbeats and votes; to the consensus the rest are lost messages.
+    /// Makes this replica refuse entries and snapshots while the disk is full, or accept them again. It still
+    /// handles heartbeats and votes; Raft treats the refused requests as lost messages.
     pub fn pause_following(&self, is_paused: bool) {
         self.inner.is_paused.store(is_paused, Ordering::Relaxed);
     }
@@ -48,7 +48,7 @@ fn takes_room(request: &Request) -> bool {
 impl GroupInner {
     /// Handles a message; the host has checked that it is for this replica.
     pub(crate) async fn serve(&self, envelope: Envelope) -> Result<Reply, Refusal> {
-        // Whoever has a message for a replica that is alone is no member of its group.
+        // A single replica has no peers, so the sender is not a member of the group.
         let Some(Running::Core(core)) = self.running() else {
             return Err(Refusal::Stopped);
         };
@@ -71,7 +71,7 @@ impl GroupInner {
         served
     }
 
-    /// Handles a message of the consensus itself.
+    /// Handles a Raft protocol message.
     async fn serve_raft(&self, core: &Core, from: Peer, body: Request) -> Result<Reply, Refusal> {
         match body {
             Request::Append(request) => self.serve_append(core, request).await,
@@ -100,8 +100,8 @@ impl GroupInner {
         }
     }
 
-    /// The leader says that this replica has acknowledged more than it has. If so, the store is not what
-    /// it was: it has forgotten entries, here and in other groups, and votes.
+    /// Checks the leader's claim that this replica has lost acknowledged entries. If it holds, the store is a
+    /// stale copy that may lack entries and votes of other groups too.
     fn serve_log_lost(&self, core: &Core, lost: LogLost) -> Reply {
         let LogLost { term, acknowledged } = lost;
         let state = core.log.state();
@@ -151,10 +151,10 @@ impl GroupInner {
         }))
     }
 
-    /// Whether a replica that joins may begin with a snapshot.
+    /// Whether a joining replica may be initialized from this snapshot.
     ///
-    /// Invariant: it is a member in what it begins with. So whatever was decided for the members
-    /// that there were before it lies behind it.
+    /// Invariant: the replica is a member in its initial snapshot, so it never applies an entry from before
+    /// it was added.
     fn may_begin_with(&self, first: &SnapshotChunk) -> bool {
         let membership = Membership::decode(&first.membership);
         let member = membership.is_ok_and(|known| known.members.contains_key(&self.me.replica));
@@ -184,7 +184,7 @@ impl GroupInner {
             None if chunk.sequence == 0 => self.wiring.spool.begin(self.id).ok(),
             staged => staged,
         };
-        // A piece that came before could not be kept.
+        // An earlier chunk could not be spooled.
         let Some(staged) = staged else {
             return Ok(Reply::Snapshot(SnapshotReply::Restart));
         };
@@ -210,7 +210,7 @@ impl GroupInner {
         see_to_the_end(core, Install::new(from, &chunk, Box::pin(done))).await
     }
 
-    /// Keeps a piece of a snapshot until all of them are here.
+    /// Spools a snapshot chunk until the transfer is complete.
     async fn keep_piece(&self, core: &Core, slot: Slot, piece: &SnapshotChunk) -> Reply {
         let mut held = Arc::clone(&slot).lock_owned().await;
         let (spool, group) = (Arc::clone(&self.wiring.spool), self.id);
@@ -219,7 +219,7 @@ impl GroupInner {
             let mut spooled = match held.take() {
                 Some(spooled) => spooled,
                 None if begins => spool.begin(group)?,
-                // One that came before could not be kept.
+                // An earlier chunk could not be spooled.
                 None => return Err(StorageError::new("a piece is missing")),
             };
             spooled.append(data)?;
@@ -239,8 +239,8 @@ impl GroupInner {
     }
 }
 
-/// Answers when the snapshot is installed, or after a while that it is not yet: its sender must
-/// hear from time to time that this replica lives.
+/// Responds when the snapshot is installed, or with `Installing` after a while, so that the sender does not
+/// time out.
 async fn see_to_the_end(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
     Ok(Reply::Snapshot(match install.wait(INSTALL_ANSWER).await {
         Some(Some(vote)) => SnapshotReply::Installed(vote),

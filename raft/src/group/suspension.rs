@@ -1,11 +1,10 @@
 //! [`Suspensions`]: detects that the machine was suspended.
 //!
-//! A lease is measured by the clock of the timers, which stops while the machine is suspended. The other
-//! members go on, and elect another leader. A second clock counts the time of a suspension: when the
-//! difference between the two clocks has changed, answers from before that count for no lease.
+//! Leases use the monotonic clock, which stops during a suspension, while the other members elect a new
+//! leader. The boot-time clock keeps running, so a change in the offset between the two clocks reveals a
+//! suspension. Acknowledgements from before it do not count for a lease.
 //!
-//! In a virtual machine that its host pauses both clocks may stop: see "Time" in
-//! `docs/ARCHITECTURE.md`.
+//! In a virtual machine that its host pauses both clocks may stop: see "Time" in `docs/ARCHITECTURE.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,16 +15,14 @@ use openraft::async_runtime::Instant as _;
 use super::types::Instant;
 use crate::clock::Clock;
 
-/// The difference may change by this much without a suspension, since the clocks are read one after the
-/// other. A lease ends earlier than the promises of the followers by more than this; see
-/// [`crate::Timing::lease_ms`].
+/// The offset may change by this much without a suspension, since the clocks are not read atomically. The
+/// safety margin of a lease is larger; see [`crate::Timing::lease_ms`].
 const TOLERANCE_NS: u64 = 50_000_000;
 
-/// A thread that is preempted between the two clocks reads a larger difference: the least of so many
-/// readings counts.
+/// Preemption between the two clock reads inflates the offset, so the minimum of this many readings is used.
 const READINGS: usize = 4;
 
-/// What is known of suspensions of the machine.
+/// Tracks suspensions of the machine.
 pub(crate) struct Suspensions {
     clock: Arc<dyn Clock>,
     began: Instant,
@@ -46,8 +43,8 @@ impl Suspensions {
         }
     }
 
-    /// Reads the clocks and returns when a suspension was detected last. What happened before that may be
-    /// older than the clock of the timers says.
+    /// Reads the clocks and returns when a suspension was last detected. Earlier events may be older than the
+    /// monotonic clock indicates.
     pub(super) fn last_detected(&self) -> Option<Instant> {
         if self.has_changed(apart(&*self.clock)) {
             self.look_again();
@@ -60,7 +57,7 @@ impl Suspensions {
         apart_ns.abs_diff(self.apart_ns.load(Ordering::Acquire)) > TOLERANCE_NS
     }
 
-    /// Notes a suspension, unless the thread was only held up between the clocks.
+    /// Records a suspension, unless the thread was only preempted between the clock reads.
     fn look_again(&self) {
         let readings = [(); READINGS].map(|()| apart(&*self.clock));
         let apart_ns = readings.into_iter().min().unwrap_or_default();
@@ -75,7 +72,7 @@ impl Suspensions {
     }
 }
 
-/// The difference between the clocks: a constant, and the time of all suspensions.
+/// The offset between the clocks: a constant plus the total time suspended.
 fn apart(clock: &dyn Clock) -> u64 {
     let monotonic_ns = clock.monotonic_ns();
     clock.boottime_ns().saturating_sub(monotonic_ns)

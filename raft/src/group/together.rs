@@ -1,28 +1,25 @@
-//! The tasks of one openraft core as one task of the runtime.
+//! Runs the tasks of one openraft core inside one tokio task.
 //!
-//! openraft runs a replica as half a dozen tasks that wake each other by channels: the core, the
-//! one that tells it of finished I/O, the one that applies, timers. On a runtime with several
-//! threads each of those wake-ups of a second task makes another thread get up to steal it, which
-//! costs both threads more than the work itself when a single client waits for a single entry.
-//! Here they are the futures of one task: a proposal is one wake-up into it, and the reply one out
-//! of it.
+//! openraft runs a replica as half a dozen tasks that wake each other through channels: the core, the I/O
+//! completion forwarder, the apply worker, timers. On a multi-threaded runtime each such wake-up unparks
+//! another worker to steal the task, which costs more than the work itself when a single client waits for a
+//! single entry. Here they are member futures of one task, so a proposal and its reply cost one wake-up each.
 //!
-//! What may take long must not be done inside: it would hold up the core. The state machine
-//! adapter hands such work to the runtime's threads for blocking work and waits for it.
+//! Members must not block, since that stalls the core. The state machine adapter moves slow work to the
+//! blocking pool.
 //!
 //! ```text
 //! Raft::new                 spawn ... spawn           on one thread, in one poll: [`gathered`]
 //!   -> GATHERING              | boxed futures
 //!   -> one task: Together { members, Gate }
 //! ```
-//! openraft does not report a panic of one of its tasks. Each task that a core starts, now or later,
-//! sets the core's [`Panicked`] when it panics, and the host's supervisor reads that.
+//! openraft does not report a panic of one of its tasks. Each task that a core starts, now or later, sets the
+//! core's [`Panicked`] when it panics, and the host's supervisor reads that.
 //!
-//! Invariant (no wake-up is lost): the [`Gate`] holds a bit for each member that wants to be
-//! polled, and one that says that the task is being polled. A wake-up sets the member's bit; if the
-//! task is not being polled, it wakes the task. A poll of the task ends by clearing its own bit only
-//! while no member's bit is set; otherwise it goes on, or, after [`ROUNDS_MAX`], wakes the task
-//! itself.
+//! Invariant (no wake-up is lost): the [`Gate`] holds a ready bit per member and a polling bit for the task.
+//! A wake-up sets the member's bit, and wakes the task unless it is being polled. A poll clears the polling
+//! bit and goes idle only if no ready bit is set; otherwise it loops or, after [`ROUNDS_MAX`], wakes itself
+//! and yields.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -39,10 +36,10 @@ use futures::task::AtomicWaker;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 
-/// How often in a row the futures are polled before others of the runtime get their turn.
+/// Polling rounds before the task yields to the runtime.
 const ROUNDS_MAX: usize = 16;
 
-/// More are tasks of their own.
+/// Maximum futures in one task; further ones are spawned separately.
 const MEMBERS_MAX: usize = 32;
 
 /// The task is being polled. The bits below are those of the members.
@@ -51,7 +48,7 @@ const POLLING: u64 = 1 << 63;
 type Members = Vec<BoxFuture<'static, ()>>;
 
 thread_local! {
-    /// What is spawned while a core is made, on the thread that makes it.
+    /// Collects the futures that are spawned while this thread constructs a core.
     static GATHERING: Cell<Option<Members>> = const { Cell::new(None) };
 }
 
@@ -60,12 +57,12 @@ tokio::task_local! {
     static PANICKED: Panicked;
 }
 
-/// Whether a task of one openraft core has panicked. Clones are the same.
+/// Whether a task of one openraft core has panicked. Clones share the flag.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Panicked(Arc<AtomicBool>);
 
 impl Panicked {
-    /// Whether a task has.
+    /// Whether a task has panicked.
     pub(crate) fn has(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
@@ -82,7 +79,7 @@ impl Panicked {
     }
 }
 
-/// Dropped with its task, also by a panic.
+/// Sets the flag if it is dropped during a panic.
 struct NotesPanic(Panicked);
 
 impl Drop for NotesPanic {
@@ -93,7 +90,7 @@ impl Drop for NotesPanic {
     }
 }
 
-/// Ends the gathering on this thread, also when what it is for panics.
+/// Stops collecting futures on this thread when dropped, including on panic.
 struct Gathering;
 
 impl Drop for Gathering {
@@ -137,7 +134,7 @@ where
     let (sender, receiver) = oneshot::channel();
     let member = async move {
         let outcome = AssertUnwindSafe(future).catch_unwind().await;
-        // Nobody may wait for it.
+        // The handle may have been dropped.
         let _ = sender.send(outcome);
     };
     members.push(member.boxed());
@@ -193,7 +190,7 @@ impl<T> Future for TaskHandle<T> {
     }
 }
 
-/// Who wants to be polled.
+/// The members' ready bits and the task's waker.
 struct Gate {
     state: AtomicU64,
     task: AtomicWaker,
@@ -218,7 +215,7 @@ impl Wake for Bell {
 }
 
 struct Member {
-    /// `None` once it is over.
+    /// `None` once it has completed.
     future: Option<BoxFuture<'static, ()>>,
     waker: Waker,
     bit: u64,
@@ -245,7 +242,7 @@ struct Together {
 impl Together {
     fn new(futures: Members) -> Self {
         let gate = Arc::new(Gate {
-            // Everybody is polled once.
+            // All members start ready.
             state: AtomicU64::new((1_u64 << futures.len()) - 1),
             task: AtomicWaker::new(),
         });
@@ -311,8 +308,7 @@ mod tests {
 
     use super::*;
 
-    /// Two members that pass a number to and fro, fed from outside while they are being polled:
-    /// a wake-up that is lost leaves everybody waiting.
+    /// Two members exchange a number and receive outside input while being polled. A lost wake-up hangs them.
     #[test]
     fn no_wake_up_is_lost() {
         const ROUNDS: u64 = 50_000;
@@ -378,7 +374,7 @@ mod tests {
         assert!(error.is_panic());
         assert!(panicked.has());
         assert_eq!(lives.await.unwrap(), 7);
-        // Later ones are tasks of their own.
+        // Futures spawned later become separate tasks.
         assert!(matches!(spawn(async {}), TaskHandle::Own(_)));
     }
 

@@ -31,7 +31,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// What the state machine answered to a command.
+/// The state machine's reply to a command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CommandReply(pub(crate) Bytes);
 

@@ -1,13 +1,13 @@
-//! [`Unanswered`]: since when each peer of a leader has answered no request.
+//! [`Unanswered`]: tracks how long each peer of a leader has been unresponsive.
 //!
-//! Every append renews a follower's promise to vote for no other candidate. A leader whose requests
-//! arrive while the replies are lost commits nothing and would still prevent an election. So it sends
-//! a silent peer probes, which renew nothing, and appends again when a probe is answered.
+//! Every append extends the period in which a follower refuses other candidates. A leader whose requests
+//! arrive while the replies are lost commits nothing and would still prevent an election. So it sends an
+//! unresponsive peer only probes, which do not extend that period, until one is answered.
 //!
-//! openraft's `quorum_loss_probe_interval` does not serve: it holds back heartbeats but no entries, and
-//! it takes a leader that wakes from quiescence for one that has lost its quorum.
+//! openraft's `quorum_loss_probe_interval` is not enough: it suppresses heartbeats but not entries, and it
+//! mistakes a leader that wakes from quiescence for one that has lost its quorum.
 //!
-//! Safety does not depend on this module: an append that is held back is a lost message.
+//! Safety does not depend on this module: a suppressed append is equivalent to a lost message.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::ids::ReplicaId;
 
-/// The peers of one replica that owe it a reply.
+/// The peers of one replica from which a reply is outstanding.
 #[derive(Debug)]
 pub(super) struct Unanswered {
     silent_after: Duration,
@@ -26,7 +26,7 @@ pub(super) struct Unanswered {
 }
 
 impl Unanswered {
-    /// A peer counts as silent when it has owed a reply for `silent_after`, which must exceed a round
+    /// A peer counts as silent once a reply is outstanding for `silent_after`, which must exceed a round
     /// trip.
     pub(super) fn new(silent_after: Duration) -> Self {
         Self {

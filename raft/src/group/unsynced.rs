@@ -1,9 +1,8 @@
 //! Appends of one group that the log has not synced yet.
 //!
-//! Invariant: a replica applies no entry before its own log has it on disk. A majority without this
-//! replica is enough to commit an entry; were it applied here at once, the state machine could
-//! become durable before the log does, and a power failure leave data ahead of the log, which looks
-//! like a log that has lost records, and is refused.
+//! Invariant: a replica applies an entry only once it is durable in the local log. A quorum can commit an
+//! entry without this replica. Applying it at once could make the state machine durable before the log, and a
+//! power failure would leave the data ahead of the log, which recovery rejects as lost log records.
 
 use std::collections::VecDeque;
 
@@ -12,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::state_machine::StorageError;
 
-/// The appends under way, in their order in the log's queue.
+/// The in-flight appends, in log queue order.
 #[derive(Default)]
 pub(crate) struct Unsynced {
     state: Mutex<State>,
@@ -33,7 +32,7 @@ impl Unsynced {
         self.state.lock().first.push_back(index);
     }
 
-    /// Notes the end of the oldest append; the log ends them in the order of its queue.
+    /// Records the completion of the oldest append; the log completes appends in queue order.
     pub(super) fn end(&self, result: &Result<(), StorageError>) {
         let mut state = self.state.lock();
         state.first.pop_front();
@@ -58,7 +57,7 @@ impl Unsynced {
         loop {
             let changed = self.changed.notified();
             let mut changed = std::pin::pin!(changed);
-            // Before the look: what ends between them must not be missed.
+            // Register before the check, so that no completion is missed.
             changed.as_mut().enable();
             if self.is_synced(index)? {
                 return Ok(());
@@ -67,8 +66,8 @@ impl Unsynced {
         }
     }
 
-    /// An append that begins above `index` cannot hold it. One below it may not hold it either, if
-    /// it was truncated since; then this waits longer than it must.
+    /// An append that starts above `index` cannot contain it. Any other is assumed to, which after a
+    /// truncation may cause a longer wait than necessary.
     fn is_synced(&self, index: u64) -> Result<bool, StorageError> {
         let state = self.state.lock();
         match &state.failed {
@@ -114,7 +113,7 @@ mod tests {
         unsynced.end(&Ok(()));
         assert_eq!(seven.now_or_never(), Some(Ok(())));
         assert_eq!(eight.as_mut().now_or_never(), None);
-        // Truncated and written anew: in the queue behind the others.
+        // Rewritten after a truncation: queued behind the earlier appends.
         unsynced.begin(6);
         unsynced.end(&Ok(()));
         assert_eq!(eight.as_mut().now_or_never(), None);

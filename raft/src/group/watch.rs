@@ -1,7 +1,7 @@
-//! A watch channel that wakes its receivers in the order in which they began to wait.
+//! A watch channel that wakes its receivers in FIFO order.
 //!
-//! Tokio's spreads them over several lists, by draws that cannot be seeded; two runs of a
-//! simulation would differ.
+//! Tokio's channel shards waiters with a random generator that cannot be seeded, which would make simulations
+//! nondeterministic.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -162,7 +162,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
         let channel = &**channel;
         let mut place = Place { channel, id: None };
         poll_fn(move |context| {
-            // The sender counts up before it takes this lock: no change is missed.
+            // The sender increments the version before it takes this lock, so no change is missed.
             let mut waiting = channel.waiting.lock();
             let version = channel.version.load(Ordering::Acquire);
             if version != *seen {

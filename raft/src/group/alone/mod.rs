@@ -1,22 +1,22 @@
-//! A replica that is the only member of its group: the log, the state machine and nothing between.
+//! Single-replica mode: runs the only member of a group on its log and state machine, without openraft.
 //!
-//! Where there is nobody to ask, Raft comes down to a log: an entry is committed when it is durable
-//! here. A proposer queues its entry, writes and applies it, in its own task while the disk is
-//! quick; what it cannot, the log's thread writes and a task applies. No timers, no messages. When the group shall have a
-//! second member, [`GroupInner::take_peers`](crate::group::GroupInner::take_peers) ends this and starts openraft on the same log.
+//! Without peers, an entry is committed once it is durable locally. While the disk is fast, a proposer
+//! queues, writes and applies its entry in its own task; otherwise the log thread writes it and the apply
+//! task applies it. There are no timers or messages. Before a second member is added,
+//! [`GroupInner::take_peers`](crate::group::GroupInner::take_peers) ends this mode and starts openraft on the
+//! same log.
 //!
 //! ```text
 //!  propose --queue, write, sync--> log --synced--> proposer, or task: applies, answers
 //! ```
 //! Why it is safe (`docs/design/0014-a-replica-alone.md` has the argument):
-//! * A replica runs so only while the newest membership in its log names it and nobody else. Nobody
-//!   can be elected without its vote, which it gives to nobody.
-//! * It begins a term above every one it has seen, and has that on disk, as a committed vote for
-//!   itself, before the first entry of the term. So terms name leaderships, as everywhere.
-//! * An entry is called committed only when it and all before it are durable.
-//! * Entries are applied in the order of the log, by one at a time: whoever has set
-//!   [`Queue::applying`].
-//! * It ends, for openraft to go on, only when what it has appended is durable and applied.
+//! * The mode is used only while the newest membership in the log contains just this replica. No other
+//!   replica can be elected without its vote, and it grants none.
+//! * The replica starts a term above every term it has seen and persists it, as a committed vote for itself,
+//!   before the term's first entry. So a term still identifies one leadership.
+//! * An entry is reported committed only when it and all earlier entries are durable.
+//! * Entries are applied in log order, by one task at a time: the one that set [`Queue::applying`].
+//! * openraft takes over only when all appended entries are durable and applied.
 
 #[cfg(test)]
 mod random_test;
@@ -49,11 +49,10 @@ use crate::membership::{Membership, Peer};
 use crate::state_machine::{Entry, EntryPayload, StorageError};
 use crate::transport::Vote;
 
-/// Bytes of entries kept in its log: it has no peers that could lag, and a long log makes its next
-/// start slow.
+/// Log bytes retained in single-replica mode: no peer can lag, and a long log slows the next start.
 const BYTES_KEPT: u64 = 8 << 20;
 
-/// The only replica of a group, running. Dropping it ends it.
+/// A replica running in single-replica mode. Dropping it stops the replica.
 pub(crate) struct Alone {
     shared: Arc<Shared>,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -63,16 +62,16 @@ struct Shared {
     term: u64,
     log: Arc<dyn GroupLog>,
     applier: Applier,
-    /// The index of the next entry. Held while one is appended: entries are pending in the order
-    /// of the log. Taken before `queue`, never after.
+    /// The index of the next entry. Locked during an append, so that pending entries are in log order. Lock
+    /// order: before `queue`.
     next: Mutex<u64>,
     queue: Mutex<Queue>,
-    /// Proposers that write now. Whoever of them is done looks for what is to be applied, so the
-    /// task need not be woken while there are any.
+    /// The number of proposers that are writing. Each applies durable entries after its write, so the apply
+    /// task need not be woken while this is non-zero.
     writers: AtomicUsize,
-    /// Wakes the task that applies.
+    /// Wakes the apply task.
     bell: AtomicWaker,
-    /// Something was applied, or it has ended.
+    /// Notified when entries are applied or the replica stops.
     changed: Notify,
     #[cfg(test)]
     fault: Mutex<random_test::Fault>,
@@ -80,11 +79,11 @@ struct Shared {
 
 #[derive(Default)]
 struct Queue {
-    /// What was appended and is not given to the state machine yet: consecutive entries.
+    /// Consecutive entries that are appended but not yet passed to the state machine.
     pending: VecDeque<Pending>,
     /// Entries up to this index are durable.
     synced: u64,
-    /// Somebody applies what was first in `pending`. Who ends that looks for more.
+    /// A task is applying a batch from `pending`. It checks for more when it finishes.
     applying: bool,
     end: Option<End>,
 }
@@ -94,26 +93,25 @@ struct Pending {
     proposer: Option<ProposalResponder<Proposed>>,
 }
 
-/// What is applied together.
+/// Entries that are applied together.
 #[derive(Default)]
 struct Batch {
     entries: Vec<Entry>,
-    /// One for each.
+    /// One per entry.
     proposers: Vec<Option<ProposalResponder<Proposed>>>,
-    /// Of the commands.
+    /// Total size of the commands.
     bytes: usize,
 }
 
-/// Why nothing more is appended.
+/// Why appends are no longer accepted.
 enum End {
-    /// What is appended is applied first.
+    /// Stops after the pending entries are applied.
     Drains,
     Stops,
     Failed(String),
 }
 
-/// Whether the newest membership that a replica has makes it the only member of its group. Reads
-/// what is in the log and not applied.
+/// Whether the replica is the only member in its newest membership. Scans the unapplied log entries.
 pub(in crate::group) fn stands_alone(
     me: ReplicaId,
     log: &dyn GroupLog,
@@ -139,9 +137,9 @@ pub(in crate::group) fn stands_alone(
 }
 
 impl Alone {
-    /// Begins a term, on a log and a state machine for which [`stands_alone`] says yes, or, if
-    /// `founds`, on empty ones, of which that becomes the membership. Returns when the term is on
-    /// disk; the replica is ready when the cell says so.
+    /// Starts a new term. Either [`stands_alone`] holds for the log and state machine, or both are empty and
+    /// `founds` is the initial membership. Returns when the term is durable; `cell` shows when the replica
+    /// can serve reads.
     pub(in crate::group) async fn start(
         me: ReplicaId,
         log: Arc<dyn GroupLog>,
@@ -153,7 +151,7 @@ impl Alone {
         let applied = applier.applied();
         let last = state.last.max(applied).unwrap_or_default();
         if state.last < applied {
-            // The state machine began with more than the log has.
+            // The state machine's initial position is ahead of the log.
             log.purge(last);
         }
         let voted = state.vote.map_or(0, |vote| vote.term);
@@ -164,7 +162,7 @@ impl Alone {
             applier,
             next: Mutex::new(last.index + 1),
             queue: Mutex::new(Queue {
-                // What is in the log comes first.
+                // Existing log entries are replayed first.
                 applying: true,
                 ..Queue::default()
             }),
@@ -174,7 +172,7 @@ impl Alone {
             #[cfg(test)]
             fault: Mutex::default(),
         });
-        // Before the vote: a replica that has voted and has no members could never be founded.
+        // Written before the vote: a replica with a vote and no membership could never be initialized.
         let founding = founds.map(|membership| {
             let position = LogPosition { term: 0, index: 1 };
             let membership = Membership {
@@ -202,8 +200,8 @@ impl Alone {
         receiver
             .await
             .unwrap_or_else(|_| Err(StorageError::new("raft log stopped")))?;
-        // Invariant: this leader's first entry is applied before it serves reads, and with it all
-        // that any leader before it has acknowledged.
+        // Invariant: this leader serves reads only after applying its first entry, and thus every entry that
+        // an earlier leader acknowledged.
         shared.append(term, EntryPayload::Blank, None);
         shared.log.write_here();
         let task = crate::shell::spawn_task(Arc::clone(&shared).run(last.index));
@@ -247,8 +245,8 @@ impl Alone {
         }
     }
 
-    /// Appends a command and waits until it is applied, or until it is durable, if that is enough
-    /// in the term `enough_in`.
+    /// Appends a command and waits until it is applied, or only until it is durable if the current term is
+    /// `enough_in`.
     pub(in crate::group) async fn submit(
         &self,
         command: Bytes,
@@ -269,13 +267,13 @@ impl Alone {
         }
     }
 
-    /// Waits until `is_so`, which is looked at whenever something was applied; false when this
-    /// ends before.
+    /// Waits until `is_so` holds, checking after each applied batch. Returns false if the replica stops
+    /// first.
     pub(in crate::group) async fn wait(&self, is_so: impl Fn() -> bool) -> bool {
         loop {
             let changed = self.shared.changed.notified();
             let mut changed = std::pin::pin!(changed);
-            // Before the look: what happens between them must not be missed.
+            // Register before the check, so that no notification is missed.
             changed.as_mut().enable();
             if is_so() {
                 return true;
@@ -287,7 +285,7 @@ impl Alone {
         }
     }
 
-    /// Why it cannot go on, if it cannot.
+    /// The error that stopped the replica, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         match &self.shared.queue.lock().end {
             Some(End::Failed(reason)) => Some(reason.clone()),
@@ -300,17 +298,17 @@ impl Alone {
         self.shared.applier.has_panicked()
     }
 
-    /// Ends it when all that was appended is applied. Nothing is appended after the call.
+    /// Rejects further appends and stops once all pending entries are applied.
     ///
     /// # Errors
-    /// Why that could not be done.
+    /// When the log or the state machine has failed.
     pub(in crate::group) async fn drain(&self) -> Result<(), String> {
         self.shared.end(End::Drains);
         self.join().await;
         self.failure().map_or(Ok(()), Err)
     }
 
-    /// Ends it. The outcome of what is under way is not known.
+    /// Stops the replica. The outcome of in-flight proposals is unknown.
     pub(crate) async fn stop(&self) {
         self.shared.end(End::Stops);
         self.join().await;
@@ -323,10 +321,11 @@ impl Alone {
         }
     }
 
-    /// Drops entries that are durable in the state machine, but for the newest: so many, or so many bytes.
+    /// Purges entries that are durable in the state machine, except the newest `kept` entries or `kept_bytes`
+    /// bytes, whichever is less.
     pub(crate) async fn compact(&self, kept: u64, kept_bytes: u64) {
         let log = &self.shared.log;
-        // A state machine that has panicked is taken down with the next look.
+        // The supervisor handles a panicked state machine in its next round.
         let Ok((durable, _)) = self.shared.applier.durable().await else {
             return;
         };
@@ -341,8 +340,8 @@ impl Alone {
         let purged = state.purged.map_or(0, |position| position.index);
         let last = state.last.map_or(0, |position| position.index);
         let kept_bytes = kept_bytes.min(BYTES_KEPT);
-        // A replica that joins must begin with a snapshot: no log reaches back to the first entry
-        // for longer than it takes to make that durable.
+        // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable
+        // in the state machine.
         let mut upto = u64::from(purged == 0);
         if last - purged > kept + kept / 4 {
             upto = upto.max(last - kept);
@@ -350,7 +349,7 @@ impl Alone {
         if log.bytes() > kept_bytes + kept_bytes / 4 {
             upto = upto.max(log.newest(kept_bytes).saturating_sub(1));
         }
-        // Invariant: nothing is purged that a power failure could take from the state machine.
+        // Invariant: only entries that are durable in the state machine are purged.
         let upto = upto.min(durable);
         if upto > purged
             && let Some(position) = log.position(upto)
@@ -367,7 +366,7 @@ impl Drop for Alone {
 }
 
 impl Shared {
-    /// Queues an entry; false when this has ended. The caller calls [`GroupLog::write_here`] next.
+    /// Queues an entry; false if the replica has stopped. The caller must call [`GroupLog::write_here`] next.
     fn append(
         self: &Arc<Self>,
         term: u64,
@@ -406,8 +405,7 @@ impl Shared {
         *self.fault.lock() == fault
     }
 
-    /// Appends a command, and writes and applies it if that takes nobody else; false when this has
-    /// ended.
+    /// Appends a command, then writes and applies it inline if possible. False if the replica has stopped.
     fn append_and_write(
         self: &Arc<Self>,
         payload: EntryPayload,
@@ -419,13 +417,13 @@ impl Shared {
             self.log.write_here();
         }
         self.writers.fetch_sub(1, Ordering::AcqRel);
-        // Invariant: nothing durable is left without somebody who applies it. What was found to be
-        // durable while this counted as a writer was left to it.
+        // Invariant: every durable entry has a task that will apply it. Entries that became durable while
+        // this proposer was counted in `writers` did not wake the apply task.
         self.apply_here();
         appended
     }
 
-    /// The log has the entry at `index` and all before it on disk, or has failed.
+    /// Log callback: all entries up to `index` are durable, or the write failed.
     fn synced(&self, index: u64, result: Result<(), StorageError>) {
         let wakes = {
             let mut queue = self.queue.lock();
@@ -465,7 +463,7 @@ impl Shared {
         self.changed.notify_waiters();
     }
 
-    /// Applies what is in the log up to `replayed`, and then what is appended, until the end.
+    /// The apply task: replays the log up to `replayed`, then applies new entries until the replica stops.
     async fn run(self: Arc<Self>, replayed: u64) {
         let applying = AssertUnwindSafe(self.apply_all(replayed)).catch_unwind();
         let outcome = applying.await.unwrap_or_else(|_| {
@@ -492,7 +490,7 @@ impl Shared {
                 return Err(io::Error::other("the raft log has a hole"));
             };
             from = last.position.index + 1;
-            // They are durable: the vote, which was queued behind them, is.
+            // These entries are durable, because the vote queued after them is.
             let bytes = entries.iter().map(command_bytes).sum();
             self.applier.apply(&mut entries, bytes).await?;
             self.changed.notify_waiters();
@@ -509,8 +507,7 @@ impl Shared {
         }
     }
 
-    /// Applies what is durable, on the calling thread, unless somebody else does or it may take
-    /// long.
+    /// Applies durable entries on the calling thread, unless another task is applying or the batch may block.
     fn apply_here(&self) {
         let batch = {
             let mut queue = self.queue.lock();
@@ -535,7 +532,7 @@ impl Shared {
         }
     }
 
-    /// Answers those whose entries are applied, and sees to what has become durable meanwhile.
+    /// Responds to a batch's proposers and wakes the apply task if more entries have become durable.
     fn applied(
         &self,
         positions: SmallVec<[LogPosition; 4]>,
@@ -562,7 +559,7 @@ impl Shared {
         matches!(self.queue.lock().end, Some(End::Stops | End::Failed(_)))
     }
 
-    /// What is to be applied next; `None` at the end.
+    /// The next batch to apply; `None` once the replica stops.
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
         self.bell.register(cx.waker());
         let mut queue = self.queue.lock();
@@ -593,8 +590,8 @@ impl Queue {
         first.is_some_and(|pending| pending.entry.position.index <= self.synced)
     }
 
-    /// Takes what is durable and first in the log, for the caller to apply, unless somebody applies
-    /// already, or nothing shall be applied any more.
+    /// Takes a durable prefix of the pending entries for the caller to apply, unless another task is applying
+    /// or the replica has stopped.
     fn take_batch(&mut self) -> Option<Batch> {
         let over = matches!(self.end, Some(End::Stops | End::Failed(_)));
         if self.applying || over || !self.has_durable() {

@@ -1,5 +1,5 @@
-//! Random lives of a replica alone on a simulated disk: loss of power, stops, and hand-overs to
-//! another that goes on with the same log, as openraft does.
+//! Randomized test of single-replica mode on a simulated disk: power failures, stops, and handovers to a new
+//! instance on the same log, as in the switch to openraft.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use crate::state_machine::{AppliedState, StateMachine};
 const GROUP: GroupId = GroupId(1);
 const ME: ReplicaId = ReplicaId(1);
 
-/// What goes wrong on purpose.
+/// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Fault {
     #[default]
     None,
-    /// Entries are called committed when they are appended.
+    /// Entries are reported committed as soon as they are appended.
     CommitsEarly,
-    /// The log is purged up to what is applied.
+    /// The log is purged up to the applied position, durable or not.
     PurgesAll,
 }
 
@@ -38,7 +38,7 @@ struct Contents {
     commands: Vec<Bytes>,
 }
 
-/// What a machine holds, and what of that survives a loss of power.
+/// The visible and the durable contents of a state machine.
 #[derive(Clone, Default)]
 pub(super) struct Data(Arc<Mutex<(Contents, Contents)>>);
 
@@ -103,7 +103,7 @@ impl StateMachine for Recorder {
     }
 }
 
-/// A replica and what it stands on.
+/// One run of a replica, with its log and leader cell.
 struct Life {
     engine: Arc<RaftLog>,
     cell: Arc<LeaderCell>,
@@ -157,7 +157,7 @@ async fn start(
     })
 }
 
-/// What was acknowledged.
+/// The acknowledged commands.
 type Acked = Arc<Mutex<BTreeSet<Bytes>>>;
 
 fn propose(alone: &Arc<Alone>, acked: &Acked, name: u64, waits: bool) {
@@ -195,7 +195,7 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
                     .await
             }
             90..94 => {
-                // Power fails. What the old life still does reaches nothing.
+                // Power failure. Detach the old instance, so that it has no further effect.
                 disk.crash();
                 let survived = data.0.lock().1.clone();
                 let before = acked.lock().clone();

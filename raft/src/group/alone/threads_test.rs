@@ -1,5 +1,5 @@
-//! Proposers on several threads, over a log in memory that is written by whoever comes, or by a
-//! thread of its own: nobody may be left waiting, and everything is applied once and in order.
+//! Proposers on several threads, over an in-memory log that is written inline or by its own thread. Every
+//! proposal must complete and be applied once, in order.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::random_test::{Data, Recorder, alone_in};
 use super::*;
 use crate::log_store::{Done, LogState};
 
-/// Entries, and who waits for each append.
+/// Entries, and the callbacks of pending appends.
 #[derive(Default)]
 struct Content {
     state: LogState,
@@ -18,7 +18,7 @@ struct Content {
     waiting: Vec<Done>,
 }
 
-/// A log that is "written" by calling who waits.
+/// A log whose write only runs the pending callbacks.
 struct QuickLog {
     content: Mutex<Content>,
     writer: Mutex<u64>,
@@ -132,7 +132,7 @@ fn nobody_is_left_waiting() {
         let log = QuickLog::open();
         let alone = Alone::start(me, log, applier, &cell, Some(alone_in(me)));
         let alone = Arc::new(alone.await.unwrap());
-        // In rounds that end when all are answered, so that nobody who comes later helps.
+        // Each round waits for all responses, so that a later proposal cannot mask a lost wake-up.
         let rounds = async {
             for round in 0..ROUNDS {
                 let clients = (0..CLIENTS).map(|client| {
