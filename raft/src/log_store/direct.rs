@@ -1,11 +1,10 @@
-//! Writing past the page cache.
+//! Direct I/O (`O_DIRECT`) for log writes.
 //!
-//! Such a write needs whole blocks, in memory as well as in the file: it goes through a buffer that
-//! lies as it must. Where the system or the file system has no such writes, or refuses one, the
-//! caller writes as usual.
+//! A direct write must be block-aligned in memory and in the file, so it is copied through an aligned buffer.
+//! If the platform or file system does not support it, the caller falls back to a buffered write.
 //!
-//! Whoever reads the file through the page cache must not read ahead into what is being written;
-//! [`Direct::open`] sees to it.
+//! Buffered reads of the file must not read ahead into blocks that are being written, so [`Direct::open`]
+//! disables readahead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,12 +16,12 @@ pub(super) use other::Direct;
 
 use parking_lot::Mutex;
 
-/// Multiples of this are written past the page cache: every disk's block, and a page.
+/// Alignment of direct writes: one page, and a multiple of any disk's sector size.
 const BLOCK: usize = 4096;
 /// Longer writes go through the page cache, where they cost no more.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Memory for such writes, shared by the files of a directory, of which one at a time is written.
+/// The aligned buffer for direct writes, shared by a directory's files, which are written one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     bytes: Mutex<Vec<u8>>,
@@ -42,7 +41,7 @@ impl Scratch {
     }
 }
 
-/// Whether a write can go past the page cache.
+/// Whether a write's alignment and size allow direct I/O.
 fn is_fit(offset: u64, bytes: &[u8]) -> bool {
     let whole = offset.is_multiple_of(BLOCK as u64) && bytes.len().is_multiple_of(BLOCK);
     whole && (1..=BYTES_MAX).contains(&bytes.len())
@@ -65,9 +64,9 @@ mod linux {
 
     use super::{Arc, Path, Scratch, is_fit};
 
-    /// A file opened for writes past the page cache.
+    /// A file opened for direct writes.
     pub(in super::super) struct Direct {
-        /// `None` where there are none.
+        /// `None` if direct I/O is unavailable.
         file: Option<File>,
         /// The file system has refused a write.
         refused: AtomicBool,
@@ -75,7 +74,7 @@ mod linux {
     }
 
     impl Direct {
-        /// Opens `path` once more; `cached` is the same file as it is read.
+        /// Opens `path` for direct writes; `cached` is the same file's handle for buffered reads.
         pub(in super::super) fn open(path: &Path, cached: &File, scratch: &Arc<Scratch>) -> Self {
             let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or(0);
             let file = OpenOptions::new()
@@ -83,7 +82,7 @@ mod linux {
                 .custom_flags(flags)
                 .open(path)
                 .ok()
-                // A page that is read ahead while it is written here could stay as it was.
+                // Readahead that races with a direct write could leave a stale page in the cache.
                 .filter(|_| rustix::fs::fadvise(cached, 0, None, Advice::Random).is_ok());
             Self {
                 file,
@@ -92,8 +91,8 @@ mod linux {
             }
         }
 
-        /// Writes `bytes` at `offset`, durably if asked to. `None`: nothing was written, and it
-        /// must be done in the usual way.
+        /// Writes `bytes` at `offset`, durably if requested. `None`: nothing was written, and the caller must
+        /// use a buffered write.
         pub(in super::super) fn write(
             &self,
             offset: u64,
@@ -110,7 +109,7 @@ mod linux {
             };
             let write = |bytes: &[u8]| write_all(file, offset, bytes, flags);
             match self.scratch.with(bytes, write)? {
-                // Refused for what it is, before anything was written.
+                // Direct I/O is unsupported; nothing was written.
                 Err(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => {
                     self.refused.store(true, Ordering::Relaxed);
                     None
@@ -133,7 +132,7 @@ mod linux {
                 Ok(0) => return Err(Errno::IO),
                 Ok(count) => written += count,
                 Err(Errno::INTR) => {}
-                // The rest of a write that was cut short, which cannot be refused any more.
+                // After a partial write it is too late to fall back.
                 Err(Errno::INVAL | Errno::OPNOTSUPP) if written > 0 => return Err(Errno::IO),
                 Err(error) => return Err(error),
             }
@@ -154,7 +153,7 @@ mod other {
 
     use super::{Arc, Path, Scratch};
 
-    /// No writes past the page cache.
+    /// A stub for platforms without direct I/O.
     pub(in super::super) struct Direct;
 
     impl Direct {

@@ -1,4 +1,4 @@
-//! Files as the log needs them, as a trait: the real disk and a simulated one.
+//! The file system interface of the log, implemented by the real disk and a simulated one.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 /// A directory of files.
 pub(crate) trait Disk: Send + Sync + 'static {
-    /// Opens a file, `None` when there is none. What is read from it is on the disk, or will be when
-    /// [`DiskFile::sync`] has returned.
+    /// Opens a file; `None` if it does not exist. Data read from it is durable, at the latest after
+    /// [`DiskFile::sync`].
     fn open(&self, name: &str) -> io::Result<Option<Arc<dyn DiskFile>>>;
 
     /// Creates a file of `length` zero bytes whose blocks are allocated. The file, its length and
@@ -20,11 +20,10 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// What to call a file in a message.
+    /// The path of a file, for error messages.
     fn path(&self, name: &str) -> PathBuf;
 
-    /// Called when something failed because the disk is full: waits a little and says whether it
-    /// is worth another try.
+    /// Called after a disk-full error: waits briefly and returns whether to retry.
     fn wait_for_room(&self) -> bool;
 }
 
@@ -42,7 +41,6 @@ pub(crate) trait DiskFile: Send + Sync + 'static {
     /// Makes every write before this call durable.
     fn sync(&self) -> io::Result<()>;
 
-    /// Writes `bytes` at `offset` as [`Self::write_at`] does; they are durable when this returns.
-    /// Whether earlier writes beside them are is open.
+    /// Like [`Self::write_at`], but `bytes` are durable on return. Earlier writes elsewhere may not be.
     fn write_durably_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 }

@@ -7,16 +7,16 @@ use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::state_machine::{Entry, StorageError};
 use crate::transport::Vote;
 
-/// Called once, when what was asked is durable or has failed. Runs on the thread that writes: it
-/// must be short, must not block and must not ask the log for anything.
+/// Completion callback, called once when the operation is durable or has failed. Runs on the writing thread:
+/// it must be short and must not block or call into the log.
 pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// The log of a store, shared by its groups.
 ///
-/// Order: what is asked through one [`GroupLog`] takes effect in the order of the calls, in memory
-/// at once and on disk in the same order. Failure: after the first failed write or sync every
-/// later call fails; the process should end, since nobody knows what the disk holds. A full disk
-/// is no failure: what is queued waits until there is room ([`LogStats::waits_for_room`]).
+/// Order: calls on one [`GroupLog`] take effect in call order, in memory at once and later on disk. Failure:
+/// after the first failed write or sync every later call fails; the process should exit, since the on-disk
+/// state is unknown. A full disk is not a failure: queued writes wait for free space
+/// ([`LogStats::waits_for_room`]).
 pub trait LogEngine: Send + Sync + 'static {
     /// Opens the log of a group, creating it when there is none.
     fn open_group(
@@ -28,39 +28,38 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Groups that have a log, in order, with the replica each belongs to.
     fn groups(&self) -> Vec<(GroupId, ReplicaId)>;
 
-    /// Forgets a group and all of its log. The caller has shut the group down before.
+    /// Removes a group and its whole log. The caller must have shut the group down.
     fn remove_group(&self, group: GroupId, done: Done);
 
-    /// What has been done since the log was opened.
+    /// Counters since the log was opened.
     fn stats(&self) -> LogStats;
 
-    /// Gives files back to the file system soon, for a disk that runs low: packs entries that lie far
-    /// apart, and removes unused segments. Does not block, and drops no entry.
+    /// Schedules space reclamation for a nearly full disk: compacts sparse segments and removes unused ones.
+    /// Does not block, and drops no entry.
     fn shrink(&self);
 
-    /// Writes and syncs what is queued, then stops. Later calls fail.
+    /// Writes and syncs the queue, then stops. Later calls fail.
     fn shutdown(&self);
 }
 
 /// The log of one group.
 pub trait GroupLog: Send + Sync + 'static {
-    /// What the log holds now, synced or not.
+    /// The current state of the log, including unsynced changes.
     fn state(&self) -> LogState;
 
     /// Appends entries, which must follow the last one without a hole. They can be read when this
     /// returns; `done` is called when they are durable.
     fn append(&self, entries: Vec<Entry>, done: Done);
 
-    /// Like [`Self::append`], for a caller that calls [`Self::write_here`] next: until somebody
-    /// does, nobody may write the entries.
+    /// Like [`Self::append`], but the entries may stay queued until [`Self::write_here`], which the caller
+    /// must call next.
     fn append_later(&self, entries: Vec<Entry>, done: Done) {
         self.append(entries, done);
     }
 
-    /// While the disk is quick and nobody else is writing, writes and syncs what is queued before it
-    /// returns, with what is done called on the calling thread. That saves two changes of threads,
-    /// so it is for a caller who has nothing else to do before its entries are durable. Otherwise
-    /// leaves it to the log's own thread.
+    /// Writes and syncs the queue inline, running the callbacks on the calling thread, if the disk is fast
+    /// and no other thread is writing. Otherwise wakes the log thread. An inline write saves two thread
+    /// switches for a caller that has nothing to do until its entries are durable.
     fn write_here(&self) {}
 
     /// Stores the vote. `done` is called when it is durable.
@@ -86,14 +85,14 @@ pub trait GroupLog: Send + Sync + 'static {
     /// Bytes of the entries the log holds.
     fn bytes(&self) -> u64;
 
-    /// The first of the newest entries that together take at most `bytes`.
+    /// The first index of the longest log suffix that fits in `bytes`.
     fn newest(&self, bytes: u64) -> u64;
 
     /// The position of the entry at `index`, when the log holds it.
     fn position(&self, index: u64) -> Option<LogPosition>;
 }
 
-/// What the log of a group holds.
+/// The vote and bounds of a group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogState {
     /// The newest vote.
@@ -118,8 +117,8 @@ pub struct LogStats {
     pub bytes: u64,
     /// Segment files in use.
     pub segments: u64,
-    /// Bytes of entries written again to free old segments.
+    /// Bytes of entries rewritten to free old segments.
     pub bytes_rewritten: u64,
-    /// The log cannot go on before there is room on the disk: what is queued waits.
+    /// Queued writes are blocked until the disk has free space.
     pub waits_for_room: bool,
 }

@@ -1,8 +1,8 @@
-//! The real disk. The only place of this crate that reaches the file system.
+//! The real disk: this crate's only access to the file system.
 //!
-//! Small writes of whole blocks go past the page cache where the file system lets them: a sync
-//! of a cached page costs 20 us more than the disk takes, most of it for finding the page. The two
-//! ways never meet in a page, since segments are written in blocks as large as one.
+//! Small block-aligned writes use direct I/O where supported: syncing a cached page adds 20 us to the disk's
+//! latency, mostly for the page lookup. Direct and buffered writes never share a page, since segments are
+//! written in page-sized blocks.
 
 #![expect(
     clippy::disallowed_methods,
@@ -77,7 +77,7 @@ impl Disk for FileDisk {
         let temporary = self.directory.join(format!("{name}.new"));
         let path = self.directory.join(name);
         let file = write_zeros(&temporary, length).inspect_err(|_| {
-            // Half of it may fill the disk.
+            // A partial file may be filling the disk.
             let _ = fs::remove_file(&temporary);
         })?;
         fs::rename(&temporary, &path)?;
@@ -109,11 +109,10 @@ impl Disk for FileDisk {
     }
 }
 
-/// Has the kernel read a file from the disk again.
+/// Evicts a file's clean pages from the page cache, so that reads go to the disk.
 ///
-/// After a sync has failed, Linux keeps what could not be written and takes it for written: a process
-/// that is started again would read it, sync it with success, and rely on it. Pages that are yet to be
-/// written stay.
+/// After a failed sync, Linux keeps the unwritten pages and marks them clean: a restarted process would read
+/// them, sync successfully and take them for durable. Dirty pages are not evicted.
 pub fn forget_cached(file: &File) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed) {
@@ -124,8 +123,8 @@ pub fn forget_cached(file: &File) {
 }
 
 fn write_zeros(path: &Path, length: u64) -> io::Result<File> {
-    // The kernel caches what is written at once as one piece, and every small write to it later
-    // costs a look at all of its blocks: 4 us instead of 1 with a MiB, and more at the sync.
+    // The kernel caches a large write as one folio, and each later small write to it walks all of its blocks:
+    // 4 us instead of 1 with 1 MiB chunks, and more at the sync.
     const CHUNK: usize = 8 << 10;
     let mut options = OpenOptions::new();
     let mut file = options
@@ -147,7 +146,7 @@ fn write_zeros(path: &Path, length: u64) -> io::Result<File> {
 
 struct RealFile {
     file: File,
-    /// The way past the page cache.
+    /// The handle for direct writes.
     direct: Direct,
 }
 
@@ -191,10 +190,10 @@ mod tests {
 
     use super::*;
 
-    /// `TMPFS_MAGIC` of statfs(2): its files are nowhere but in the cache.
+    /// `TMPFS_MAGIC` of statfs(2): tmpfs files exist only in the page cache.
     const TMPFS: i64 = 0x0102_1994;
 
-    /// Whether a page can be read without the disk; `None` where that cannot be told.
+    /// Whether the first page is cached; `None` if that cannot be determined.
     fn is_cached(path: &Path) -> Option<bool> {
         let file = File::open(path).unwrap();
         let mut page = [0; 4096];

@@ -1,24 +1,24 @@
-//! Frames: what is written and synced at once, and the heads of segment files.
+//! The format of frames (the unit of writing and syncing) and of segment headers ("heads").
 //!
 //! ```text
 //! segment = head (4096) | frame | frame | ... | stale bytes of an earlier use, or zeros
 //! frame   = magic u32 | body length u32 | crc32c u32 | kind u8 | 0 u24 | lsn u64 | count u32
 //!         | 0 u32 | body | zeros up to a multiple of the segment's block
 //! ```
-//! The block of a segment is in its head: 16 bytes in version 1, which is still read.
+//! The head holds the segment's block size. In version 1, which is still readable, it is 16 bytes.
 //!
-//! A frame's checksum covers the store's nonce and the segment's sequence too, so that frames left
-//! from an earlier use of the file, or lying in user data, never count.
+//! A frame's checksum also covers the store's nonce and the segment's sequence number, so frames left in a
+//! recycled file or embedded in user data never validate.
 //!
-//! A *mark* is a frame without a body, written (not synced) where the next frame will go when the
-//! log has nothing to do. It shows that the frame before it was complete: damage to the last frame
-//! can then be told from a write that was under way when the power failed.
+//! A *mark* is an end-of-log marker: an empty frame that an idle log writes, unsynced, where the next frame
+//! will go. It proves that the previous frame was complete, which distinguishes corruption of the last frame
+//! from a torn write.
 
 use bytes::{BufMut, Bytes};
 
 use crate::codec::{Malformed, Reader};
 
-/// The smallest block, that of version 1: frames begin at multiples of it at least.
+/// The smallest block size, used by version 1. Every frame is aligned to it.
 pub(super) const BLOCK_MIN: usize = 16;
 /// The largest block.
 const BLOCK_MAX: usize = HEAD;
@@ -36,7 +36,7 @@ pub(super) const VERSION: u32 = 2;
 /// The version in which every block had [`BLOCK_MIN`] bytes.
 const VERSION_UNBLOCKED: u32 = 1;
 
-/// What a frame's checksum is tied to.
+/// The seed of a frame's checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Seal {
     pub(super) nonce: u64,
@@ -56,29 +56,28 @@ impl Seal {
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) mark: bool,
-    /// The number of its first record in the whole log.
+    /// The log sequence number (LSN) of its first record.
     pub(super) lsn: u64,
     /// Records in it.
     pub(super) count: u64,
     pub(super) body: Bytes,
-    /// Its bytes, without what fills its last block.
+    /// Its length without padding.
     pub(super) length: usize,
 }
 
-/// Reserves room for a frame's header in front of its body.
+/// Reserves space for a frame's header in front of its body.
 pub(super) fn begin(buffer: &mut Vec<u8>) -> usize {
     let start = buffer.len();
     buffer.resize(start + HEADER, 0);
     start
 }
 
-/// Completes a frame whose body follows the header reserved at `start`; its blocks are still to be
-/// filled.
+/// Fills in the header reserved at `start` for the body that follows it. The caller adds the padding.
 pub(super) fn finish(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64) {
     finish_kind(buffer, start, seal, lsn, count, BATCH);
 }
 
-/// A mark for the end of the log.
+/// Appends an end-of-log marker.
 pub(super) fn mark(buffer: &mut Vec<u8>, seal: Seal, lsn: u64) {
     let start = begin(buffer);
     finish_kind(buffer, start, seal, lsn, 0, MARK);
@@ -135,35 +134,35 @@ pub(super) fn read(bytes: &Bytes, seal: Seal) -> Option<Frame> {
     })
 }
 
-/// Whether a frame might begin here; cheap, for the search after damage.
+/// Cheap check for a frame's magic number, for the scan past an invalid frame.
 pub(super) fn looks_like_frame(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC.to_be_bytes())
 }
 
-/// The first block of a segment.
+/// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) store: u64,
     pub(super) seal: Seal,
-    /// The number of the first record in it.
+    /// The LSN of the segment's first record.
     pub(super) lsn: u64,
-    /// Its length as a file.
+    /// The length of the segment file.
     pub(super) length: u64,
     /// Its frames begin at multiples of this.
     pub(super) block: usize,
 }
 
-/// Why a head does not count.
+/// Why a segment header is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum BadHead {
-    /// Nothing was ever written, or not completely, or it is damaged.
+    /// It is unwritten, torn or corrupt.
     Invalid,
     /// It has another format version.
     Version(u32),
 }
 
 impl Head {
-    /// Appends the head, filled up to [`HEAD`] bytes.
+    /// Appends the header, padded to [`HEAD`] bytes.
     pub(super) fn put(&self, buffer: &mut Vec<u8>) {
         let start = buffer.len();
         buffer.put_u64(HEAD_MAGIC);
@@ -184,7 +183,7 @@ impl Head {
         buffer.resize(start + HEAD, 0);
     }
 
-    /// Reads a head from the start of a segment.
+    /// Parses the header at the start of a segment.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, BadHead> {
         Self::parse(bytes).unwrap_or(Err(BadHead::Invalid))
     }

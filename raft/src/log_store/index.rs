@@ -1,5 +1,4 @@
-//! What one group's log holds, in memory: where each entry lies, and the newest entries
-//! themselves.
+//! The in-memory index of one group's log: each entry's location, and a cache of the newest entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,7 +7,7 @@ use super::record::{GroupMeta, entry_length};
 use crate::ids::LogPosition;
 use crate::state_machine::{Entry, EntryPayload, StorageError};
 
-/// Where a record lies.
+/// The location of a record on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Location {
     /// Sequence of the segment.
@@ -28,7 +27,7 @@ struct Slot {
     length: u32,
     /// `None` until it has been synced.
     location: Option<Location>,
-    /// `None` once it was dropped from memory; it has a location then.
+    /// `None` once evicted from the cache; `location` is set by then.
     payload: Option<EntryPayload>,
 }
 
@@ -136,7 +135,7 @@ impl GroupIndex {
         })
     }
 
-    /// Takes new entries; they can be read from now on.
+    /// Appends entries, which are readable immediately.
     pub(super) fn append(&mut self, entries: &[Entry]) -> Result<(), StorageError> {
         #[cfg(test)]
         if self.begin_anywhere && self.slots.is_empty() && self.meta.purged.is_none() {
@@ -210,7 +209,7 @@ impl GroupIndex {
         self.bytes
     }
 
-    /// The first of the newest entries that together take at most `bytes`.
+    /// The first index of the longest log suffix that fits in `bytes`.
     pub(super) fn newest(&self, bytes: u64) -> u64 {
         let mut left = bytes;
         let mut first = self.end();
@@ -234,8 +233,7 @@ impl GroupIndex {
         }
     }
 
-    /// Notes where an entry lies now. `Err` when the log no longer holds it; else where it lay
-    /// before.
+    /// Sets an entry's location and returns the previous one. `Err` if the log no longer holds the entry.
     pub(super) fn place(
         &mut self,
         position: LogPosition,
@@ -247,7 +245,7 @@ impl GroupIndex {
         }
     }
 
-    /// Drops the oldest payloads from memory until those left fit `budget`, or are not on disk yet.
+    /// Evicts the oldest payloads until the cache fits `budget`, stopping at the first unsynced entry.
     pub(super) fn evict(&mut self, budget: usize) {
         while self.cached > budget && self.cached_from < self.end() {
             let index = self.cached_from;
@@ -296,7 +294,7 @@ impl GroupIndex {
         found
     }
 
-    /// Entries that lie in a segment.
+    /// The entries stored in a segment.
     pub(super) fn in_segment(&self, segment: u64) -> Vec<Found> {
         let mut found = Vec::new();
         for (index, slot) in (self.first..).zip(&self.slots) {

@@ -1,7 +1,7 @@
-//! The manifest: which segments must be there.
+//! The manifest: the range of segments that must exist.
 //!
-//! Written and synced before a new segment is begun, in two copies of which one is written at a
-//! time. With it a missing first or last segment is noticed; gaps between show in the sequence.
+//! It is written and synced before a new segment starts, alternating between two copies. It lets recovery
+//! detect a missing first or last segment; other gaps show in the sequence numbers.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const MAGIC: u64 = 0x504f_4e54_4d41_4e31;
 pub(super) const VERSION: u32 = 1;
 const COVERED: usize = 16 + 7 * 8;
 
-/// What the manifest says.
+/// The contents of the manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Manifest {
     pub(super) store: u64,
@@ -39,7 +39,7 @@ pub(super) struct Manifest {
     pub(super) slot_length: u64,
 }
 
-/// What was found in the file.
+/// The result of reading the manifest file.
 pub(super) enum Found {
     /// Nothing was ever written.
     Empty,

@@ -1,14 +1,14 @@
-//! The shared durable log of a store: one write-ahead log for the entries and votes of every
-//! group, synced by one thread.
+//! The shared durable log of a store: one write-ahead log for the entries and votes of every group, synced by
+//! one thread.
 //!
 //! ```text
 //! group A --append--+                               +--> segment files (preallocated, recycled)
 //! group B --vote----+--> one FIFO --> log thread ---+    one write, one fdatasync per batch
 //! group C --append--+                               +--> callbacks
 //! ```
-//! `engine` the contract; `wal` the log and its thread; `shared` queue and groups; `index` what a
-//! group's log holds; `store` writing; `recover` reading back; `record`, `frame`, `manifest` the
-//! formats; `disk` files as a trait, `file` and `sim_disk` its two implementations.
+//! Modules: `engine` (traits), `wal` (the log and its thread), `shared` (queue and groups), `index`
+//! (per-group index), `store` (write path), `recover` (recovery), `record`, `frame` and `manifest` (formats),
+//! `disk` (file system trait, implemented by `file` and `sim_disk`).
 //!
 //! Why not a database: `docs/design/0001-raft-log.md`.
 

@@ -29,7 +29,7 @@ fn options() -> LogOptions {
     }
 }
 
-/// Blocks to try: that of the first format, which had none, a sector, and the largest.
+/// Block sizes to test: that of format version 1, a sector, and the largest.
 const BLOCKS: [usize; 3] = [16, 512, 4096];
 
 /// The log of one group, naively.
@@ -60,7 +60,7 @@ impl Model {
     }
 }
 
-/// Everything: the groups after each operation, and how many operations were acknowledged.
+/// A test run: the model after each operation, and how many operations were acknowledged.
 struct Run {
     disk: SimDisk,
     log: Arc<RaftLog>,
@@ -198,7 +198,7 @@ impl Run {
                 let first = self.now[group].purged.map_or(0, |purged| purged.index);
                 let keep = self.rng.random_range(first..=last_index);
                 self.now[group].entries.split_off(&(keep + 1));
-                // What follows in this place is of another term.
+                // The replacement entries belong to a new term.
                 self.term += 1;
                 let position = log.position(keep).filter(|_| keep > 0);
                 log.truncate_after(position);
@@ -229,8 +229,8 @@ impl Run {
         self.history.push(self.now.clone());
     }
 
-    /// Opens the log again and compares: what was acknowledged is there, nothing else but what
-    /// was asked for after it, in order.
+    /// Reopens the log and checks that it matches a prefix of the history that includes every acknowledged
+    /// operation.
     fn reopen(&mut self) -> Result<(), String> {
         let options = LogOptions {
             block_bytes: BLOCKS[self.rng.random_range(0..BLOCKS.len())],
@@ -339,7 +339,7 @@ fn finished_log(seed: u64) -> (SimDisk, Vec<Model>) {
     (run.disk.clone(), run.now)
 }
 
-/// Opens a damaged copy: it must be refused or be all there.
+/// Opens a corrupted copy: it must be rejected or intact.
 fn assert_refused_or_whole(disk: &SimDisk, contents: &[Model], what: &str) -> bool {
     match open(disk) {
         Err(_) => true,
@@ -644,7 +644,7 @@ fn a_caller_writes_what_fits_and_leaves_a_new_segment_to_the_thread() {
         assert!(index < 100, "the segment never filled");
     }
     assert!(index > 10, "a caller wrote {} entries only", index - 1);
-    // The frame that did not fit is kept; what comes later waits behind it.
+    // The frame that did not fit stays pending, and later appends queue behind it.
     index += 1;
     append(index, 10);
     assert_eq!(durable.load(Ordering::SeqCst) as u64, index - 2);

@@ -1,10 +1,10 @@
-//! Records: what the log says about groups.
+//! The format of log records: entries, votes and other changes to a group's log.
 //!
 //! ```text
 //! record = length u32 | crc32c u32 | kind u8 | group u64 | payload        (length: kind and on)
 //! ```
-//! The checksum guards a record that is read alone, later, to serve an entry from disk; at open
-//! the checksum of the whole frame counts ([`super::frame`]).
+//! The checksum protects a record that is read on its own to serve an entry from disk. Recovery relies on the
+//! checksum of the whole frame ([`super::frame`]).
 
 use bytes::{BufMut, Bytes};
 
@@ -30,26 +30,26 @@ const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// One statement about a group.
+/// One change to a group's log.
 #[derive(Clone, Debug)]
 pub(super) enum Record {
-    /// An entry, new or written again.
+    /// An entry, new or rewritten by compaction.
     Entry(Entry),
     /// The newest vote.
     Vote(Vote),
-    /// No entry above this index holds any more; 0 for none at all.
+    /// Removes the entries above this index; 0 removes all.
     Truncate(u64),
-    /// No entry up to here is kept.
+    /// Removes the entries up to this position.
     Purge(LogPosition),
-    /// A snapshot up to here may be in the data.
+    /// The state machine may contain a snapshot up to this position.
     Expect(LogPosition),
-    /// Everything about a group besides its entries.
+    /// The group's complete metadata.
     Group(GroupMeta),
     /// The group is gone.
     Remove,
 }
 
-/// Everything about a group besides its entries.
+/// The metadata of a group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct GroupMeta {
     pub(super) replica: ReplicaId,
@@ -146,8 +146,7 @@ fn put_option<T>(buffer: &mut Vec<u8>, value: Option<&T>, put: impl FnOnce(&mut 
     }
 }
 
-/// Splits the first record off; `bytes` begins with its length. Returns what it says and its
-/// whole length.
+/// Splits the first record off `bytes`. Returns its group, the decoded record and its encoded length.
 pub(super) fn take(bytes: &mut Bytes) -> Result<(GroupId, Record, usize), Malformed> {
     let mut reader = Reader::new(bytes.clone());
     let length = usize::try_from(reader.u32()?).map_err(|_| Malformed)?;

@@ -1,9 +1,8 @@
-//! Reading the log back at open, and refusing one that is damaged.
+//! Recovery: replays the log at open and rejects a corrupt one.
 //!
-//! What is accepted: segments `oldest..=highest` of the manifest, without a gap in their sequence
-//! or in the numbers of their records, each valid up to where the next begins, the last one valid
-//! up to a point after which nothing valid follows. Only there may bytes be bad: a frame that was
-//! being written when the power failed, which nobody was told about. Anything else is damage.
+//! A valid log has the manifest's segments `oldest..=highest`, with no gap in their sequence numbers or in
+//! the log sequence numbers (LSNs) of their records. Only the tail of the last segment may be invalid, with
+//! no valid frame after it: that is a torn write, which was never acknowledged. Anything else is corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,7 +27,7 @@ fn slot_of(name: &str) -> Option<u64> {
     name.strip_prefix("segment-")?.parse().ok()
 }
 
-/// A group as read back.
+/// A recovered group.
 #[derive(Default)]
 pub(super) struct RecoveredGroup {
     pub(super) meta: GroupMeta,
@@ -42,23 +41,23 @@ pub(super) struct RecoveredSegment {
     pub(super) length: u64,
     /// Its frames begin at multiples of this.
     pub(super) block: usize,
-    /// Bytes of the entries in it, needed or not.
+    /// Bytes of the entries in it, live or dead.
     pub(super) entry_bytes: u64,
 }
 
-/// A log as read back.
+/// A recovered log.
 pub(super) struct Recovered {
     pub(super) manifest: Manifest,
     pub(super) manifest_file: Arc<dyn DiskFile>,
     pub(super) segments: BTreeMap<u64, RecoveredSegment>,
-    /// Files that hold nothing of use, with their lengths.
+    /// Unused segment files, with their lengths.
     pub(super) free: Vec<(u64, Arc<dyn DiskFile>, u64)>,
     /// The next file's number.
     pub(super) next_slot: u64,
     pub(super) groups: BTreeMap<GroupId, RecoveredGroup>,
-    /// Where to go on writing in the last segment.
+    /// The offset of the next write in the last segment.
     pub(super) tail: usize,
-    /// The number of the next record.
+    /// The LSN of the next record.
     pub(super) lsn: u64,
 }
 
@@ -87,7 +86,7 @@ fn io_error<'a>(
     }
 }
 
-/// Reads the log back. `None`: there is none, and nothing that looks like the rest of one.
+/// Recovers the log. `None` if the directory contains neither a log nor remnants of one.
 pub(super) fn recover(disk: &dyn Disk, store: u64) -> Result<Option<Recovered>, LogOpenError> {
     let names = disk.list().map_err(io_error(disk, "read directory", ""))?;
     let mut reading = Reading {
@@ -270,7 +269,7 @@ impl Reading<'_> {
                 nonce: manifest.nonce,
                 sequence,
             };
-            // A damaged head in front of good frames?
+            // Valid frames behind an invalid header count as corruption.
             for (number, slot) in &self.slots {
                 if slot.head.is_err() && self.any_frame(*number, slot, seal)? {
                     let name = slot_name(*number);
@@ -297,7 +296,7 @@ impl Reading<'_> {
         Ok(sequences)
     }
 
-    /// Reads a file into the memory of `buffer`: fresh memory costs more than the reading.
+    /// Reads a file, reusing `buffer`: allocating fresh memory costs more than the read.
     fn read_file(&self, number: u64, slot: &Slot, buffer: Vec<u8>) -> Result<Bytes, LogOpenError> {
         let name = slot_name(number);
         let mut bytes = buffer;
@@ -359,8 +358,7 @@ impl Reading<'_> {
     }
 }
 
-/// The first valid frame at or after `from` with records numbered `lsn` and up, or a mark that
-/// shows that there were such records.
+/// The offset of the first valid frame or end marker at or after `from` whose LSN is at least `lsn`.
 fn later_frame(bytes: &Bytes, from: usize, seal: Seal, lsn: u64) -> Option<usize> {
     let mut at = from.next_multiple_of(BLOCK_MIN);
     while at < bytes.len() {

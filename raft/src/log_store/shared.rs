@@ -1,4 +1,4 @@
-//! What the log thread and the callers share: the queue, the groups and the files to read from.
+//! State shared by the log thread and its callers: the write queue, the groups and the segment files.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,15 +18,15 @@ use crate::ids::{GroupId, LogPosition, StoreId};
 use crate::state_machine::{Entry, StorageError};
 use crate::transport::Vote;
 
-/// What a log is told when it is opened.
+/// Options for opening a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogOptions {
     /// The store it belongs to.
     pub store: StoreId,
     /// The size of a segment file; a longer one is made for an entry that needs it.
     pub segment_bytes: u64,
-    /// Writes are filled up to multiples of this: a power of two from 16 to 4096, the block of the
-    /// disk. A smaller one saves space, and has the disk read what it is to write the rest of.
+    /// Writes are padded to a multiple of this: a power of two from 16 to 4096, normally the disk's block
+    /// size. A smaller value saves space but causes read-modify-write cycles.
     pub block_bytes: usize,
     /// Bytes of the newest entries of each group held in memory.
     pub cache_bytes_per_group: usize,
@@ -63,17 +63,17 @@ pub(super) struct Stats {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Command>,
-    /// Somebody waits for one of them.
+    /// A caller is waiting for one of the commands.
     pub(super) urgent: bool,
     /// The log thread sleeps.
     pub(super) asleep: bool,
     pub(super) stopped: bool,
 }
 
-/// Who sees to it that a command is written.
+/// Which thread writes a queued command, and when.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Urgency {
-    /// Whoever writes next: nobody waits for it.
+    /// The writer of the next batch: no caller waits for the command.
     None,
     /// The log thread, now.
     Thread,
@@ -81,10 +81,10 @@ pub(super) enum Urgency {
     Caller,
 }
 
-/// Writes what is queued on the calling thread, or leaves it to the log thread and wakes that.
+/// Writes the queue on the calling thread, or wakes the log thread to do so.
 pub(super) type WriteHere = Box<dyn Fn() + Send + Sync>;
 
-/// What the log thread and the callers share.
+/// State shared by the log thread and its callers.
 pub(super) struct Shared {
     pub(super) queue: Mutex<Queue>,
     /// True while `queue.urgent` is; read without the lock.
@@ -93,10 +93,9 @@ pub(super) struct Shared {
     pub(super) shrink_due: AtomicBool,
     pub(super) wake: Condvar,
     pub(super) wake_task: Notify,
-    /// Not set where callers never write.
+    /// Unset if inline writes are disabled.
     pub(super) here: OnceLock<WriteHere>,
-    /// What a write with its sync takes, in nanoseconds: the shorter of the last two, since a disk
-    /// is not slow for one hiccup.
+    /// Latency of a synced write in nanoseconds: the minimum of the last two, to ignore a single outlier.
     pub(super) write_ns: AtomicU64,
     last_write_ns: AtomicU64,
     pub(super) groups: RwLock<BTreeMap<GroupId, Arc<WalGroup>>>,
@@ -125,7 +124,7 @@ impl Shared {
         })
     }
 
-    /// Queues a command; wakes the log thread if it is for that to write it now.
+    /// Queues a command and wakes the log thread if `urgency` requires it.
     pub(super) fn push(&self, command: Command, urgency: Urgency) {
         if let Some(error) = self.failed.get() {
             return refuse(command, error);
@@ -147,9 +146,8 @@ impl Shared {
         }
     }
 
-    /// Wakes the log thread if it sleeps. Invariant: whoever finds `queue.urgent` set and does not
-    /// write what is queued calls this, or has seen that somebody else holds the writer who has not
-    /// yet looked at the queue.
+    /// Wakes the log thread if it sleeps. Invariant: a caller that finds `queue.urgent` set and does not
+    /// write the queue calls this, unless the holder of the writer lock has yet to read the queue.
     pub(super) fn wake_writer(&self) {
         if self.queue.lock().asleep {
             self.wake.notify_one();
@@ -157,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// Notes what a write with its sync took. Called by whoever holds the writer.
+    /// Records the latency of a synced write. Called under the writer lock.
     pub(super) fn note_write(&self, took: Duration) {
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let before = self.last_write_ns.swap(took, Ordering::Relaxed);
@@ -195,7 +193,7 @@ impl Shared {
     }
 }
 
-/// Tells whoever waits for a command that it failed.
+/// Calls a command's callback with `error`.
 pub(super) fn refuse(command: Command, error: &StorageError) {
     match command {
         Command::Append { done, .. } => done(Err(error.clone())),
@@ -214,7 +212,7 @@ pub(super) struct WalGroup {
     this: std::sync::Weak<Self>,
 }
 
-/// How often a read looks again for an entry that was moved while it was being read.
+/// Retries of a read whose entry is concurrently moved by compaction.
 const READ_RETRIES: usize = 3;
 
 impl WalGroup {
@@ -286,7 +284,7 @@ impl WalGroup {
             if outcome.is_ok() {
                 return outcome;
             }
-            // The segment may have been given up meanwhile and the entry moved.
+            // Compaction may have moved the entry and released its segment.
             let again = self
                 .index
                 .lock()

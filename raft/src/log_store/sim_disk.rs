@@ -1,8 +1,8 @@
-//! A disk in memory that loses what was not synced when it crashes.
+//! An in-memory disk that loses unsynced writes in a crash.
 //!
-//! A write goes to a list of pending writes; a sync applies them. At a crash each sector of each
-//! pending write survives or not, by the seed, as on a real disk that loses power: writes may be
-//! lost, torn and reordered, synced data never.
+//! Writes stay pending until a sync. In a crash each sector of each pending write survives with a seeded
+//! probability, as in a real power failure: unsynced writes may be lost, torn and reordered; synced data is
+//! safe.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,16 +15,16 @@ use rand::{Rng, SeedableRng};
 
 use super::disk::{Disk, DiskFile};
 
-/// What a disk writes at once or not at all.
+/// The unit of atomic writes.
 const SECTOR: usize = 512;
 
-/// A fault that a test plants to see whether it is found.
+/// A bug that a test injects to verify that it is detected.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub enum PlantedBug {
     /// None.
     #[default]
     None,
-    /// This share of syncs is acknowledged and not done.
+    /// This fraction of syncs is acknowledged but skipped.
     SkipSync(f64),
 }
 
@@ -37,22 +37,22 @@ pub struct SimDisk {
 struct State {
     rng: SmallRng,
     bug: PlantedBug,
-    /// Counts crashes: handles from before the last one are dead.
+    /// Counts crashes: handles from an earlier epoch are invalid.
     epoch: u64,
     files: BTreeMap<String, FileState>,
     syncs: u64,
     /// Bytes that may yet be allocated.
     space: u64,
-    /// How many looks for room are in vain before there is room without limit again; `None`: all.
+    /// Failed retries on a full disk before the space limit is lifted; `None`: it is never lifted.
     room_after: Option<u32>,
     fail_writes: bool,
 }
 
 #[derive(Default)]
 struct FileState {
-    /// What a reader sees.
+    /// The contents visible to reads.
     visible: Vec<u8>,
-    /// What survives a crash for certain.
+    /// The synced contents.
     durable: Vec<u8>,
     pending: Vec<(usize, Vec<u8>)>,
 }
@@ -75,13 +75,12 @@ impl SimDisk {
         }
     }
 
-    /// Plants a fault.
+    /// Injects a bug.
     pub fn plant(&self, bug: PlantedBug) {
         self.state.lock().bug = bug;
     }
 
-    /// Loses power: of what was not synced each sector survives or not. Handles opened before are
-    /// dead: their writes fail.
+    /// Simulates a power failure: each unsynced sector survives at random. Open handles become invalid.
     pub fn crash(&self) {
         let mut state = self.state.lock();
         let State { rng, files, .. } = &mut *state;
@@ -94,7 +93,7 @@ impl SimDisk {
         state.epoch += 1;
     }
 
-    /// Kills the process without loss of power: everything written survives, handles are dead.
+    /// Simulates a process kill: all writes survive, and open handles become invalid.
     pub fn kill(&self) {
         self.state.lock().epoch += 1;
     }
@@ -109,7 +108,7 @@ impl SimDisk {
         self.state.lock().space = bytes;
     }
 
-    /// Makes room without limit return once a full disk was looked at `looks` times in vain.
+    /// Lifts the space limit after `looks` failed retries on a full disk.
     pub fn room_returns_after(&self, looks: u32) {
         self.state.lock().room_after = Some(looks);
     }
@@ -119,7 +118,7 @@ impl SimDisk {
         self.state.lock().fail_writes = fail;
     }
 
-    /// The synced bytes of a file, for tests that damage them.
+    /// The contents of a file, including unsynced writes, for tests that corrupt them.
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         self.state
             .lock()
@@ -128,7 +127,7 @@ impl SimDisk {
             .map(|file| file.visible.clone())
     }
 
-    /// Replaces a file, as damage would.
+    /// Replaces a file, to simulate corruption.
     pub fn overwrite(&self, name: &str, bytes: Vec<u8>) {
         let file = FileState {
             visible: bytes.clone(),
@@ -143,7 +142,7 @@ impl SimDisk {
         self.state.lock().files.keys().cloned().collect()
     }
 
-    /// Removes a file, as damage would.
+    /// Removes a file, to simulate its loss.
     pub fn remove(&self, name: &str) {
         self.state.lock().files.remove(name);
     }
@@ -158,7 +157,7 @@ impl SimDisk {
         copy
     }
 
-    /// The disk as a log sees it from now until the next crash.
+    /// A handle to the disk that is valid until the next crash.
     pub(super) fn attach(&self) -> Arc<Attached> {
         let epoch = self.state.lock().epoch;
         Arc::new(Attached {
@@ -168,7 +167,7 @@ impl SimDisk {
     }
 }
 
-/// A disk as one run of a process sees it; dead after a crash.
+/// One process's handle to the disk; invalid after a crash.
 pub(super) struct Attached {
     state: Arc<Mutex<State>>,
     epoch: u64,
@@ -215,7 +214,7 @@ fn survive(rng: &mut SmallRng, durable: &mut [u8], offset: usize, bytes: &[u8]) 
     }
 }
 
-/// Puts `bytes`, which lie at `from`, over what `target`, which lies at `start`, has of them.
+/// Copies the part of `bytes` (at file offset `from`) that overlaps `target` (at file offset `start`).
 fn put_over(target: &mut [u8], start: usize, bytes: &[u8], from: usize) {
     let begin = from.max(start);
     let end = (from + bytes.len()).min(start + target.len());
@@ -288,7 +287,7 @@ impl SimFile {
         with(&self.state, self.epoch, body)
     }
 
-    /// Makes something durable, unless a planted fault leaves that out.
+    /// Runs `body` as a sync, unless an injected bug skips it.
     fn synced(&self, body: impl FnOnce(&mut FileState)) -> io::Result<()> {
         self.with(|state| {
             state.syncs += 1;
@@ -348,8 +347,8 @@ impl DiskFile for SimFile {
         let from = usize::try_from(offset).map_err(io::Error::other)?;
         self.synced(|file| {
             file.pending.pop();
-            // What was written there before cannot come back over it, and what was written beside
-            // it can still be lost.
+            // Earlier pending writes must not overwrite these bytes in a crash; the rest of them can still be
+            // lost.
             for (earlier, pending) in &mut file.pending {
                 put_over(pending, *earlier, bytes, from);
             }

@@ -1,7 +1,7 @@
-//! Segment files that are not in use: released ones, and one made in advance.
+//! Spare segment files: recycled ones, and one preallocated in the background.
 //!
-//! Making a file writes all of it, so that its blocks are allocated and a later sync has nothing
-//! to do but write; that takes milliseconds, so another thread does it.
+//! A new file is zero-filled, so that later syncs need not allocate blocks. That takes milliseconds, so a
+//! separate thread does it.
 
 use std::io;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Spares {
         })
     }
 
-    /// A file of at least `length` bytes. After an error everything is as before.
+    /// Takes or creates a file of at least `length` bytes. An error leaves the state unchanged.
     pub(super) fn take(&self, disk: &dyn Disk, length: u64) -> io::Result<Spare> {
         let mut state = self.state.lock();
         while state.making {
@@ -76,7 +76,7 @@ impl Spares {
         Ok(Spare { slot, file, length })
     }
 
-    /// Waits until no file is being made: after this nothing is written to the directory.
+    /// Waits for background preallocation to finish, so that it no longer writes to the directory.
     pub(super) fn settle(&self) {
         let mut state = self.state.lock();
         while state.making {
@@ -84,7 +84,7 @@ impl Spares {
         }
     }
 
-    /// Takes back a file; removes it when `keep` are there already.
+    /// Returns a file to the pool, or removes it if the pool already has `keep` files.
     pub(super) fn put(&self, disk: &dyn Disk, spare: Spare, keep: usize) {
         let mut state = self.state.lock();
         if state.free.len() < keep {
@@ -109,7 +109,7 @@ impl Spares {
         }
     }
 
-    /// Sees to it that a file will be there when the next is needed.
+    /// Preallocates a file in the background if there is no spare.
     pub(super) fn prepare(self: &Arc<Self>, disk: &Arc<dyn Disk>, length: u64) {
         let mut state = self.state.lock();
         if !self.threads || state.making || !state.free.is_empty() {

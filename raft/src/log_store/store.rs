@@ -1,7 +1,7 @@
-//! The writing side of the log: batches of commands -> frames in segments.
+//! The write path of the log: batches of commands -> frames in segments.
 //!
-//! One thread at a time uses a [`Store`]. Invariant: a frame is written only after the one before
-//! it is synced. Recovery relies on it: a bad frame with a good one behind it is damage.
+//! One thread at a time uses a [`Store`]. Invariant: a frame is written only after the previous one is
+//! synced. Recovery relies on it: an invalid frame followed by a valid one is corruption.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,21 +22,21 @@ use crate::state_machine::{Entry, StorageError};
 
 /// A frame's body is closed when it exceeds this.
 const FRAME_BYTES: usize = 4 << 20;
-/// Segments below which nothing is written again to free old ones.
+/// Regular compaction runs only above this number of segments.
 const SEGMENTS_KEPT: usize = 4;
 /// Unused files kept for reuse.
 const SPARES_MAX: usize = 4;
-/// Those that a shrink leaves: the log goes on in them when the disk is full.
+/// Spare files that a shrink keeps, so that the log can continue on a full disk.
 const SPARES_MIN: u64 = 2;
 
-/// Something to be written.
+/// A queued write.
 pub(super) enum Command {
     Append {
         group: Arc<WalGroup>,
         entries: Vec<Entry>,
         done: Done,
     },
-    /// A record besides entries, what it makes unneeded, and who waits for it.
+    /// A metadata record, with the bytes that it makes obsolete and its callback.
     Note {
         group: GroupId,
         record: Record,
@@ -59,25 +59,25 @@ struct Segment {
     slot: u64,
     file: Arc<dyn DiskFile>,
     length: u64,
-    /// Bytes of the frames written to it, in whole blocks, once it has ended; its length if it was recovered.
+    /// Bytes written, including padding; set when the segment is closed. The file length if it was recovered.
     frames: u64,
-    /// Bytes of the entries in them.
+    /// Bytes of all entries in the segment.
     entries: u64,
-    /// Those of them that are still needed.
+    /// Bytes of its live entries.
     live: u64,
 }
 
-/// What was put into the frame that is being built.
+/// The contents of the frame being built.
 #[derive(Default)]
 struct Building {
     /// Records in it.
     count: u64,
-    /// Entries: whose, which, offset of the record in the body, its length.
+    /// Per entry: its group, its position, and its record's offset in the frame and length.
     entries: Vec<(Arc<WalGroup>, LogPosition, usize, usize)>,
     done: Vec<Done>,
     dropped: Vec<Dropped>,
     removed: Vec<GroupId>,
-    /// Its header is written for the place it goes to: nothing is added any more.
+    /// The frame header is final, so no more records can be added.
     sealed: bool,
 }
 
@@ -99,20 +99,20 @@ pub(super) struct Store {
     lsn: u64,
     buffer: Vec<u8>,
     building: Building,
-    /// A mark stands at the tail.
+    /// The end-of-log marker is written at the tail.
     marked: bool,
-    /// A segment was begun since old ones were last looked at.
+    /// A segment was started since the last compaction.
     compaction_due: bool,
-    /// Writes are timed, since callers may write.
+    /// Whether writes are timed, which decides if callers write inline.
     measures: bool,
 }
 
-/// What writing the frame may wait for.
+/// How long a frame write may block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Patience {
-    /// A new segment, and room on the disk.
+    /// May wait for a new segment and for free space.
     Endless,
-    /// Nothing but the write and its sync.
+    /// Waits only for the write and its sync.
     None,
 }
 
@@ -129,7 +129,7 @@ fn out_of_room(error: &io::Error) -> bool {
 }
 
 impl Store {
-    /// Goes on where `recovered` ends, or begins a new log.
+    /// Resumes at the end of `recovered`, or starts a new log.
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -182,7 +182,7 @@ impl Store {
             measures: options.here_us > 0,
         };
         match store.segments.get(&current) {
-            // What a killed process wrote may not be on disk yet, and is about to be relied on.
+            // Recovered data from a killed process may still be unsynced.
             Some(segment) => {
                 let error = failed("sync", &*store.disk, &slot_name(segment.slot));
                 segment.file.sync().map_err(error)?;
@@ -204,9 +204,9 @@ impl Store {
         self.refuse_rest(outcome, commands)
     }
 
-    /// Like [`Self::run`], but does nothing that may take long: false when there is no room in the
-    /// segment or on the disk; then the frame is kept and [`Self::run`] begins with it.
-    /// `commands` fit in one frame, and no frame is kept.
+    /// Like [`Self::run`], but avoids slow operations. Returns false if the segment or the disk is full; the
+    /// frame then stays pending and [`Self::run`] writes it first. Requires that `commands` fit in one frame
+    /// and that no frame is pending.
     pub(super) fn run_here(&mut self, commands: Vec<Command>) -> Result<bool, StorageError> {
         debug_assert!(!self.keeps_frame(), "a frame waits to be written");
         let mut commands = commands.into_iter();
@@ -215,7 +215,7 @@ impl Store {
         self.refuse_rest(outcome, commands)
     }
 
-    /// Waits for what is done in the background.
+    /// Waits for background preallocation.
     pub(super) fn settle(&self) {
         self.spares.settle();
     }
@@ -249,8 +249,7 @@ impl Store {
         self.fill(commands)?;
         self.flush(Patience::Endless)?;
         if std::mem::take(&mut self.compaction_due) {
-            // The filling of blocks does not count here: a client that commits alone would have each of its
-            // entries written twice.
+            // Padding does not count as garbage here, or every entry of a lone client would be written twice.
             self.compact(SEGMENTS_KEPT, |segment| segment.entries)?;
         }
         if self.shared.shrink_due.swap(false, Ordering::AcqRel) {
@@ -269,7 +268,7 @@ impl Store {
                     entries,
                     done,
                 } => {
-                    // Before anything can fail: the waiter must hear of it.
+                    // Register the callback first, so that it receives any error.
                     self.building.done.push(done);
                     for entry in &entries {
                         self.put_entry(&group, entry)?;
@@ -301,8 +300,8 @@ impl Store {
         }
     }
 
-    /// Adds an entry to the frame. Closes the frame first when it is full; those who wait for
-    /// earlier entries of the same append then wait for the next frame.
+    /// Adds an entry to the frame, flushing the frame first if it is full. The callback of the current append
+    /// then moves to the next frame.
     fn put_entry(&mut self, group: &Arc<WalGroup>, entry: &Entry) -> Result<(), StorageError> {
         if self.buffer.len() > FRAME_BYTES {
             let last = self.building.done.pop();
@@ -327,8 +326,8 @@ impl Store {
         }
     }
 
-    /// Writes and syncs the frame, then completes what it holds; false when it had no patience and
-    /// keeps the frame.
+    /// Writes and syncs the frame, then runs its callbacks. Returns false, with the frame still pending, if
+    /// that would block longer than `patience` allows.
     fn flush(&mut self, patience: Patience) -> Result<bool, StorageError> {
         if self.building.count == 0 {
             let idle = std::mem::take(&mut self.building);
@@ -358,13 +357,13 @@ impl Store {
         Ok(true)
     }
 
-    /// Fills the last block of the buffer.
+    /// Pads the buffer to a block boundary.
     fn fill_block(&mut self) {
         let whole = self.in_blocks(self.buffer.len());
         self.buffer.resize(whole, 0);
     }
 
-    /// The bytes of the blocks that `bytes` take.
+    /// Rounds `bytes` up to whole blocks.
     fn in_blocks(&self, bytes: usize) -> usize {
         bytes.next_multiple_of(self.options.block_bytes)
     }
@@ -379,7 +378,7 @@ impl Store {
             .bytes
             .fetch_add(self.buffer.len() as u64, Ordering::Relaxed);
         let built = std::mem::take(&mut self.building);
-        // First those who wait.
+        // Callbacks first, to keep bookkeeping out of the commit latency.
         for done in built.done {
             done(Ok(()));
         }
@@ -400,7 +399,7 @@ impl Store {
                 }
             }
         }
-        // Until now a new segment would have had to name them.
+        // Not earlier: until the removal is durable, a new segment must still list these groups.
         for group in built.removed {
             self.shared.groups.write().remove(&group);
         }
@@ -428,12 +427,12 @@ impl Store {
             .segments
             .get(&self.current)
             .map_or(0, |segment| segment.length);
-        // Room for a mark too.
+        // Leave space for the end-of-log marker.
         let end = self.tail + self.in_blocks(bytes) + self.in_blocks(HEADER);
         self.tail >= HEAD && end as u64 <= room
     }
 
-    /// False when there is no room on the disk, and no patience.
+    /// Returns false if the disk is full and `patience` forbids waiting.
     fn write_synced(&self, at: usize, patience: Patience) -> Result<bool, StorageError> {
         let Some(segment) = self.segments.get(&self.current) else {
             return Err(StorageError::new("raft log has no segment"));
@@ -454,15 +453,14 @@ impl Store {
         Ok(true)
     }
 
-    /// Does what needs room on the disk, again and again while there is none.
+    /// Runs `attempt`, retrying while the disk is full.
     ///
-    /// Any other failure is final, since after it nobody knows what the disk holds. After "no
-    /// space" we know: what the attempt was to write has not been acknowledged to anybody, and all
-    /// that has been lies before it, under an earlier sync that succeeded. The next attempt writes
-    /// every byte of it anew, at the same place, and syncs; so it does not matter which pages of
-    /// the failed attempt the system has kept or dropped. A crash in between leaves at most a torn
-    /// last frame (or manifest copy), which recovery expects. On file systems that write in place
-    /// only the making of a segment comes here: the blocks of the others are allocated.
+    /// Any other error is fatal, since it leaves the on-disk state unknown. Retrying after "no space" is
+    /// safe: the failed write was not acknowledged, and all acknowledged data precedes it and is synced. The
+    /// retry rewrites every byte at the same offset and syncs, so it does not matter which pages of the
+    /// failed attempt the kernel kept. A crash in between leaves at most a torn last frame (or manifest
+    /// copy), which recovery expects. On file systems that write in place, only creating a segment can run
+    /// out of space, since segments are preallocated.
     fn with_room<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut waits = false;
         let outcome = loop {
@@ -494,8 +492,8 @@ impl Store {
         outcome
     }
 
-    /// Begins a segment in which a frame of `bytes` fits. It starts with everything about every
-    /// group besides entries, so that no older segment is needed for that.
+    /// Starts a segment with space for a frame of `bytes`. It begins with the metadata of every group, so
+    /// that recovery needs older segments only for their entries.
     fn begin_segment(&mut self, bytes: usize) -> Result<(), StorageError> {
         let pending = std::mem::take(&mut self.buffer);
         let sequence = self.current + 1;
@@ -596,8 +594,8 @@ impl Store {
             .store(self.segments.len() as u64, Ordering::Relaxed);
     }
 
-    /// Gives up the oldest segments as far as nothing in them is needed. Invariant: their files
-    /// are reused or removed only after a manifest that does not name them is on disk.
+    /// Releases the oldest segments while they have no live entries. Invariant: their files are reused or
+    /// removed only after a manifest that excludes them is durable.
     fn release(&mut self) {
         while let Some((sequence, segment)) = self.segments.first_key_value() {
             if segment.live > 0 || *sequence >= self.current {
@@ -626,13 +624,13 @@ impl Store {
             self.write_manifest(self.current, slot, length)?;
             self.spares.trim(&*self.disk, spare_bytes);
         }
-        // Repeated shrinks leave the log thread no rest, after which it would mark the end.
+        // Repeated shrinks can keep the log thread from going idle and writing the end marker.
         self.mark();
         Ok(())
     }
 
-    /// Writes what is left in the oldest segments again, while there are more than `kept` and at most
-    /// half of their `bytes` is live. So an idle group does not keep the segments of the others.
+    /// Rewrites the live entries of the oldest segments, while there are more than `kept` segments and at
+    /// most half of their `bytes` is live. This keeps an idle group from pinning old segments.
     fn compact(&mut self, kept: usize, bytes: fn(&Segment) -> u64) -> Result<(), StorageError> {
         let newest = self.current;
         while self.segments.len() > kept {
@@ -677,7 +675,7 @@ impl Store {
         self.flush(Patience::Endless).map(|_| ())
     }
 
-    /// Shows that the log ends here on purpose; not synced. Called when there is nothing to do.
+    /// Writes the end-of-log marker without syncing. Called when the log is idle.
     pub(super) fn mark(&mut self) {
         // One long entry has grown the buffer to as much as twice its length.
         if self.buffer.capacity() > FRAME_BYTES && !self.keeps_frame() {
@@ -690,7 +688,7 @@ impl Store {
             let mut mark = Vec::with_capacity(self.in_blocks(HEADER));
             frame::mark(&mut mark, self.seal(), self.lsn);
             mark.resize(self.in_blocks(mark.len()), 0);
-            // A mark is only a help; should it fail, the next frame will too.
+            // Best effort: if this write fails, the next frame's will too and report the error.
             self.marked = segment.file.write_at(self.tail as u64, &mark).is_ok();
         }
     }

@@ -1,13 +1,12 @@
-//! [`RaftLog`]: the log of a store, and what drives it.
+//! [`RaftLog`]: the log of a store and its writer thread.
 //!
-//! On a real disk one thread takes everything that is queued, writes it, syncs once and completes
-//! it; while it syncs, the next batch gathers. There is no timer: the sync is the window. In a
-//! simulation a task of the paused runtime does the same.
+//! Group commit: the thread drains the queue, writes the batch, syncs once and runs the callbacks. The next
+//! batch accumulates during the sync, so there is no batching timer. In a simulation a task of the paused
+//! runtime does the same.
 //!
-//! While the disk is quick and nobody writes, a caller that asks for it writes what is queued on
-//! its own thread ([`GroupLog::write_here`]), as the thread would have: the writer is behind a
-//! lock, the queue is taken under that lock, so batches are written in the order of the queue
-//! whoever writes them. What could take long (a new segment, a full disk) is left to the thread.
+//! While the disk is fast and the writer is idle, a caller can write the queue inline
+//! ([`GroupLog::write_here`]). The queue is drained under the writer lock, so batches stay in order
+//! regardless of the thread. Slow cases (a new segment, a full disk) are left to the log thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -33,7 +32,7 @@ use crate::error::{LogOpenError, OpenError};
 use crate::ids::{GroupId, ReplicaId};
 use crate::state_machine::StorageError;
 
-/// Called once, when the log has failed for good.
+/// Called once, when the log fails permanently.
 pub type OnLogFailure = Box<dyn FnOnce(&StorageError) + Send>;
 
 /// The log of a store: a directory of segment files, or a simulated one.
@@ -48,9 +47,9 @@ struct Writer {
     on_failure: Option<OnLogFailure>,
 }
 
-/// How long the log has nothing to do before its end is marked.
+/// Idle time before the end-of-log marker is written.
 const MARK_AFTER: Duration = Duration::from_millis(200);
-/// A caller writes no more commands, and no more bytes of entries, than these at once.
+/// Limits on the commands and entry bytes of one inline write.
 const HERE_COMMANDS_MAX: usize = 64;
 const HERE_BYTES_MAX: usize = 256 << 10;
 
@@ -88,7 +87,7 @@ impl RaftLog {
         options: LogOptions,
         sync_time: Duration,
     ) -> Result<Arc<Self>, LogOpenError> {
-        // Nobody but the task writes: a sync takes simulated time.
+        // No inline writes: only the task can wait for the simulated sync time.
         let options = LogOptions {
             here_us: 0,
             ..options
@@ -163,7 +162,7 @@ impl RaftLog {
                 write_here(&shared, &writer, limit);
             }
         };
-        // Set once, by the log that made it.
+        // Cannot fail: it is set only once, at open.
         let _ = self.shared.here.set(Box::new(here));
     }
 }
@@ -187,7 +186,7 @@ impl RaftLog {
         }
     }
 
-    /// Writes what is queued.
+    /// Writes the queue.
     pub(super) fn pump(&self) {
         write_and_mark(&self.shared, &mut self.writer.lock());
     }
@@ -242,8 +241,7 @@ fn work(shared: &Shared, writer: &Mutex<Writer>) {
     }
 }
 
-/// Sleeps until there is something to write or the log is closed; false when there was nothing to
-/// do for a while.
+/// Sleeps until there is something to write or the log is closed; false on the idle timeout.
 fn wait_for_work(shared: &Shared) -> bool {
     let mut queue = shared.queue.lock();
     while !queue.urgent && !queue.stopped {
@@ -256,7 +254,7 @@ fn wait_for_work(shared: &Shared) -> bool {
     queue.urgent || queue.stopped
 }
 
-/// Writes what is queued on this thread if that is quick; else wakes the log thread for it.
+/// Writes the queue inline if that is fast; otherwise wakes the log thread.
 fn write_here(shared: &Shared, writer: &Mutex<Writer>, limit_ns: u64) {
     let written = shared.write_ns.load(Ordering::Relaxed) <= limit_ns
         && writer
@@ -267,7 +265,7 @@ fn write_here(shared: &Shared, writer: &Mutex<Writer>, limit_ns: u64) {
     }
 }
 
-/// Writes what is queued unless that may take long; false when something is left to write.
+/// Writes the queue unless that may be slow; false if work remains for the log thread.
 fn try_write(shared: &Shared, writer: &mut Writer) -> bool {
     if writer.store.keeps_frame() {
         return false;
@@ -299,7 +297,7 @@ fn take(shared: &Shared, queue: &mut Queue) -> Vec<Command> {
     std::mem::take(&mut queue.commands)
 }
 
-/// Writes a batch as `run` says; `None` when the log has failed.
+/// Writes a batch with `run`; `None` if the log has failed.
 fn write<T>(
     shared: &Shared,
     writer: &mut Writer,
@@ -311,8 +309,8 @@ fn write<T>(
         batch.into_iter().for_each(|command| refuse(command, error));
         return None;
     }
-    // What the panic has left undone is unknown, so it ends the log as a failed write does. Otherwise
-    // every later call would wait for ever.
+    // A panic leaves the state unknown, so it fails the log like a write error. Otherwise every later call
+    // would hang.
     let outcome = catch_unwind(AssertUnwindSafe(|| run(store, batch))).unwrap_or_else(|_| {
         Err(StorageError::new(
             "the raft log has panicked while it wrote",
@@ -331,7 +329,7 @@ fn write<T>(
     }
 }
 
-/// Writes what is queued; false when the log is closed and the queue empty.
+/// Writes the queue; false once the log is closed and drained.
 fn write_queued(shared: &Shared, writer: &mut Writer) -> bool {
     let (batch, stopped) = {
         let mut queue = shared.queue.lock();
@@ -341,14 +339,14 @@ fn write_queued(shared: &Shared, writer: &mut Writer) -> bool {
     !stopped
 }
 
-/// Like [`write_queued`], and marks the end of the log when nothing has come meanwhile.
+/// Like [`write_queued`], then writes the end-of-log marker if the log is idle.
 fn write_and_mark(shared: &Shared, writer: &mut Writer) -> bool {
     let goes_on = write_queued(shared, writer);
     mark_end(shared, writer);
     goes_on
 }
 
-/// Marks the end of the log when nothing waits to be written behind it.
+/// Writes the end-of-log marker unless writes are pending.
 fn mark_end(shared: &Shared, writer: &mut Writer) {
     let nothing_waits = !shared.pending.load(Ordering::Acquire) && !writer.store.keeps_frame();
     if nothing_waits && shared.failed.get().is_none() {
@@ -386,8 +384,8 @@ impl LogEngine for RaftLog {
         };
         let opened = WalGroup::new(group, GroupIndex::new(meta), Arc::clone(&self.shared));
         groups.insert(group, Arc::clone(&opened));
-        // Before the group's lock is free for others: its records come after this one. Durable
-        // with the first of them.
+        // Queued under the `groups` lock, so it precedes the group's other records. It becomes durable with
+        // the first of them.
         let (record, dropped) = (Record::Group(meta), Dropped::new());
         self.shared.push(
             Command::Note {
@@ -452,7 +450,7 @@ impl LogEngine for RaftLog {
         self.shared.wake.notify_all();
         self.shared.wake_task.notify_one();
         if let Some(thread) = self.thread.lock().take() {
-            // It panicked if it is not there: then the process is ending anyway.
+            // An error means that the thread panicked, and the process is exiting anyway.
             let _ = thread.join();
         } else {
             write_and_mark(&self.shared, &mut self.writer.lock());
@@ -464,7 +462,7 @@ impl LogEngine for RaftLog {
 impl Drop for RaftLog {
     fn drop(&mut self) {
         self.shutdown();
-        // They know the log, and it knows them: neither would ever go.
+        // Break the reference cycle between the groups and the shared state.
         self.shared.groups.write().clear();
     }
 }
