@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A source of readings.
+/// A source of monotonic and wall-clock time.
 pub trait Clock: Send + Sync + 'static {
     /// Nanoseconds since a fixed, unspecified origin, without the time that the machine was suspended.
     /// Never goes backwards.
     fn monotonic_ns(&self) -> u64;
 
-    /// The same with that time, from another origin.
+    /// Nanoseconds since another fixed origin, including the time that the machine was suspended.
     fn boottime_ns(&self) -> u64;
 
     /// Milliseconds since the Unix epoch. May jump in both directions.
     fn wall_ms(&self) -> u64;
 }
 
-/// A clock that follows the timers of a paused tokio runtime, with a wall clock that starts where
-/// the test says and can be made to jump. The machine can be suspended, too.
+/// A simulated clock that follows the timers of a paused tokio runtime. Tests can set the wall clock, make it
+/// jump, and simulate a suspension of the machine.
 #[derive(Debug)]
 pub struct SimClock {
     origin: Instant,
@@ -50,7 +50,7 @@ impl SimClock {
             });
     }
 
-    /// Says that the machine was suspended for so long. The timers know nothing of it.
+    /// Simulates a suspension of the machine for `duration`. Timers do not advance.
     pub fn suspend(&self, duration: Duration) {
         let duration_ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         self.suspended_ns.fetch_add(duration_ns, Ordering::SeqCst);

@@ -33,8 +33,8 @@ impl Reader {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// A count of things of which each takes at least `bytes_each` bytes; refused when the rest
-    /// cannot hold them, so that a damaged count cannot make the caller allocate.
+    /// Reads a count of items of at least `bytes_each` bytes each. Fails if the remaining input is too short
+    /// for them, so that a corrupt count cannot cause a large allocation.
     pub(crate) fn count(&mut self, bytes_each: usize) -> Result<usize, Malformed> {
         let count = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
         match count.checked_mul(bytes_each) {
@@ -43,7 +43,7 @@ impl Reader {
         }
     }
 
-    /// Everything that is left.
+    /// The remaining bytes.
     pub(crate) fn rest(self) -> Bytes {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per call and one variant per decision the caller takes.
+//! Error types: one enum per call, one variant per decision the caller takes.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,17 +10,17 @@ use crate::state_machine::StorageError;
 /// Why a proposal has no reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This replica does not lead now; nothing was proposed. Go to `hint`, or ask elsewhere.
+    /// This replica is not the leader; nothing was proposed. Retry at `hint` or another replica.
     #[error("replica is not the raft leader")]
     NotLeader {
-        /// Who is believed to lead.
+        /// The last known leader.
         hint: Option<Peer>,
     },
-    /// The entry was proposed and its fate is unknown: it may be applied now, later or never.
-    /// Retry only what is idempotent.
+    /// The entry was proposed and its outcome is unknown: it may be applied now, later or never. Retry only
+    /// idempotent commands.
     #[error("outcome of the proposal is unknown")]
     Ambiguous {
-        /// Who is believed to lead.
+        /// The last known leader.
         hint: Option<Peer>,
     },
     /// The command is longer than [`crate::HostConfig::command_bytes_max`]; nothing was proposed.
@@ -28,7 +28,7 @@ pub enum ProposeError {
     TooLarge {
         /// Length of the command.
         bytes: usize,
-        /// The longest accepted.
+        /// The maximum length.
         limit: usize,
     },
     /// The group is shut down, or is down until it has been reopened; nothing was proposed.
@@ -46,13 +46,13 @@ impl ProposeError {
 /// Why a read barrier failed. All are safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BarrierError {
-    /// This replica does not lead. Go to `hint`, or ask elsewhere.
+    /// This replica is not the leader. Retry at `hint` or another replica.
     #[error("replica is not the raft leader")]
     NotLeader {
-        /// Who is believed to lead.
+        /// The last known leader.
         hint: Option<Peer>,
     },
-    /// This replica believes that it leads and a majority has not confirmed it in time.
+    /// No quorum confirmed this replica's leadership in time.
     #[error("no majority of the group answered")]
     NoQuorum,
     /// The group is shut down, or is down until it has been reopened.
@@ -66,19 +66,19 @@ pub enum MembershipError {
     /// This replica does not lead.
     #[error("replica is not the raft leader")]
     NotLeader {
-        /// Who is believed to lead.
+        /// The last known leader.
         hint: Option<Peer>,
     },
-    /// Another change is under way: wait for it, then look again.
+    /// Another change is in progress: wait for it, then re-read the membership.
     #[error("a membership change is in progress")]
     InProgress,
-    /// The change makes no sense in the current membership.
+    /// The change is invalid for the current membership.
     #[error("membership change refused: {reason}")]
     Refused {
-        /// Why.
+        /// Why the change is invalid.
         reason: String,
     },
-    /// The change was proposed and its fate is unknown: look at the membership.
+    /// The change was proposed and its outcome is unknown: re-read the membership.
     #[error("outcome of the membership change is unknown")]
     Ambiguous,
     /// The group is shut down, or is down until it has been reopened.
@@ -120,9 +120,9 @@ pub enum OpenError {
     OtherReplica {
         /// The group.
         group: GroupId,
-        /// Who the caller says it is.
+        /// The replica id that the caller passed.
         expected: ReplicaId,
-        /// Whose log is on disk.
+        /// The replica id in the log on disk.
         found: ReplicaId,
     },
     /// The data is ahead of the log: synced log records are gone, so votes and acknowledgements
@@ -135,7 +135,7 @@ pub enum OpenError {
     LogBehindData {
         /// The group.
         group: GroupId,
-        /// What the state machine has applied.
+        /// The last applied entry.
         applied: LogPosition,
         /// Where the log ends.
         last: LogPosition,
@@ -151,30 +151,30 @@ pub enum OpenError {
     DataBehindLog {
         /// The group.
         group: GroupId,
-        /// What the state machine has applied.
+        /// The last applied entry.
         applied: Option<LogPosition>,
-        /// What is purged from the log.
+        /// The last purged entry.
         purged: LogPosition,
     },
-    /// The configuration makes no sense.
+    /// The configuration is invalid.
     #[error("raft configuration is invalid: {reason}")]
     Config {
-        /// Why.
+        /// The validation error.
         reason: String,
     },
     /// The host is shut down.
     #[error("host is stopped")]
     Stopped,
-    /// Disk.
+    /// The log or the state machine failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
-/// Why the log of a store could not be opened. None goes away by trying again.
+/// Why the log of a store could not be opened. None is retryable.
 #[derive(Debug, thiserror::Error)]
 pub enum LogOpenError {
-    /// A synced part of the log is not what was written. What was acknowledged after that place
-    /// is lost on this store, which therefore must not serve.
+    /// A synced part of the log is corrupt. Acknowledged records after that offset are lost on this store, so
+    /// it must not serve.
     #[error(
         "raft log is damaged: {} at offset {offset}: {reason}; do not start this store again: \
          restore the file, or replace the store by a new one so that its replicas are rebuilt \
@@ -184,9 +184,9 @@ pub enum LogOpenError {
     Damaged {
         /// The segment file.
         path: PathBuf,
-        /// Where in the file.
+        /// The byte offset in the file.
         offset: u64,
-        /// What is wrong there.
+        /// The kind of corruption.
         reason: String,
     },
     /// A whole segment is gone.
@@ -205,9 +205,9 @@ pub enum LogOpenError {
     Version {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The format version in the file.
         found: u32,
-        /// What this program reads.
+        /// The supported format version.
         expected: u32,
     },
     /// The directory belongs to another store.
@@ -215,19 +215,19 @@ pub enum LogOpenError {
     OtherStore {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The store id in the file.
         found: u64,
-        /// Who the caller says it is.
+        /// The store id that the caller passed.
         expected: u64,
     },
-    /// The operating system failed.
+    /// An I/O operation failed.
     #[error("could not {action} {}: {source}", path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
 }

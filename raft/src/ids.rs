@@ -39,7 +39,7 @@ id!(
     ReplicaId, "r"
 );
 
-/// A place in the log of one group.
+/// A position in the log of one group.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

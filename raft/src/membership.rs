@@ -1,7 +1,7 @@
-//! Who belongs to a group, and the encoding of that in log entries and in the state machine.
+//! Group membership and its encoding in log entries and in the state machine.
 //!
-//! A membership names replicas and the nodes and stores where they live, never addresses: a node
-//! may come back under another address, and the transport resolves nodes by itself.
+//! A membership names replicas with their nodes and stores, never addresses: a node may restart with another
+//! address, and the transport resolves node ids itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -51,7 +51,7 @@ impl fmt::Display for Peer {
 pub struct Membership {
     /// The entry that set it, `None` before the first.
     pub position: Option<LogPosition>,
-    /// The voters: one set, or two while a change is under way (a majority of both is needed).
+    /// The voters: one set, or two during joint consensus (a majority of each is needed).
     pub configs: Vec<BTreeSet<ReplicaId>>,
     /// Every member, voters and learners, and where it lives.
     pub members: BTreeMap<ReplicaId, Place>,
@@ -84,7 +84,7 @@ impl Membership {
         })
     }
 
-    /// Whether `replica` is the one voter there is.
+    /// Whether `replica` is the only voter.
     pub fn sole_voter_is(&self, replica: ReplicaId) -> bool {
         !self.configs.is_empty()
             && self
@@ -119,7 +119,7 @@ impl Membership {
         buffer.freeze()
     }
 
-    /// Reads what [`Self::encode`] wrote. Empty bytes are the membership before the first.
+    /// Decodes the output of [`Self::encode`]. Empty input is the membership of an uninitialized group.
     pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         if bytes.is_empty() {
             return Ok(Self::default());

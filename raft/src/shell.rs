@@ -1,5 +1,5 @@
-//! The edge to the operating system: the only module that reads the clock, draws entropy or
-//! starts threads.
+//! The interface to the operating system: the only module that reads the clock, draws entropy or starts
+//! threads.
 
 #![expect(
     clippy::disallowed_methods,
@@ -69,12 +69,12 @@ pub(crate) fn spawn_thread(
     Builder::new().name(name.to_owned()).spawn(body)
 }
 
-/// A monotonic reading, to tell how long a write takes.
+/// A monotonic clock reading, for timing writes.
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Holds up the calling thread, which must be one of ours and not of a runtime.
+/// Sleeps on the calling thread, which must not be a runtime worker.
 pub(crate) fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }
@@ -86,8 +86,8 @@ pub(crate) fn spawn_task(
     tokio::spawn(task)
 }
 
-/// Runs what may block where that holds up no task: on a thread of its own, or in place on a
-/// runtime of a single thread, as in simulations. An error when it panicked.
+/// Runs `body` on the blocking pool, where a panic becomes an error. On a single-threaded runtime, as in
+/// simulations, it runs inline.
 pub(crate) async fn blocking<T: Send + 'static>(
     body: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

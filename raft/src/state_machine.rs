@@ -1,4 +1,4 @@
-//! What a group replicates into: the contract between a Raft group and the layer above.
+//! The replicated state machine: the contract between a Raft group and the layer above.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::LogPosition;
 use crate::snapshot::SpooledSnapshot;
 
-/// A failure of the disk below a state machine or a log. It stops the replica: there is no
-/// retry, since after a failed write nobody knows what the disk holds.
+/// A disk failure in a state machine or a log. It stops the replica and is not retried, since a failed write
+/// leaves the on-disk state unknown.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct StorageError {
@@ -15,7 +15,7 @@ pub struct StorageError {
     pub message: String,
 }
 
-/// What one log entry carries.
+/// The payload of a log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum EntryPayload {
     /// Written by a new leader; carries nothing.
@@ -28,7 +28,7 @@ pub enum EntryPayload {
 }
 
 impl EntryPayload {
-    /// How many bytes it carries.
+    /// The size of the payload in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Blank => 0,
@@ -40,13 +40,13 @@ impl EntryPayload {
 /// One committed log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// Where it stands in the log.
+    /// Its position in the log.
     pub position: LogPosition,
-    /// What it carries.
+    /// Its payload.
     pub payload: EntryPayload,
 }
 
-/// What a state machine has applied, as stored with its data.
+/// The applied position and membership of a state machine, as stored with its data.
 #[derive(Clone, Debug, Default)]
 pub struct AppliedState {
     /// Position of the last applied entry, `None` before the first.
@@ -56,8 +56,7 @@ pub struct AppliedState {
     pub membership: Bytes,
 }
 
-/// Whether so many entries with so many bytes of commands are too much work for a task, however quick
-/// the store is.
+/// Whether a batch of this size is too large to apply on a runtime worker thread, even with a fast store.
 pub fn takes_long(entries: usize, bytes: usize) -> bool {
     entries > 64 || bytes > 64 << 10
 }
@@ -67,7 +66,7 @@ pub fn takes_long(entries: usize, bytes: usize) -> bool {
 /// Calls come from one task of the group, never two at once, and may block on disk: the group
 /// calls them where blocking is allowed.
 pub trait StateMachine: Send + 'static {
-    /// What was applied when the state machine was last made durable or later.
+    /// The applied state, at or after the last durable position.
     fn applied(&self) -> Result<AppliedState, StorageError>;
 
     /// Applies committed entries in log order and returns one reply for each, in order (replies
@@ -79,12 +78,12 @@ pub trait StateMachine: Send + 'static {
     /// is refused (wrong term, wrong bounds) is a reply, not an error.
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Bytes>, StorageError>;
 
-    /// Whether applying `entries` entries with `bytes` bytes of commands may block for longer than
-    /// a task may hold up its thread (a stalled store, a large batch). When true, the group
-    /// applies them where blocking is allowed, which costs a switch of threads.
+    /// Whether applying `entries` entries with `bytes` bytes of commands may block a runtime worker for too
+    /// long (a stalled store, a large batch). If so, the group applies them on the blocking pool, at the cost
+    /// of a thread switch.
     ///
-    /// Invariant: heartbeats, votes and leases are handled by the same threads as tasks. A store that
-    /// holds up one of them holds up every group of the node, and their leaders change.
+    /// Invariant: runtime workers also handle heartbeats, votes and leases. Blocking one stalls every group
+    /// of the node and causes leader changes.
     fn apply_may_block(&self, entries: usize, bytes: usize) -> bool {
         takes_long(entries, bytes)
     }

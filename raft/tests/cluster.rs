@@ -59,7 +59,7 @@ fn replicas_apply_the_same_commands() {
                     .await;
                 assert_eq!(done.unwrap().reply, format!("did {n}"));
             }
-            // What is called committed is applied everywhere in the end.
+            // A command reported committed is eventually applied on every replica.
             let leading = cluster.group(leader, group);
             let term = leading.leadership().unwrap().term;
             let done = leading.propose_unapplied(command("last"), term).await;
@@ -200,7 +200,7 @@ fn a_leader_that_was_suspended_serves_no_reads_from_its_lease() {
     });
 }
 
-/// A follower that has promised its vote to no other candidate does not campaign either.
+/// A follower that refuses other candidates because of a leader's lease does not campaign either.
 #[test]
 fn a_follower_that_hears_a_leader_does_not_campaign() {
     simulate(async {
@@ -409,7 +409,7 @@ fn one_replica_grows_to_three_by_snapshot_and_moves_away() {
     });
 }
 
-/// A piece of a snapshot, or the answer to it, that is lost is not waited for: the transfer goes on.
+/// A snapshot transfer continues after a chunk or its response is lost.
 #[test]
 fn a_snapshot_survives_lost_messages() {
     for seed in 20..32 {

@@ -1,4 +1,4 @@
-//! Links that fail in one direction, with the timers that a cluster has.
+//! Links that fail in one direction, with production timers.
 
 mod support;
 
@@ -11,7 +11,7 @@ use support::{Cluster, simulate};
 use tokio::time::{sleep, timeout};
 
 const GROUP: GroupId = GroupId(1);
-/// The last append arrives within 1.25 s; the promise takes 1.5 s, the election timer 1.6 s at most.
+/// The last append arrives within 1.25 s; votes are refused for 1.5 s; the election timer adds up to 1.6 s.
 const REPLACED_WITHIN: Duration = Duration::from_millis(4_400);
 
 /// Three members whose leader receives no message from now on; returns the leader.

@@ -1,4 +1,4 @@
-//! Groups that nobody uses fall silent, and are there when they are needed.
+//! Idle groups quiesce, and wake on demand.
 
 mod support;
 
@@ -21,7 +21,7 @@ async fn pause(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// Whether every replica of every group rests.
+/// Whether every replica of every group is quiescent.
 fn sleeps(cluster: &Cluster) -> bool {
     let nodes = cluster.nodes.iter().filter(|(_, node)| node.host.is_some());
     let mut nodes = nodes.map(|(n, _)| *n);
@@ -31,7 +31,7 @@ fn sleeps(cluster: &Cluster) -> bool {
     })
 }
 
-/// Waits until every replica rests, at most for `ms`.
+/// Waits up to `ms` until every replica is quiescent.
 async fn fall_asleep(cluster: &Cluster, ms: u64) {
     for _ in 0..ms / 10 {
         if sleeps(cluster) {
@@ -51,7 +51,7 @@ fn show(cluster: &Cluster) {
     }
 }
 
-/// Proposes at whoever leads; returns the node, or `None` when nobody could after `ms`.
+/// Proposes on each node until one succeeds and returns that node; `None` after `ms`.
 #[expect(clippy::disallowed_methods, reason = "the paused clock of the runtime")]
 async fn write(cluster: &Cluster, group: GroupId, text: &str, ms: u64) -> Option<u64> {
     let until = tokio::time::Instant::now() + Duration::from_millis(ms);
@@ -102,7 +102,7 @@ fn an_idle_cluster_sends_nothing() {
         pause(30_000).await;
         assert_eq!(cluster.network.sent(), before);
 
-        // A read asks a majority, and all are awake for a while.
+        // A read needs a quorum round trip, which wakes all replicas for a while.
         let leader = cluster.leader(GROUP).await;
         let term = cluster.group(leader, GROUP).term();
         assert!(cluster.group(leader, GROUP).leadership().is_none());
@@ -157,7 +157,7 @@ fn a_leader_lost_in_its_sleep_is_replaced_when_it_is_needed() {
             let refused = cluster.group(follower, GROUP).propose(command("b")).await;
             let hint = Some(peer(leader));
             assert_eq!(refused, Err(ProposeError::NotLeader { hint }));
-            // The election itself, and no waiting for a silence to last.
+            // Time for the election only, not for an election timeout before it.
             pause(400).await;
             let others: Vec<u64> = (1..=3).filter(|n| *n != leader).collect();
             assert!(
@@ -218,9 +218,8 @@ fn a_member_that_starts_again_does_not_take_the_lead_of_what_sleeps() {
     });
 }
 
-/// Everything at random: uses, pauses long enough to fall asleep, crashes, cuts, losses. Whenever
-/// the faults end, a write succeeds soon, nothing acknowledged is lost, and the cluster comes to
-/// rest again.
+/// Random requests, idle periods, crashes, partitions and message loss. Once the faults end, a write soon
+/// succeeds, no acknowledged write is lost, and the cluster quiesces again.
 fn torment(seed: u64) {
     simulate(async {
         let mut rng = SmallRng::seed_from_u64(seed);

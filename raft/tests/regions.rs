@@ -1,4 +1,4 @@
-//! Members that are far from each other, with the timers that a cluster has.
+//! High-latency links between members, with production timers.
 
 mod support;
 
@@ -17,7 +17,7 @@ async fn pause(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// Three members, each so far from the others, one way.
+/// Three members with a one-way latency of `delay_ms`.
 async fn start(seed: u64, delay_ms: u64, bytes_per_ms: u64) -> Cluster {
     let mut cluster = Cluster::start_with(seed, 3, 1, Timing::default()).await;
     cluster.quiesce_after_ms = 0;
@@ -35,7 +35,7 @@ async fn start(seed: u64, delay_ms: u64, bytes_per_ms: u64) -> Cluster {
     cluster
 }
 
-/// Waits until all members have applied so many commands.
+/// Waits until all members have applied `commands` commands.
 async fn converge(cluster: &Cluster, commands: usize) {
     let applied = |n| cluster.nodes[&n].data[&GROUP].visible().commands.len();
     let all = async {
@@ -61,7 +61,7 @@ fn far_regions_commit_under_one_leader() {
                 assert!(matches!(proposed, Ok(Ok(_))), "{delay_ms} ms: {proposed:?}");
             }
             converge(&cluster, 100).await;
-            // Nothing to say for two minutes but heartbeats.
+            // Two minutes with only heartbeats.
             for _ in 0..2_400 {
                 assert!(
                     group.leadership().is_some(),

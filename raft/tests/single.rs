@@ -1,5 +1,4 @@
-//! One replica alone: what is acknowledged is there after a restart, on a real disk and after a
-//! simulated loss of power.
+//! Single-replica mode: acknowledged writes survive a restart on a real disk, and a simulated power failure.
 
 mod support;
 
@@ -70,7 +69,7 @@ async fn acknowledged_commands_survive_restarts_on_a_real_disk() {
         );
         assert!(group.leadership().is_none());
         drop(log);
-        // The data forgets everything; the log brings it back.
+        // The state machine loses all data; log replay restores it.
         data.crash();
     }
 }
@@ -88,13 +87,13 @@ async fn a_sole_voter_need_not_apply_a_command_to_tell_that_it_is_committed() {
     assert_eq!(early.await, Ok(Committed::Unapplied));
     assert_eq!(held.0.0.commands.len(), 0);
     drop(held);
-    // One that counts in another term only is not told of before the machine has judged it.
+    // With a different term, the proposal returns only after apply.
     let late = group.propose_unapplied(Bytes::from_static(b"late"), term + 1);
     let Ok(Committed::Applied(late)) = late.await else {
         panic!("applied");
     };
     assert_eq!(late.reply, "did late");
-    // What was told of survives a machine that has not applied it.
+    // A command reported committed survives a crash that loses its effect in the state machine.
     let held = data.hold();
     let last = group.propose_unapplied(Bytes::from_static(b"last"), term);
     assert_eq!(last.await, Ok(Committed::Unapplied));
@@ -212,13 +211,13 @@ fn a_group_whose_core_died_is_reopened() {
             cluster.nodes[&1].events.down.lock().unwrap().first(),
             Some(&GROUP)
         );
-        // ... says why ...
+        // ... reports the reason ...
         let failure = group.failure();
         assert!(
             failure.as_ref().is_some_and(|why| why.contains("panicked")),
             "{failure:?}"
         );
-        // ... is tried ever more seldom ...
+        // ... is retried with backoff ...
         let before = cluster.nodes[&1].events.down.lock().unwrap().len();
         tokio::time::sleep(std::time::Duration::from_secs(10)).await;
         let after = cluster.nodes[&1].events.down.lock().unwrap().len();

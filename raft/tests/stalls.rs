@@ -1,4 +1,4 @@
-//! A store that holds up what is applied, on a runtime with the threads that a node has.
+//! A store that stalls apply, on a multi-threaded runtime as in production.
 
 mod support;
 
@@ -10,7 +10,7 @@ use support::Cluster;
 
 /// More than the runtime has threads.
 const GROUPS: u64 = 12;
-/// As long as the others wait before they elect another leader.
+/// Long enough for followers to start an election.
 const STALL: Duration = Duration::from_secs(3);
 
 #[test]
@@ -29,7 +29,7 @@ fn a_store_that_stalls_changes_no_leader() {
             let leader = cluster.leader(*group).await;
             terms.push((*group, leader, cluster.group(leader, *group).term()));
         }
-        // Everywhere, so that leaders and followers are held up alike.
+        // Stall all stores, of leaders and followers alike.
         let stores = cluster.nodes.values().flat_map(|node| node.data.values());
         let stores: Vec<_> = stores.cloned().collect();
         stores.iter().for_each(|data| data.stall(true));

@@ -1,4 +1,4 @@
-//! What a host is told when it is opened.
+//! Host configuration: timers and limits.
 
 use std::time::Duration;
 
@@ -6,22 +6,22 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::membership::Place;
 
-/// Timers of all groups of a cluster. They must be equal on all nodes: a leader's lease relies on
-/// how long the others refuse to vote.
+/// Timers of all groups of a cluster. They must be equal on all nodes: a leader's lease relies on how long
+/// the others refuse to vote.
 ///
-/// A heartbeat and its answer must fit between two heartbeats, and then into the lease: with the
-/// defaults, members may be 400 ms apart, there and back.
+/// A heartbeat's round trip must fit within the heartbeat interval, and then within the lease. The defaults
+/// allow a round-trip time of 400 ms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
-    /// A leader that has nothing to say says so this often. One that was not answered by then is given
-    /// up: openraft has one limit for both.
+    /// The heartbeat interval. openraft also uses it as the heartbeat timeout.
     pub heartbeat_ms: u64,
-    /// A follower that hears nothing campaigns after a random time from here...
+    /// Lower bound of the randomized election timeout.
     pub election_min_ms: u64,
-    /// ...to here. Also how long a follower refuses to vote after it has heard a leader.
+    /// Upper bound of the election timeout. Also how long a follower refuses to vote after a leader's
+    /// message.
     pub election_max_ms: u64,
-    /// How long a leader may serve reads after it sent a message that a majority answered: what the
-    /// others promise, less a tenth for clocks that run at different rates.
+    /// How long a leader may serve reads after sending a message that a quorum acknowledged:
+    /// `election_max_ms` less a tenth for clock drift.
     pub lease_ms: u64,
 }
 
@@ -52,18 +52,18 @@ impl Timing {
         Duration::from_millis(self.lease_ms)
     }
 
-    /// How long a peer may owe a reply before the leader probes it instead of appending.
+    /// How long a peer's reply may be outstanding before the leader probes it instead of appending.
     pub(crate) fn silence(&self) -> Duration {
         Duration::from_millis(self.election_min_ms)
     }
 
-    /// What the others promise.
+    /// How long a follower refuses to vote after a leader's message.
     pub(crate) fn promise(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }
 }
 
-/// What a host is told when it is opened.
+/// The configuration of a host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostConfig {
     /// This node and store.
@@ -75,13 +75,12 @@ pub struct HostConfig {
     /// Entries kept in a log below the newest purge point, so that a peer that lags needs no
     /// snapshot.
     pub log_entries_kept: u64,
-    /// Bytes of entries kept in the log of a group, when that is less: what is above, and durable
-    /// in the data, is purged. A peer that lags by more needs a snapshot. Without peers a few MiB
-    /// are kept at most.
+    /// Byte limit on the retained log of a group: older entries are purged once durable in the state machine.
+    /// A peer that lags further needs a snapshot. A single replica retains a few MiB at most.
     pub log_bytes_kept: u64,
-    /// How often the host looks after its groups.
+    /// The interval between supervisor rounds.
     pub supervise_ms: u64,
-    /// A group that nobody has used for so long becomes quiescent; 0: none ever does.
+    /// A group that is idle for this long becomes quiescent; 0 disables quiescence.
     pub quiesce_after_ms: u64,
 }
 
@@ -109,7 +108,7 @@ impl HostConfig {
         Config {
             cluster_name: "pontoon".to_owned(),
             heartbeat_interval: heartbeat_ms,
-            // What was replicated so lately counts as a heartbeat.
+            // An append within this interval counts as a heartbeat.
             heartbeat_min_interval: Some(heartbeat_ms / 5),
             election_timeout_min: election_min_ms,
             election_timeout_max: election_max_ms,
@@ -122,7 +121,7 @@ impl HostConfig {
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
             enable_elect: false,
-            // What a peer has acknowledged and lost does not count any more: see `group::acknowledged`.
+            // Reset the progress of a peer that has lost acknowledged entries: see `group::acknowledged`.
             allow_log_reversion: Some(true),
             // openraft allocates these statistics for each group, also when it is built without them.
             log_stage_capacity: Some(1),

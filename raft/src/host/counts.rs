@@ -1,17 +1,17 @@
-//! [`HostCounts`]: what the groups of a host have done since it was opened.
+//! [`HostCounts`]: event counters for the groups of a host.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What the groups of a host have done since it was opened, for monitoring.
+/// Event counts over all groups since the host was opened, for monitoring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HostCounts {
-    /// Commands that were to be replicated.
+    /// Commands proposed.
     pub proposals: u64,
     /// Elections that replicas here have won.
     pub elections: u64,
-    /// Snapshots that other replicas have taken from here.
+    /// Snapshots sent to other replicas.
     pub snapshots_sent: u64,
-    /// Snapshots that replicas here were given.
+    /// Snapshots received by local replicas.
     pub snapshots_received: u64,
 }
 
@@ -24,12 +24,12 @@ pub(crate) struct Counters {
     pub(crate) snapshots_received: Counter,
 }
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    /// One more.
+    /// Increments the counter.
     pub(crate) fn add(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

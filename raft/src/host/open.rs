@@ -22,8 +22,8 @@ use crate::snapshot::SnapshotSpool;
 use crate::state_machine::{StateMachine, StorageError};
 use crate::transport::{Envelope, Refusal, Reply, Transport};
 
-/// Snapshots that a host sends at once. Others wait: each reads a whole range, and those that take
-/// part in nothing until they have theirs are better served one after the other.
+/// Maximum concurrent outgoing snapshots per host. Each reads a whole range, and a receiver is unusable until
+/// its snapshot is complete, so queueing is better than sharing the bandwidth.
 const SNAPSHOTS_AT_ONCE: usize = 2;
 
 /// The replicas of one store. Clones are the same host.
@@ -42,7 +42,7 @@ pub(super) struct HostInner {
 }
 
 impl Host {
-    /// Opens a host without groups. Call it inside the tokio runtime on which its groups shall
+    /// Opens a host without groups. Call it inside the tokio runtime on which its groups will
     /// run. All random draws come from `seed`: on a paused single-threaded runtime two runs from
     /// one seed are equal.
     pub fn open(
@@ -85,16 +85,16 @@ impl Host {
         Ok(Self { inner })
     }
 
-    /// Has the logs give up nearly all entries that are durable in the data, or keep them again. It is for a
-    /// disk that is short of room: a peer that lags needs a snapshot meanwhile.
+    /// Turns aggressive log compaction on or off, for a disk that is low on space. Nearly all entries that
+    /// are durable in the state machine are purged, so a lagging peer needs a snapshot.
     pub fn keep_logs_short(&self, is_short: bool) {
         let wiring = &self.inner.wiring;
         wiring.keeps_logs_short.store(is_short, Ordering::Relaxed);
     }
 
-    /// Opens a replica: from what log and state machine hold, or as an empty one that waits to be
-    /// initialized or to hear from a leader. `machine` is called now, and again whenever the group
-    /// has died and is opened anew; the previous state machine has been dropped by then.
+    /// Opens a replica from its log and state machine. An empty one waits to be initialized or contacted by a
+    /// leader. `machine` is called now and on every reopen after a failure, once the previous state machine
+    /// has been dropped.
     ///
     /// A sole voter leads when this returns or very soon after.
     pub async fn open_group(
@@ -107,9 +107,8 @@ impl Host {
             .await
     }
 
-    /// Opens a replica that has joined, or shall join, a group which has run for a while. Until it
-    /// has applied something it takes no entries from the beginning of the log, only a snapshot
-    /// whose first piece `admits` says yes to.
+    /// Opens a replica that joins an existing group. While empty, it refuses entries from the start of the
+    /// log and takes only a snapshot whose first chunk `admits` accepts.
     pub async fn open_joining(
         &self,
         group: GroupId,
@@ -133,7 +132,7 @@ impl Host {
         let opened = Arc::new(GroupInner::new(group, replica, wiring, factory, admits));
         {
             let mut groups = self.inner.groups.write();
-            // Under the lock: what is not among the groups when the host stops is refused here.
+            // Checked under the lock, so that a group is either stopped by shutdown or refused here.
             if self.inner.stopped.load(Ordering::Acquire) {
                 return Err(OpenError::Stopped);
             }
@@ -184,7 +183,7 @@ impl Host {
             .collect()
     }
 
-    /// What its groups have done since it was opened.
+    /// Event counts since the host was opened.
     pub fn counts(&self) -> HostCounts {
         self.inner.wiring.counters.read()
     }
@@ -216,8 +215,8 @@ impl Host {
         }
     }
 
-    /// Stops a replica and forgets its log, durably. Its data is the caller's to delete. The
-    /// replica id must never be used again.
+    /// Stops a replica and durably removes its log. The caller deletes its data. The replica id must never be
+    /// used again.
     pub async fn destroy_group(&self, group: GroupId) -> Result<(), StorageError> {
         self.close_group(group).await;
         let (sender, receiver) = oneshot::channel();
@@ -227,7 +226,7 @@ impl Host {
             .unwrap_or_else(|_| Err(StorageError::new("raft log stopped")))
     }
 
-    /// Stops every group and then the log. What was acknowledged is durable.
+    /// Stops every group and then the log. All acknowledged writes are durable.
     pub async fn shutdown(&self) {
         self.inner.stopped.store(true, Ordering::Release);
         if let Some(supervisor) = self.inner.supervisor.lock().take() {

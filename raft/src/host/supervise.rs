@@ -1,10 +1,10 @@
-//! Looking after the groups of a host: what has died is reported and opened again, what may be
-//! purged is purged, and replicas that were restarted begin to campaign once it is safe.
+//! The supervisor of a host's groups: reports and reopens failed replicas, compacts logs, and lets restarted
+//! replicas campaign once that is safe.
 //!
-//! A replica has died when its state machine or one of openraft's tasks has panicked, or when openraft
-//! has ended. A failed disk ends the process instead.
+//! A replica has failed when its state machine or one of openraft's tasks has panicked, or when openraft has
+//! exited. A disk failure ends the process instead.
 //!
-//! Invariant: a group that panics while it is looked after does not stop the supervision of the others.
+//! Invariant: a panic while supervising one group does not stop the supervision of the others.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
@@ -19,12 +19,12 @@ use crate::group::{Core, CoreFailure, GroupInner, Running, Wiring};
 use crate::ids::GroupId;
 use crate::state_machine::StorageError;
 
-/// What a host tells the process it runs in.
+/// Callbacks from a host to the process it runs in.
 pub trait HostEvents: Send + Sync + 'static {
     /// The disk failed. Nothing more will be made durable; the process should end.
     fn fatal(&self, error: StorageError);
 
-    /// A group has died and will be opened again from disk.
+    /// A group has failed and will be reopened from disk.
     fn group_down(&self, group: GroupId, reason: String) {
         let _ = (group, reason);
     }
@@ -46,7 +46,7 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
         let Some(host) = host.upgrade() else { return };
         let groups: Vec<_> = host.groups.read().values().cloned().collect();
         for group in groups {
-            // A panic comes mostly from the state machine that is opened again.
+            // The likeliest source of a panic is reopening the state machine.
             let looked = AssertUnwindSafe(host.look_after(&group)).catch_unwind();
             if looked.await.is_err() {
                 tracing::error!("internal error in the upkeep of range {}", group.id.0);
@@ -56,14 +56,12 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
     }
 }
 
-/// Lets the log go as far as it is durable in the data and neither its entries nor its bytes are
-/// to be kept. openraft purges by entries when it hears what is durable, which it takes for a
-/// snapshot; by bytes only when told.
-///
-/// Entries are kept for peers that lag.
+/// Purges entries that are durable in the state machine and beyond the entry or byte limit retained for
+/// lagging peers. openraft purges by entry count after a snapshot, which here is just the durable position;
+/// purging by bytes needs an explicit trigger.
 ///
 /// # Errors
-/// When openraft has ended.
+/// When openraft has exited.
 async fn compact_log(core: &Core, wiring: &Wiring) -> Result<(), CoreFailure> {
     let (applied, snapshot) = {
         let metrics = core.metrics.borrow_watched();
@@ -85,8 +83,8 @@ async fn compact_log(core: &Core, wiring: &Wiring) -> Result<(), CoreFailure> {
     } else {
         0
     };
-    // A replica that joins must begin with a snapshot: no log reaches back to the first entry for
-    // longer than it takes to make that durable.
+    // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable in
+    // the state machine.
     let first = u64::from(purged == 0 && snapshot > 0);
     if purged == 0 && snapshot == 0 && applied > 0 && !many && !large {
         core.raft.trigger().snapshot().await?;
@@ -138,13 +136,13 @@ impl HostInner {
             CoreFailure::Storage(reason) => (reason, machine_panicked, machine_panicked),
             CoreFailure::Ended(reason) => (reason, machine_panicked, true),
         };
-        // It holds the state machine, which must be gone before another is opened.
+        // The core holds the state machine, which must be dropped before another is opened.
         drop(core);
         self.end_failed(group, reason, panicked, reopens).await;
     }
 
-    /// Takes down a replica that has failed. It is opened again, unless it was the disk: then
-    /// nobody knows what that holds.
+    /// Stops a failed replica and reopens it, except after a disk failure, which leaves the on-disk state
+    /// unknown.
     async fn end_failed(
         &self,
         group: &Arc<GroupInner>,

@@ -18,7 +18,7 @@ fn core(cluster: &Cluster, n: u64) -> Arc<Core> {
     }
 }
 
-/// Proposes where the group is led until that is done.
+/// Proposes on the current leader, retrying until it succeeds.
 async fn propose(cluster: &Cluster, text: &'static str) {
     let proposed = async {
         loop {
@@ -38,7 +38,7 @@ async fn propose(cluster: &Cluster, text: &'static str) {
     proposed.await.expect("the group serves");
 }
 
-/// Has a task of a replica panic; after that a majority needs the replica.
+/// Makes a task of a replica panic, then makes the quorum depend on that replica.
 async fn survives_panic<F>(seed: u64, of_leader: bool, panics: impl FnOnce(Arc<Core>) -> F)
 where
     F: Future<Output = ()>,

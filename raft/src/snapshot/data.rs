@@ -1,11 +1,11 @@
-//! The three shapes of a snapshot within a process.
+//! The three in-process representations of a snapshot.
 
 use std::fmt;
 
 use super::spool::SpooledSnapshot;
 use crate::state_machine::SnapshotSource;
 
-/// A snapshot on its way through openraft.
+/// The snapshot data that is passed through openraft.
 pub(crate) enum SnapshotData {
     /// Only a position: the state machine keeps its data itself.
     Metadata,

@@ -1,4 +1,4 @@
-//! Snapshots: what openraft carries in their place, and how their bytes travel.
+//! Snapshots: their representation for openraft, reassembly and spooling.
 
 mod data;
 mod receive;

@@ -1,9 +1,8 @@
-//! Putting together the pieces of a snapshot at the receiver.
+//! Reassembles the chunks of a snapshot at the receiver.
 //!
-//! One transfer at a time: the piece with number 0 of another one drops what was there; any other
-//! piece must continue the current one, else the sender is told to start again. A piece that comes
-//! once more, since its answer was lost or late, changes nothing. While a snapshot is being installed
-//! its sender asks after it with the last piece.
+//! One transfer at a time: chunk 0 of a new transfer discards the current one. Any other chunk must continue
+//! the current transfer, or the sender is told to restart. Duplicate chunks are ignored. During installation
+//! the sender polls by resending the last chunk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,20 +14,20 @@ use crate::transport::{SnapshotChunk, Vote};
 
 use super::spool::SpooledSnapshot;
 
-/// Where the pieces of a transfer are kept, from the first one on.
+/// The spooled chunks of a transfer; empty until the first arrives.
 pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Box<dyn SpooledSnapshot>>>>;
 
-/// What a received piece led to.
+/// How to handle a received chunk.
 pub(crate) enum Received {
-    /// It is to be kept there.
+    /// Append it to this slot.
     Keep(Slot),
-    /// It has come before.
+    /// It is a duplicate.
     Known,
     /// It was the last one, which is empty.
     Complete(Slot),
     /// It was the last one of a snapshot that is being installed.
     Again(Install),
-    /// It does not fit what came before, or is damaged.
+    /// It is out of sequence or corrupt.
     Restart,
 }
 
@@ -40,8 +39,8 @@ pub(crate) struct Install {
 }
 
 impl Install {
-    /// The snapshot whose last piece `chunk` was; `done` ends when it is installed, with the vote of
-    /// the replica, or without one when that has stopped.
+    /// Tracks the installation of the snapshot that ends with `chunk`. `done` resolves to the replica's vote,
+    /// or to `None` if the replica has stopped.
     pub(crate) fn new(
         from: Peer,
         chunk: &SnapshotChunk,
@@ -54,7 +53,7 @@ impl Install {
         }
     }
 
-    /// Waits for the end, but not for long.
+    /// Waits for the installation; `None` on timeout.
     pub(crate) async fn wait(&mut self, at_most: Duration) -> Option<Option<Vote>> {
         tokio::time::timeout(at_most, &mut self.done).await.ok()
     }
@@ -75,7 +74,7 @@ struct Transfer {
 }
 
 impl Staging {
-    /// Takes the next piece.
+    /// Validates and classifies a chunk.
     pub(crate) fn receive(&mut self, from: Peer, chunk: &SnapshotChunk) -> Received {
         let asked = |install: &mut Install| {
             (install.from, install.transfer) == (from, chunk.transfer) && chunk.last
@@ -117,13 +116,13 @@ impl Staging {
         Received::Keep(slot)
     }
 
-    /// Gives up the transfer whose pieces were to be kept there.
+    /// Aborts the transfer that owns `slot`.
     pub(crate) fn give_up(&mut self, slot: &Slot) {
         self.current
             .take_if(|current| Arc::ptr_eq(&current.slot, slot));
     }
 
-    /// A snapshot is being installed; its sender will ask after it.
+    /// Stores an installation in progress, for its sender to poll.
     pub(crate) fn installing(&mut self, install: Install) {
         self.installing = Some(install);
     }
@@ -151,7 +150,7 @@ mod tests {
         }
     }
 
-    /// A piece is to be kept.
+    /// Whether the chunk is accepted for spooling.
     fn keeps(staging: &mut Staging, piece: &SnapshotChunk) -> bool {
         let received = staging.receive(Peer::default(), piece);
         matches!(received, Received::Keep(_))
@@ -186,7 +185,7 @@ mod tests {
         let last = chunk(7, 2, true);
         let received = staging.receive(from, &last);
         assert!(matches!(received, Received::Complete(_)));
-        // Whoever asks for another one than is being installed has to begin.
+        // A poll for a different transfer gets `Restart`.
         let done = Box::pin(std::future::ready(Some(Vote::default())));
         staging.installing(Install::new(from, &last, done));
         assert!(matches!(
@@ -214,7 +213,7 @@ mod tests {
         damaged.checksum ^= 1;
         restarts(begin(), &damaged);
         restarts(Staging::default(), &chunk(7, 1, false));
-        // What could not be kept is given up, but not what was begun since.
+        // Aborting a failed transfer does not affect a newer one.
         let mut staging = Staging::default();
         let Received::Keep(slot) = staging.receive(from, &chunk(7, 0, false)) else {
             panic!("not kept");

@@ -1,4 +1,4 @@
-//! Where the pieces of a snapshot wait until all of them have come and are installed.
+//! Spools the chunks of an incoming snapshot until it is complete and installed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,44 +9,43 @@ use parking_lot::Mutex;
 use crate::ids::GroupId;
 use crate::state_machine::StorageError;
 
-/// The place of a store for snapshots that are being received.
+/// A store's staging area for incoming snapshots.
 pub trait SnapshotSpool: Send + Sync + 'static {
-    /// Begins an empty one. May block on the disk.
+    /// Creates an empty spooled snapshot. May block on the disk.
     fn begin(&self, group: GroupId) -> Result<Box<dyn SpooledSnapshot>, StorageError>;
 
-    /// The one that was sealed under a number; `None` when there is none (any more).
+    /// The snapshot sealed under `number`, if it exists.
     ///
     /// # Errors
-    /// When it is not whole.
+    /// When it is incomplete.
     fn find(
         &self,
         group: GroupId,
         number: u64,
     ) -> Result<Option<Box<dyn SpooledSnapshot>>, StorageError>;
 
-    /// Removes all but these.
+    /// Removes all snapshots except `wanted`.
     fn keep_only(&self, wanted: &[(GroupId, u64)]);
 }
 
-/// The pieces of a snapshot. One that was not sealed goes when it is dropped.
+/// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
 pub trait SpooledSnapshot: Send + 'static {
-    /// Adds a piece. May block on the disk.
+    /// Appends a chunk. May block on the disk.
     fn append(&mut self, piece: Bytes) -> Result<(), StorageError>;
 
-    /// Makes all of it survive a power failure, and returns the number under which it is found
-    /// again, above zero.
+    /// Makes the snapshot durable and returns the non-zero number that identifies it.
     fn seal(&mut self) -> Result<u64, StorageError>;
 
-    /// The next piece of one that was sealed, in the order in which they came.
+    /// The next chunk of a sealed snapshot, in append order.
     fn next(&mut self) -> Result<Option<Bytes>, StorageError>;
 
-    /// Removes one that was sealed: nobody will ask for it again.
+    /// Removes a sealed snapshot that is no longer needed.
     fn discard(&mut self);
 }
 
 type Sealed = Arc<Mutex<BTreeMap<(GroupId, u64), VecDeque<Bytes>>>>;
 
-/// A spool in memory, for tests and simulations: what is sealed is there as long as the spool is.
+/// An in-memory spool for tests and simulations. Sealed snapshots last as long as the spool.
 #[derive(Default)]
 pub struct MemorySpool {
     sealed: Sealed,

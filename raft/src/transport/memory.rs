@@ -1,7 +1,6 @@
-//! A network within one process, with faults.
+//! An in-process network with fault injection.
 //!
-//! Latency and losses are drawn from a seed; on a paused single-threaded runtime two runs from one
-//! seed are equal.
+//! Latency and losses are drawn from a seed, so runs on a paused single-threaded runtime are deterministic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,19 +18,19 @@ use crate::clock::sim_now;
 use crate::host::Host;
 use crate::ids::NodeId;
 
-/// How messages from one node to another fare.
+/// The properties of a one-way link between two nodes.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Link {
-    /// Nothing gets through; the sender is told at once.
+    /// The link is down; sends fail immediately.
     pub down: bool,
-    /// Share of messages, and of replies, that are lost without a sign.
+    /// Fraction of messages and replies that are silently dropped.
     pub loss: f64,
-    /// The least time a message or reply takes.
+    /// The minimum latency of a message or reply.
     pub delay_min: Duration,
-    /// The most.
+    /// The maximum latency.
     pub delay_max: Duration,
-    /// Bytes of log entries and snapshots that get through in a millisecond, one message after the
-    /// other; 0: any number. What has neither does not wait for those that have.
+    /// Bandwidth for log entries and snapshot chunks, which queue in order; 0 is unlimited. Other messages
+    /// bypass the queue.
     pub bytes_per_ms: u64,
 }
 
@@ -57,12 +56,12 @@ struct State {
     hosts: BTreeMap<NodeId, Host>,
     default_link: Link,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// When the last byte is through of what was sent on links of limited width.
+    /// When each bandwidth-limited link finishes transmitting its queue.
     free: BTreeMap<(NodeId, NodeId), Instant>,
     sent: u64,
 }
 
-/// What becomes of one message.
+/// The delays and losses drawn for one message.
 struct Fate {
     host: Option<Host>,
     delay: Duration,
@@ -87,7 +86,7 @@ impl MemoryNetwork {
         })
     }
 
-    /// Connects a host. One that was there before for the node is forgotten.
+    /// Connects a host, replacing the node's previous one.
     pub fn connect(&self, node: NodeId, host: Host) {
         self.state.lock().hosts.insert(node, host);
     }
@@ -97,12 +96,12 @@ impl MemoryNetwork {
         self.state.lock().hosts.remove(&node);
     }
 
-    /// Sets how messages fare between nodes that have no link of their own.
+    /// Sets the properties of all links without an override.
     pub fn set_default_link(&self, link: Link) {
         self.state.lock().default_link = link;
     }
 
-    /// Sets how messages from `from` to `to` fare.
+    /// Overrides the link from `from` to `to`.
     pub fn set_link(&self, from: NodeId, to: NodeId, link: Link) {
         self.state.lock().links.insert((from, to), link);
     }
@@ -131,7 +130,7 @@ impl MemoryNetwork {
         self.state.lock().sent
     }
 
-    /// Removes every link of its own.
+    /// Removes all link overrides.
     pub fn heal(&self) {
         self.state.lock().links.clear();
     }
@@ -173,7 +172,7 @@ impl State {
         self.rng.random_range(link.delay_min..link.delay_max)
     }
 
-    /// How long a message waits until the line has carried it.
+    /// The queueing and transmission delay of a message.
     fn queue(&mut self, line: (NodeId, NodeId), link: Link, envelope: &Envelope) -> Duration {
         let bytes = match &envelope.body {
             Request::Append(append) => append

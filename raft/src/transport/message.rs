@@ -1,5 +1,5 @@
-//! The messages. They own their bytes and know nothing of how they are put on a wire; whoever does
-//! that has them as serde values, and appends new variants at the end.
+//! Raft messages. They own their bytes and are independent of the wire format: transports encode them through
+//! serde, so new variants must be added at the end.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,12 +8,12 @@ use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::membership::Peer;
 use crate::state_machine::Entry;
 
-/// A vote as stored and sent: who may lead a term, and whether a majority granted it.
+/// A vote as stored and sent: a term's candidate, and whether a quorum has elected it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Vote {
     /// The term.
     pub term: u64,
-    /// The one voted for.
+    /// The replica voted for.
     pub candidate: ReplicaId,
     /// Whether `candidate` has been elected.
     pub committed: bool,
@@ -24,9 +24,9 @@ pub struct Vote {
 pub struct Envelope {
     /// The group.
     pub group: GroupId,
-    /// Who sends.
+    /// The sender.
     pub from: Peer,
-    /// Who shall receive.
+    /// The recipient.
     pub to: Peer,
     /// The message.
     pub body: Request,
@@ -44,24 +44,24 @@ pub enum Request {
     /// A leader gives up its lease in favour of a successor. Sent to every peer: all forget the
     /// lease, the successor campaigns.
     TransferLeader {
-        /// Who shall campaign.
+        /// The replica that should campaign.
         successor: ReplicaId,
         /// The leader's vote.
         vote: Vote,
         /// The end of the leader's log, which the successor must hold first.
         last: Option<LogPosition>,
     },
-    /// A piece of a snapshot.
+    /// A chunk of a snapshot.
     Snapshot(SnapshotChunk),
-    /// The leader of an idle group goes to rest; or a follower that rests asks whether it does.
+    /// The leader of an idle group quiesces, or a quiescent follower probes its leader.
     Quiesce(Quiesce),
-    /// A follower that rests needs its leader.
+    /// A quiescent follower wakes its leader. Leaders also send it to check that a peer is reachable.
     Wake,
-    /// The receiver lacks entries that it has acknowledged to the leader that says so.
+    /// The receiver lacks entries that it has acknowledged to the sending leader.
     LogLost(LogLost),
 }
 
-/// What a follower has acknowledged and has no longer.
+/// Notifies a follower that it has lost acknowledged entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LogLost {
     /// The term of the leader.
@@ -70,7 +70,7 @@ pub struct LogLost {
     pub acknowledged: LogPosition,
 }
 
-/// What a leader and its followers must agree upon to rest: that this is all there is.
+/// The state on which a leader and its followers must agree to quiesce.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Quiesce {
     /// The term of the leader.
@@ -88,7 +88,7 @@ pub struct AppendRequest {
     pub previous: Option<LogPosition>,
     /// Entries in log order, without holes.
     pub entries: Vec<Entry>,
-    /// What is committed as far as the leader knows.
+    /// The leader's commit position.
     pub committed: Option<LogPosition>,
 }
 
@@ -103,24 +103,24 @@ pub struct VoteRequest {
     pub transfer: bool,
 }
 
-/// A piece of a snapshot. Pieces come in order; the first carries `state`.
+/// A chunk of a snapshot. Chunks are sent in order; each carries the position and membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SnapshotChunk {
     /// The leader's vote.
     pub vote: Vote,
-    /// Tells one transfer from another of the same sender.
+    /// Identifies the transfer among those of the same sender.
     pub transfer: u64,
-    /// Number of this piece, from 0 on.
+    /// The chunk's number, starting at 0.
     pub sequence: u64,
-    /// What the snapshot contains, with every piece.
+    /// The last entry included in the snapshot.
     pub position: Option<LogPosition>,
     /// The membership as of `position`, in this crate's encoding.
     pub membership: Bytes,
-    /// The bytes of this piece.
+    /// The bytes of this chunk.
     pub data: Bytes,
     /// CRC-32C of `data`.
     pub checksum: u32,
-    /// No piece follows: the receiver installs the snapshot.
+    /// This is the last chunk: the receiver installs the snapshot.
     pub last: bool,
 }
 
@@ -140,7 +140,7 @@ pub enum Reply {
     Snapshot(SnapshotReply),
     /// To [`Request::Quiesce`].
     Quiesce {
-        /// Whether the receiver rests, by the same term and log.
+        /// Whether the receiver is quiescent at the same term and log position.
         agreed: bool,
     },
     /// To [`Request::Wake`].
@@ -150,12 +150,12 @@ pub enum Reply {
     },
     /// To [`Request::LogLost`].
     LogLost {
-        /// Whether it is so. The receiver has stopped then.
+        /// Whether the receiver confirms the loss, in which case it stops.
         confirmed: bool,
     },
 }
 
-/// The reply to entries. Durable: the entries have been synced when it says so.
+/// The reply to an append. Entries reported as stored are durable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AppendReply {
     /// All entries are in the log.
@@ -179,16 +179,16 @@ pub struct VoteReply {
     pub last: Option<LogPosition>,
 }
 
-/// The reply to a piece of a snapshot.
+/// The reply to a snapshot chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotReply {
-    /// Send the next piece.
+    /// Send the next chunk.
     Next,
     /// The whole snapshot has been installed, or was not needed; the receiver's vote.
     Installed(Vote),
-    /// Start again from the first piece.
+    /// Restart from the first chunk.
     Restart,
-    /// It has the last piece and is installing the snapshot: ask again by sending that piece again.
+    /// The receiver is still installing the snapshot: poll by resending the last chunk.
     Installing,
 }
 
@@ -201,9 +201,9 @@ pub enum Refusal {
     /// Another replica of the group lives here.
     #[error("message is for replica {wanted}, here is {here}")]
     OtherReplica {
-        /// To whom it is addressed.
+        /// The addressed replica.
         wanted: ReplicaId,
-        /// Who is here.
+        /// The local replica.
         here: ReplicaId,
     },
     /// The message was delivered to a node or store that it is not addressed to.
@@ -212,7 +212,7 @@ pub enum Refusal {
     /// The replica has stopped.
     #[error("replica is stopped")]
     Stopped,
-    /// The message makes no sense.
+    /// The message is invalid.
     #[error("malformed message")]
     Malformed,
     /// A replica that has just joined needs a snapshot before it takes entries.

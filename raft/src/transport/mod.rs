@@ -24,11 +24,11 @@ pub use message::{
 /// Why a message has no reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// The peer cannot be reached; the sender backs off. Say this, and say it at once, whenever
-    /// the connection is known to be down.
+    /// The peer cannot be reached; the sender backs off. A transport should return this immediately when the
+    /// connection is known to be down.
     #[error("peer is unreachable: {reason}")]
     Unreachable {
-        /// What the network says.
+        /// The network error.
         reason: String,
     },
     /// No reply within the time given.

@@ -1,5 +1,5 @@
-//! What the integration tests share: a state machine that records what it applied and can lose
-//! what it did not make durable, and a simulated cluster.
+//! Shared support for the integration tests: a state machine that records commands and loses unsynced state
+//! in a crash, and a simulated cluster.
 
 #![allow(
     dead_code,
@@ -21,7 +21,7 @@ use pontoon_raft::{
     StateMachine, StorageError, StoreId, Timing,
 };
 
-/// What a machine holds.
+/// The contents of a state machine.
 #[derive(Clone, Default, Debug, PartialEq)]
 pub struct Contents {
     pub position: Option<LogPosition>,
@@ -29,7 +29,7 @@ pub struct Contents {
     pub commands: Vec<(LogPosition, Bytes)>,
 }
 
-/// The data of one replica: what is visible, and what survives a crash.
+/// The visible and the durable data of one replica.
 #[derive(Clone, Default)]
 pub struct Data {
     state: Arc<Mutex<(Contents, Contents)>>,
@@ -48,7 +48,7 @@ impl Data {
         Held(self.state.lock().unwrap(), &self.held)
     }
 
-    /// Has writes wait, or not any more, as a store does that cannot keep up. Reads go on.
+    /// Starts or ends a write stall, as in an overloaded store. Reads continue.
     pub fn stall(&self, stall: bool) {
         self.held.store(stall, Ordering::SeqCst);
         *self.stalled.0.lock().unwrap() = stall;
@@ -71,7 +71,7 @@ impl Data {
         state.1 = state.0.clone();
     }
 
-    /// Loses what is not durable.
+    /// Discards unsynced state.
     pub fn crash(&self) {
         let mut state = self.state.lock().unwrap();
         state.0 = state.1.clone();
@@ -185,7 +185,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// Notes what the host reports.
+/// Records the host's events.
 #[derive(Default)]
 pub struct Events {
     pub fatal: Mutex<Vec<String>>,
@@ -412,7 +412,7 @@ impl Cluster {
     }
 }
 
-/// Shows what happens when `RUST_LOG` asks for it.
+/// Enables logging as configured by `RUST_LOG`.
 pub fn trace() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let _ = tracing_subscriber::fmt()
