@@ -1,4 +1,4 @@
-//! The cluster as text, for people and for `pontoon node ls`.
+//! Renders the cluster's state as text, for the admin pages and `pontoon node ls`.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ use super::ranges::shortened;
 use crate::health::{Diagnosis, Monitor};
 use crate::rpc::{ClassStats, Network};
 
-/// What this node knows of the cluster, and the ranges that it leads.
+/// This node's view of the cluster, and the ranges that it leads.
 pub(crate) fn page(monitor: &Monitor) -> String {
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
     format!(
@@ -24,7 +24,7 @@ pub(crate) fn page(monitor: &Monitor) -> String {
     )
 }
 
-/// The reasons for which ranges cannot be mended, a line each: the first few, and the number of the rest.
+/// Why ranges cannot be repaired, one line each: the first few, then the total count.
 pub(crate) fn stuck(reasons: &[(u64, String)]) -> String {
     const SHOWN: usize = 3;
     let lines = reasons.iter().take(SHOWN);
@@ -45,7 +45,7 @@ pub(crate) fn nodes(view: &View) -> String {
         "node", "address", "sql", "roles", "state", "replicas", "leads", "data", "free", "locality",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    // Those that have left are known only in order to be refused.
+    // Decommissioned nodes stay in the view only so that they can be refused.
     let here = |status: &&NodeStatus| status.row.state != NodeState::Gone;
     for status in view.nodes.iter().filter(here) {
         rows.push(row(status, view.coordinator == status.row.place.node));
@@ -53,12 +53,12 @@ pub(crate) fn nodes(view: &View) -> String {
     table(&rows)
 }
 
-/// Whether a node is to be rid of replicas that it holds, as it does not hold data any more.
+/// Whether a node has lost the data role and still has replicas to move away.
 fn gives_up(status: &NodeStatus) -> bool {
     !status.row.roles.data && status.replicas > 0
 }
 
-/// What nodes that do not hold data any more have left of it, a line each.
+/// The remaining replica count of each node that has lost the data role, one line each.
 pub(crate) fn given_up(view: &View) -> String {
     let nodes = view.nodes.iter().filter(|status| gives_up(status));
     let lines = nodes.map(|status| {
@@ -123,7 +123,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
     ]
 }
 
-/// Name, kind, help and value of the figures of a node's ranges, all of them together.
+/// Name, type, help and value of the metrics aggregated over a node's ranges.
 fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
     let (now, ever) = (node.range_figures(), node.host().counts());
     let count = |count: usize| count as u64;
@@ -198,7 +198,7 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
     ]
 }
 
-/// The same of its files.
+/// Metrics of the node's data files.
 fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 2] {
     let StoredBytes { rows, history } = node.file_bytes();
     [
@@ -216,7 +216,7 @@ fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64)
     .map(|(name, help, bytes)| (name, "gauge", help, bytes))
 }
 
-/// The same of what this node has found of the cluster's health.
+/// Metrics of the cluster's health as seen by this node.
 fn health_figures(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
     [
         (
@@ -238,10 +238,10 @@ fn health_figures(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'stat
     .map(|(name, help, count)| (name, "gauge", help, count as u64))
 }
 
-/// A figure of one class of messages.
+/// Reads one counter of a message class.
 type Figure = fn(&ClassStats) -> u64;
 
-/// Figures of the cluster in Prometheus' text format.
+/// Appends the cluster metrics in Prometheus' text format.
 pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
     let node = monitor.db().node();
     let figures = figures(node).into_iter().chain(file_figures(node));
@@ -292,7 +292,7 @@ fn end(of_range: &[u8]) -> String {
     }
 }
 
-/// A key in hexadecimal, at most its first bytes.
+/// A key in hexadecimal, truncated if it is long.
 pub(crate) fn key(key: &[u8]) -> String {
     const SHOWN: usize = 24;
     let mut text = String::new();
@@ -309,7 +309,7 @@ pub(crate) fn key(key: &[u8]) -> String {
     }
 }
 
-/// Columns side by side.
+/// Formats rows as aligned columns.
 pub(crate) fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column: usize| {

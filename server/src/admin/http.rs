@@ -1,4 +1,4 @@
-//! A small HTTP/1.1 of our own for the [`pages`] of a node: one request a connection.
+//! A minimal HTTP/1.1 server for the [`pages`] of a node: one request per connection.
 //!
 //! It reads at most [`REQUEST_BYTES_MAX`] within [`REQUEST_TIME_MAX`] and answers GET and HEAD only.
 
@@ -13,7 +13,7 @@ use crate::node::Phase;
 
 /// Longest request head.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// Longest time for a request and its answer.
+/// Timeout for a request and its response.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Serves from the start of the node until shutdown.
@@ -29,7 +29,7 @@ pub(crate) async fn serve(
         };
         match accepted {
             Ok((socket, _)) => {
-                // A slow or broken client concerns no other.
+                // One task per connection, so that a slow client blocks no other.
                 let answering = answer(socket, phase.clone());
                 tokio::spawn(tokio::time::timeout(REQUEST_TIME_MAX, answering));
             }

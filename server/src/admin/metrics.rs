@@ -26,12 +26,12 @@ pub(super) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String)
     let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {all}");
 }
 
-/// What is measured at the moment somebody looks.
+/// Gauges sampled at scrape time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Figures {
-    /// The disk.
+    /// Disk space.
     pub(crate) room: RoomStats,
-    /// Bytes of tables kept by columns.
+    /// The size of the column cache.
     pub(crate) column_cache_bytes: u64,
 }
 
@@ -46,14 +46,14 @@ pub(crate) struct Metrics {
     pub(crate) sessions_started: Counter,
     /// Statements run.
     pub(crate) statements: Counter,
-    /// How long they have taken, up to their last row.
+    /// Statement latency, up to the last row.
     pub(crate) statement_times: Histogram,
     /// Errors sent to clients.
     pub(crate) errors: Counter,
 }
 
 impl Metrics {
-    /// All zero, from now on.
+    /// Zeroed counters; uptime starts now.
     pub(crate) fn new() -> Self {
         Self {
             started: Instant::now(),
@@ -66,7 +66,7 @@ impl Metrics {
         }
     }
 
-    /// Sessions that live now.
+    /// The number of open sessions.
     pub(crate) fn sessions(&self) -> u64 {
         self.sessions_started
             .value()

@@ -1,4 +1,4 @@
-//! What operators see: health, metrics and a page about the node, over plain HTTP.
+//! The admin HTTP endpoint: health checks, metrics and status pages.
 
 pub(crate) mod cluster;
 pub(crate) mod http;

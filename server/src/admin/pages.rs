@@ -1,8 +1,8 @@
-//! What the pages of a node say.
+//! The contents of a node's admin pages.
 //!
-//! `/health` is 200 while the node serves, and 503 while it starts; with `?scope=read` or
-//! `?scope=write` it is 200 only if the node can do that now. `/metrics` is Prometheus' text, `/cluster`
-//! has nodes and ranges as text, and `/` is a page for people.
+//! `/health` is 200 while the node serves, and 503 while it starts; with `?scope=read` or `?scope=write` it
+//! is 200 only if the node can do that now. `/metrics` is Prometheus' text, `/cluster` has nodes and ranges
+//! as text, and `/` is an HTML status page.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -19,17 +19,17 @@ use crate::health::Monitor;
 use crate::node::Phase;
 use crate::rpc::Network;
 
-/// A node that has not read or written by then is not healthy.
+/// Timeout of a read or write health probe.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
 const OK: &str = "200 OK";
 const NOT_NOW: &str = "503 Service Unavailable";
 
-/// What the pages of a node that serves are made from.
+/// The data sources for the pages of a serving node.
 pub(crate) struct NodeFacts {
-    /// Where SQL clients connect, if the node answers them.
+    /// The SQL listen address, if the node serves SQL.
     pub(crate) sql_address: Option<SocketAddr>,
-    /// Where the data lies.
+    /// The data directory.
     pub(crate) data_dir: String,
     /// The store and its health.
     pub(crate) monitor: Arc<Monitor>,
@@ -37,11 +37,11 @@ pub(crate) struct NodeFacts {
     pub(crate) engine: Weak<Engine>,
     /// The counters.
     pub(crate) metrics: Arc<Metrics>,
-    /// What is said to other nodes, if there may be some.
+    /// The RPC network, unless the node is standalone.
     pub(crate) network: Option<Network>,
 }
 
-/// An answer of HTTP.
+/// An HTTP response.
 pub(super) struct Page {
     pub(super) status: &'static str,
     pub(super) kind: &'static str,
@@ -91,8 +91,8 @@ fn metrics(facts: &NodeFacts) -> String {
     text
 }
 
-/// Whether the node serves at all, or whether it can read or write now, which it tries. The first line
-/// is `ok` unless no statement can run.
+/// Reports whether the node is up or, by running a probe, whether it can read or write. The first line is
+/// `ok` unless the check fails or no statement can run.
 async fn health(query: &str, monitor: &Monitor) -> Page {
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
     let trouble = match diagnosis.is_well() {
@@ -118,7 +118,7 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     Page::text(NOT_NOW, format!("cannot {scope}: {reason}\n{trouble}"))
 }
 
-/// What a node does that has one role only.
+/// Describes the node's role if it has only one.
 fn role(node: &Node) -> String {
     let held = node.replicas().len();
     match node.roles() {

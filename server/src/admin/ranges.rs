@@ -8,9 +8,9 @@ use pontoon_sql::pg_catalog::NamedSpan;
 
 use super::cluster::{key, stuck, table};
 
-/// Characters of a key in a table.
+/// Maximum characters of a key in a listing.
 const KEY_MAX: usize = 40;
-/// Tables of a range that are named in a table.
+/// Maximum table names per range in a listing.
 const TABLES_MAX: usize = 3;
 
 /// A span whose tables are not known.
@@ -22,7 +22,7 @@ pub(crate) fn unnamed(span: &Span) -> NamedSpan {
     }
 }
 
-/// Ranges as a table, and below it what is wrong with them.
+/// Ranges as a table, followed by the reasons why any are stuck.
 pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -> String {
     let head = [
         "range",
@@ -60,7 +60,7 @@ pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -
     text
 }
 
-/// Everything about a range.
+/// The detailed status of a range.
 pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan) -> String {
     let number = range.descriptor.range;
     let tables = match named.tables.as_slice() {
@@ -96,7 +96,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
     table(&rows)
 }
 
-/// How far a replica on a node is, as a line.
+/// The replication progress of a node's replica, as one line.
 pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     let mut members = range.membership.members.iter();
     let number = range.descriptor.range;
@@ -106,7 +106,7 @@ pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     }
 }
 
-/// What a member does, in words.
+/// Describes a member's role and lag.
 fn standing(range: &RangeReport, replica: ReplicaId) -> String {
     if replica == range.leader.replica {
         return "leads".to_owned();
@@ -121,7 +121,7 @@ fn standing(range: &RangeReport, replica: ReplicaId) -> String {
     }
 }
 
-/// The nodes of the members, with what is not as usual.
+/// The members' nodes, with learners marked.
 fn members(range: &RangeReport) -> Vec<String> {
     let voters = range.membership.voters();
     let mut members: Vec<_> = range.membership.members.iter().collect();
@@ -155,7 +155,7 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
-/// Bytes with a unit, one digit behind the point.
+/// Formats a size with a unit and one decimal place.
 fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut tenths = bytes.saturating_mul(10);
