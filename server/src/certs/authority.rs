@@ -1,7 +1,7 @@
-//! The certificate authority of a cluster.
+//! The certificate authority (CA) of a cluster.
 //!
-//! Invariant: its encoding is kept in the system range and nowhere else; what lies in the
-//! directories of nodes is its certificate, without the key.
+//! Invariant: the CA's private key is stored only in the system range; the certificate directories of nodes
+//! hold just its certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,16 +18,16 @@ use super::name::NodeName;
 
 /// How long the certificate of a node is valid.
 pub(super) const NODE_LIFETIME: Duration = Duration::from_secs(365 * DAY_SECS);
-/// How long that of an authority is: nobody renews it.
+/// How long the CA certificate is valid. It is never renewed.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(100 * 365 * DAY_SECS);
-/// Certificates are valid from so long before they were made: clocks of machines differ.
+/// Certificates are backdated by this much to tolerate clock skew.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(DAY_SECS);
 const DAY_SECS: u64 = 24 * 3_600;
 
 /// The format of the encoding.
 const FORMAT: u8 = 1;
 
-/// The public half of a node's key: a point of P-256, uncompressed.
+/// A node's public key: an uncompressed P-256 point.
 pub(crate) struct PublicKey(pub(super) Vec<u8>);
 
 impl PublicKeyData for PublicKey {
@@ -40,14 +40,14 @@ impl PublicKeyData for PublicKey {
     }
 }
 
-/// What signs the certificates of a cluster.
+/// The CA certificate and key that sign a cluster's node certificates.
 pub(crate) struct Authority {
     cluster: u64,
     certificate: CertificateDer<'static>,
     key: KeyPair,
 }
 
-/// Behind the byte of the format.
+/// The stored form, after the format byte.
 #[derive(Serialize, Deserialize)]
 struct Encoded {
     cluster: u64,
@@ -56,10 +56,10 @@ struct Encoded {
 }
 
 impl Authority {
-    /// A new one for a cluster.
+    /// Generates a CA for a cluster.
     ///
     /// # Errors
-    /// A sentence; only if the system has no randomness.
+    /// A message, only if the system's random source fails.
     pub(crate) fn found(cluster: u64) -> Result<Self, String> {
         let failed = |e| format!("cannot make a certificate authority: {e}");
         let key = KeyPair::generate().map_err(failed)?;
@@ -73,7 +73,7 @@ impl Authority {
         })
     }
 
-    /// What is kept of it.
+    /// Encodes the CA, including its private key, for storage.
     pub(crate) fn encode(&self) -> Result<Bytes, String> {
         let encoded = Encoded {
             cluster: self.cluster,
@@ -84,10 +84,10 @@ impl Authority {
         encoded.map(Bytes::from).map_err(|e| e.to_string())
     }
 
-    /// Reads what was kept.
+    /// Decodes a stored CA.
     ///
     /// # Errors
-    /// A sentence that tells nothing of the key.
+    /// A message that reveals no key material.
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, String> {
         let damaged = || "the certificate authority of the cluster cannot be read".to_owned();
         let Some((&FORMAT, rest)) = stored.split_first() else {
@@ -103,15 +103,15 @@ impl Authority {
         })
     }
 
-    /// Its certificate, which everybody may see.
+    /// The public CA certificate.
     pub(crate) fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// A certificate for a node of the cluster that has shown to have the key.
+    /// Issues a certificate to a node that has proven possession of the private key.
     ///
     /// # Errors
-    /// A sentence.
+    /// A message, if signing fails.
     pub(crate) fn certify(
         &self,
         node: pontoon_raft::NodeId,
@@ -120,7 +120,7 @@ impl Authority {
         self.certify_until(node, key, after(NODE_LIFETIME))
     }
 
-    /// [`Self::certify`] until another time.
+    /// [`Self::certify`] with an explicit expiry time.
     pub(super) fn certify_until(
         &self,
         node: pontoon_raft::NodeId,
@@ -149,12 +149,12 @@ impl Authority {
     }
 }
 
-/// What the authority of a cluster is, but for its key and its time.
+/// The parameters of a cluster's CA certificate, except for key and validity.
 fn params_of(cluster: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
-    // Of its own for each cluster, so that a foreign certificate is known by its issuer.
+    // Unique per cluster, so that the issuer identifies a foreign certificate.
     params.distinguished_name = titled(&format!("Pontoon cluster {cluster:016x}"));
-    // It signs nodes, and no other authorities.
+    // No intermediate CAs.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params

@@ -1,4 +1,4 @@
-//! `D/certs/`: the certificate and the key of a node.
+//! `<data dir>/certs/`: the certificate and the key of a node.
 //!
 //! ```text
 //! ca.crt     certificate of the cluster's authority
@@ -6,8 +6,8 @@
 //! node.crt   certificate of the node; written last, so where it is the others are
 //! ```
 //!
-//! All are PEM. Each file is written whole or not at all, also when the power fails. A key is made
-//! once and stays: so a new certificate is one file that changes.
+//! All files are PEM and are replaced atomically, even across a power failure. The key is generated once, so
+//! a renewal changes only one file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -27,30 +27,30 @@ const KEY: &str = "node.key";
 const SECRET_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
 
-/// A directory of certificates. Errors are sentences with the name of the file.
+/// A directory of certificates. Errors are messages that name the file.
 #[derive(Clone, Debug)]
 pub(crate) struct CertDir(PathBuf);
 
 impl CertDir {
-    /// That of a data directory.
+    /// The certificate directory inside a data directory.
     pub(crate) fn of_data_dir(data_dir: &Path) -> Self {
         Self(data_dir.join("certs"))
     }
 
-    /// That directory.
+    /// The certificate directory at `path`.
     pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_path_buf())
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
-    /// What lies there; `None` when there is no certificate of a node.
+    /// Loads the certificates and the key; `None` if there is no node certificate.
     ///
     /// # Errors
-    /// When files are missing beside it, or do not belong together.
+    /// When the other files are missing or do not match it.
     pub(crate) fn load(&self) -> Result<Option<Held>, String> {
         let path = self.0.join(CERTIFICATE);
         let exists = path.try_exists();
@@ -77,7 +77,7 @@ impl CertDir {
         CertificateDer::from_pem_file(&path).map_err(|e| unreadable(&path, &e))
     }
 
-    /// The key of the node; made when there is none.
+    /// Loads the node's key, generating it if it is missing.
     pub(crate) fn key(&self) -> Result<KeyPair, String> {
         let path = self.0.join(KEY);
         if path.exists() {
@@ -91,7 +91,7 @@ impl CertDir {
         Ok(key)
     }
 
-    /// Keeps a certificate for [`Self::key`].
+    /// Saves a certificate for [`Self::key`].
     pub(crate) fn save(
         &self,
         certificate: &CertificateDer<'_>,
@@ -110,7 +110,7 @@ impl CertDir {
                 .mode(0o700)
                 .create(&self.0)?;
             let new = self.0.join(format!("{name}.new"));
-            // What is left of a start that was interrupted may have another mode.
+            // A file left by an interrupted start may have other permissions.
             match fs::remove_file(&new) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
                 _ => {}

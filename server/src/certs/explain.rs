@@ -1,17 +1,17 @@
-//! Why no connection came about, in words for whoever runs the nodes.
+//! Translates TLS handshake failures into messages for operators.
 
 use std::io;
 
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
-/// What a failed handshake means, as what is said of the other side: `it ...`.
+/// Describes a failed handshake, with the peer as the subject: `it ...`.
 pub(crate) fn explain(error: &io::Error) -> String {
     let inner = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>());
     let known = match inner {
         Some(Error::InvalidCertificate(wrong)) => of_certificate(wrong),
-        // What an insecure node answers, see rpc::socket.
+        // The alert that an insecure node sends; see rpc::socket.
         Some(Error::AlertReceived(AlertDescription::InsufficientSecurity)) => Some(
             "it was started with --insecure and speaks no TLS, this node without: \
              start both in the same way",

@@ -1,7 +1,7 @@
-//! What a node shows on its connections, and by what it knows others.
+//! A node's TLS credentials and the verification of its peers.
 //!
-//! TLS 1.3 on all of them, with the certificate of the node on both sides. Nothing is resumed: each
-//! connection is proven anew, and there are few of them.
+//! All connections use TLS 1.3, with node certificates on both sides. Session resumption is off: connections
+//! are few, and each is fully authenticated.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -22,34 +22,34 @@ use tokio_rustls::rustls::{CertificateError, Error, RootCertStore, ServerConfig}
 use super::name::NodeName;
 use super::pin::Pin;
 
-/// What is spoken inside.
+/// The ALPN protocol.
 const HTTP2: &[u8] = b"h2";
 
-/// How a node proves itself to others, and wants them to.
+/// How a node authenticates itself and its peers.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Credentials {
-    /// Not at all.
+    /// No TLS and no authentication.
     #[default]
     Insecure,
-    /// It has none yet, and knows from its join token whom it asks for some.
+    /// No certificate yet: the node trusts the CA that its join token pins.
     Joining(Arc<Pin>),
-    /// By certificates.
+    /// Mutual TLS with node certificates.
     Member(Arc<Keyring>),
 }
 
-/// The certificate that a node shows at this time; none before it has got its first.
+/// The node's current certificate; empty until the first is issued.
 #[derive(Debug, Default)]
 pub(crate) struct Keyring {
     held: RwLock<Option<Arc<Held>>>,
 }
 
 impl Keyring {
-    /// Shows that certificate on connections that are made from now on.
+    /// Uses this certificate for all new connections.
     pub(crate) fn install(&self, held: Held) {
         *self.held.write() = Some(Arc::new(held));
     }
 
-    /// What is shown.
+    /// The current certificate.
     pub(crate) fn held(&self) -> Option<Arc<Held>> {
         self.held.read().clone()
     }
@@ -57,7 +57,7 @@ impl Keyring {
 
 /// A certificate with its key, ready for use.
 pub(crate) struct Held {
-    /// Whom it names.
+    /// The certificate's subject.
     pub(crate) name: NodeName,
     chain: [CertificateDer<'static>; 2],
     roots: Arc<RootCertStore>,
@@ -74,10 +74,10 @@ impl std::fmt::Debug for Held {
 }
 
 impl Held {
-    /// A certificate, that of the authority which has signed it, and its key.
+    /// Builds the TLS configurations from a node certificate, its CA certificate and its key.
     ///
     /// # Errors
-    /// A sentence: they do not belong together.
+    /// A message, if they do not match.
     pub(crate) fn new(
         certificate: CertificateDer<'static>,
         authority: CertificateDer<'static>,
@@ -96,8 +96,8 @@ impl Held {
             .with_client_auth_cert(chain.to_vec(), key)
             .map_err(failed)?;
         harden(&mut client);
-        // Whoever has no certificate may connect as well: it may be a new node. What it is answered
-        // is decided where it says what it wants.
+        // A client without a certificate may connect, since it may be a joining node. The RPC server
+        // restricts its requests.
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
             .allow_unauthenticated()
             .build()
@@ -119,7 +119,7 @@ impl Held {
             acceptor: TlsAcceptor::from(Arc::new(server)),
         };
         match held.verify_at(SystemTime::now()) {
-            // When it has expired there is still a way to a new one.
+            // An expired certificate still loads, so that it can be renewed.
             Ok(())
             | Err(Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
@@ -128,12 +128,12 @@ impl Held {
         }
     }
 
-    /// For connections to others.
+    /// The configuration for outgoing connections.
     pub(crate) fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }
 
-    /// For connections from others.
+    /// The acceptor for incoming connections.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         self.acceptor.clone()
     }
@@ -144,7 +144,7 @@ impl Held {
         authority
     }
 
-    /// Whether the certificate is not valid any more after so long from now.
+    /// Whether the certificate will be invalid `time` from now.
     pub(crate) fn expires_within(&self, time: Duration) -> bool {
         let then = SystemTime::now().checked_add(time);
         then.is_none_or(|then| self.verify_at(then).is_err())
@@ -167,7 +167,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// How every client of nodes begins.
+/// The TLS 1.3 builder shared by all RPC clients.
 pub(super) fn client() -> Result<
     tokio_rustls::rustls::ConfigBuilder<ClientConfig, tokio_rustls::rustls::WantsVerifier>,
     Error,
@@ -175,10 +175,10 @@ pub(super) fn client() -> Result<
     ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])
 }
 
-/// And ends.
+/// Applies the settings shared by all RPC clients.
 pub(super) fn harden(config: &mut ClientConfig) {
     config.alpn_protocols = vec![HTTP2.to_vec()];
     config.resumption = Resumption::disabled();
-    // The name would be sent in the clear, and nobody needs it.
+    // SNI is unused and would send the name in the clear.
     config.enable_sni = false;
 }

@@ -1,5 +1,5 @@
-//! Certificates of nodes: who signs them, where they lie, what is made of them for TLS, and the join
-//! tokens by which new nodes get theirs.
+//! Node certificates: issuing, storage, TLS configuration, and the join tokens with which new nodes obtain
+//! theirs.
 //!
 //! ```text
 //! CertDir (D/certs) --load--> Keyring --configurations of TLS--> rpc::socket
@@ -7,13 +7,13 @@
 //!     '------save------ certificate <--sign-- Authority (a row of the system range)
 //! ```
 //!
-//! A cluster has one certificate authority. Its key is a row of the system range, so that any node
-//! can sign and none is needed for it. A certificate names its node and the cluster ([`NodeName`]);
-//! both ends of a connection show theirs. A new node has none yet: it has a [`JoinToken`], by whose
-//! fingerprint it knows the authority before it says anything, and by whose secret it is let in.
+//! A cluster has one certificate authority (CA). Its key is a row of the system range, so any node can sign.
+//! A certificate names its node and cluster ([`NodeName`]), and both ends of a connection present one. A new
+//! node has a [`JoinToken`] instead: it verifies the CA by the token's fingerprint before sending anything,
+//! then authenticates with the token's secret.
 //!
-//! Nothing here knows sockets or messages. Certificates are made by rcgen and checked by rustls;
-//! neither names nor signatures are compared by hand.
+//! This module does no network I/O. rcgen generates certificates and rustls verifies them; neither names nor
+//! signatures are compared by hand.
 
 mod authority;
 mod directory;

@@ -5,8 +5,8 @@
 //! node.00000000deadbeef.pontoon   some node of it, whichever answers at an address
 //! ```
 //!
-//! A certificate has both. They are names of DNS in form only: nobody looks them up, so that nodes
-//! may change their addresses.
+//! A certificate has both. They have the form of DNS names but are never resolved, so nodes may change their
+//! addresses.
 
 use pontoon_raft::NodeId;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -21,7 +21,7 @@ pub(crate) struct NodeName {
 }
 
 impl NodeName {
-    /// The name of this node and no other.
+    /// The node's unique name.
     pub(super) fn own(self) -> String {
         format!("{}.{:016x}.pontoon", self.node, self.cluster)
     }
@@ -31,7 +31,7 @@ impl NodeName {
         format!("node.{:016x}.pontoon", self.cluster)
     }
 
-    /// Reads [`Self::own`].
+    /// Parses the output of [`Self::own`].
     fn parse(name: &str) -> Option<Self> {
         let (node, rest) = name.strip_prefix('n')?.split_once('.')?;
         let cluster = rest.strip_suffix(".pontoon")?;
@@ -39,18 +39,17 @@ impl NodeName {
             node: NodeId(node.parse().ok()?),
             cluster: u64::from_str_radix(cluster, 16).ok()?,
         };
-        // One spelling, as names are compared elsewhere too.
+        // Accept only the canonical spelling, since names are also compared elsewhere.
         (read.own() == name).then_some(read)
     }
 
-    /// Whom a certificate names. Whether it may be believed is another question.
+    /// The node that a certificate names. Does not verify the certificate.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
         certificate.valid_dns_names().find_map(Self::parse)
     }
 
-    /// What the certificate of whoever is called must be valid for: the node, or, when it has no
-    /// number, any of the cluster.
+    /// The name that the server's certificate must match: the node's, or the cluster-wide one for node id 0.
     pub(crate) fn expected(self) -> Option<ServerName<'static>> {
         let name = match self.node {
             NodeId(0) => self.common(),

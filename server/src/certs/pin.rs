@@ -1,8 +1,8 @@
-//! How a new node knows the cluster that it joins: by the fingerprint in its token.
+//! CA pinning: a joining node authenticates the cluster by the fingerprint in its token.
 //!
-//! Invariant: the handshake ends only if the certificate that the other side shows is signed by an
-//! authority of that fingerprint, and the other side has its key. So nothing is said to anybody
-//! else, the secret of the token least of all.
+//! Invariant: the handshake succeeds only if the server's certificate is signed by a CA with that fingerprint
+//! and the server holds the certificate's key. So no data, in particular not the token's secret, reaches any
+//! other party.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ use tokio_rustls::rustls::{
 use super::keyring::{client, harden, provider};
 use super::token::JoinToken;
 
-/// A client that trusts one authority, of which it knows the fingerprint.
+/// A TLS client configuration that trusts one CA, identified by its fingerprint.
 #[derive(Debug)]
 pub(crate) struct Pin {
     config: Arc<ClientConfig>,
@@ -32,10 +32,10 @@ pub(crate) struct Pin {
 }
 
 impl Pin {
-    /// To the cluster of a token.
+    /// Pins the CA of a token.
     ///
     /// # Errors
-    /// A sentence.
+    /// A message, if TLS cannot be configured.
     pub(crate) fn new(token: JoinToken) -> Result<Self, String> {
         let verifier = Arc::new(Verifier {
             token,
@@ -59,7 +59,7 @@ impl Pin {
         Arc::clone(&self.config)
     }
 
-    /// Whether a node was met that is of another cluster than the token.
+    /// Whether a server has presented a CA other than the token's.
     pub(crate) fn met_another(&self) -> bool {
         self.verifier.met_another.load(Ordering::Relaxed)
     }

@@ -1,7 +1,7 @@
-//! A node's certificate over the years: the first one of a cluster, and each next one.
+//! Issues the first node certificate of a cluster, and renews certificates.
 //!
-//! Every node may read the authority of the cluster, so that a node signs its own renewals. It needs
-//! a majority of the system range for that and nobody in particular.
+//! Every node can read the cluster's CA and signs its own renewals. That needs only a quorum of the system
+//! range.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use super::authority::{Authority, NODE_LIFETIME, PublicKey};
 use super::directory::CertDir;
 use super::keyring::{Held, Keyring};
 
-/// A certificate is renewed when less than this is left of its time.
+/// A certificate is renewed when it expires within this time.
 const RENEW_BEFORE: Duration = Duration::from_secs(NODE_LIFETIME.as_secs() / 3);
-/// How often it is looked.
+/// The interval between expiry checks.
 const LOOK_EVERY: Duration = Duration::from_secs(24 * 3_600);
-/// And when it could not be renewed.
+/// The retry interval after a failed renewal.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
 
-/// Sees to it that a node which has opened its store has a certificate to show.
+/// Ensures that a node whose store is open has a valid certificate.
 ///
 /// # Errors
-/// A sentence that says what to do.
+/// A message that tells the operator what to do.
 pub(crate) async fn certify(
     db: &Db,
     cluster: u64,
@@ -44,7 +44,7 @@ pub(crate) async fn certify(
         Some(_) => return Ok(()),
         None => "no certificate",
     };
-    // A node that is alone can do it by itself; one that needs others is not heard by them.
+    // Works only if the node can read the CA locally: peers reject it without a valid certificate.
     renew(db, cluster, directory, keyring).await.map_err(|error| {
         format!(
             "{node} has {what} in {}, and cannot make one without the other nodes ({error})\n\
@@ -55,8 +55,7 @@ pub(crate) async fn certify(
     })
 }
 
-/// Signs a certificate for this node with the authority of the cluster, which is made if there is
-/// none.
+/// Signs a certificate for this node with the cluster's CA, creating the CA if there is none.
 async fn renew(
     db: &Db,
     cluster: u64,
@@ -145,7 +144,7 @@ mod tests {
         let held = keyring.held().unwrap();
         assert_eq!((held.name.node, held.name.cluster), (db.node().id(), 7));
         assert_eq!(held.authority(), authority.certificate());
-        // Whoever comes later finds the same authority, and what was kept.
+        // A later start finds the same CA and the saved certificate.
         let kept = directory.load().unwrap().unwrap();
         assert_eq!(kept.authority(), authority.certificate());
         certify(&db, 7, &directory, &keyring).await.unwrap();
@@ -196,7 +195,7 @@ mod tests {
         keyring.install(held_until(&authority, db.node().id(), an_hour_ago()));
         certify(&db, 7, &directory, &keyring).await.unwrap();
         assert!(!keyring.held().unwrap().expires_within(LONG));
-        // And that of another node is not used.
+        // Another node's certificate is rejected.
         keyring.install(held_until(&authority, NodeId(5), SystemTime::now() + LONG));
         let error = certify(&db, 7, &directory, &keyring).await.unwrap_err();
         assert!(error.contains("is that of n5"), "{error}");

@@ -1,11 +1,11 @@
-//! What a new node asks a certificate for: its public key, and a proof that it has the private one.
+//! A joining node's certificate signing request: its public key and a proof of possession.
 //!
 //! ```text
 //! request = 1, public key (65), signature (DER) by it over: context, SHA-256 of the secret, public key
 //! ```
 //!
-//! Of PKCS #10 this is what is used: the name in the certificate is the cluster's to give, and all
-//! else that such a request may ask for would be ignored. Nor does reading it take a parser of X.509.
+//! These are the only parts of PKCS #10 that are needed: the cluster assigns the subject name and would
+//! ignore all other attributes. The format also avoids an X.509 parser.
 
 use bytes::Bytes;
 use rcgen::{KeyPair, SigningKey};
@@ -17,17 +17,17 @@ use super::authority::PublicKey;
 const FORMAT: u8 = 1;
 /// Bytes of a point of P-256, uncompressed.
 const KEY_BYTES: usize = 65;
-/// What is signed is good for nothing else.
+/// Domain separation: the signature is valid for no other purpose.
 const CONTEXT: &[u8] = b"pontoon: a node asks for a certificate, 1\0";
 
-/// See the module.
+/// Encodes and verifies signing requests.
 pub(crate) struct SigningRequest;
 
 impl SigningRequest {
-    /// A request of whoever has the key and the secret of a join token.
+    /// Builds a request signed with `key` and bound to a join token's secret.
     ///
     /// # Errors
-    /// A sentence.
+    /// A message, if signing fails.
     pub(crate) fn write(key: &KeyPair, secret: &[u8]) -> Result<Bytes, String> {
         let public = key.public_key_raw();
         let signature = key
@@ -36,7 +36,7 @@ impl SigningRequest {
         Ok([&[FORMAT], public, &signature].concat().into())
     }
 
-    /// The public key, if whoever asks has the private one. The secret is that which came along.
+    /// Verifies a request against the secret that was sent with it, and returns its public key.
     pub(crate) fn check(request: &[u8], secret: &[u8]) -> Option<PublicKey> {
         let (&FORMAT, rest) = request.split_first()? else {
             return None;
@@ -70,7 +70,7 @@ mod tests {
             assert!(SigningRequest::check(&changed, b"secret").is_none(), "{at}");
             assert!(SigningRequest::check(&request[..at], b"secret").is_none());
         }
-        // The key of another under a signature of one's own.
+        // A substituted public key does not match the signature.
         let other = KeyPair::generate().unwrap();
         let mut stolen = request.to_vec();
         stolen[1..=KEY_BYTES].copy_from_slice(other.public_key_raw());

@@ -1,4 +1,4 @@
-//! Certificates as nodes hold them: what belongs together, what has expired, and what is kept.
+//! Tests of node certificates: key and CA matching, expiry and storage.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
@@ -17,7 +17,7 @@ fn public(key: &KeyPair) -> PublicKey {
     PublicKey(key.public_key_raw().to_vec())
 }
 
-/// A time that has passed, and not just now.
+/// A time well in the past.
 pub(crate) fn an_hour_ago() -> SystemTime {
     SystemTime::now() - HOUR
 }
@@ -29,14 +29,14 @@ pub(crate) fn held_until(authority: &Authority, node: NodeId, until: SystemTime)
     Held::new(certificate, authority.certificate().clone(), key.into()).unwrap()
 }
 
-/// What a node shows whose certificate is valid until then.
+/// Credentials with a certificate that expires at `until`.
 pub(crate) fn member_until(authority: &Authority, node: NodeId, until: SystemTime) -> Credentials {
     let keyring = Keyring::default();
     keyring.install(held_until(authority, node, until));
     Credentials::Member(keyring.into())
 }
 
-/// What a node shows.
+/// Credentials with a valid certificate.
 pub(crate) fn member(authority: &Authority, node: NodeId) -> Credentials {
     member_until(authority, node, SystemTime::now() + NODE_LIFETIME)
 }
@@ -52,7 +52,7 @@ fn a_certificate_names_its_node_and_its_time() {
     assert_eq!(held.name, name);
     assert!(!held.expires_within(NODE_LIFETIME - HOUR));
     assert!(held.expires_within(NODE_LIFETIME + HOUR));
-    // One that has expired can be read, as there is a way to another.
+    // An expired certificate still loads, so that it can be renewed.
     let expired = held_until(&authority, NodeId(3), an_hour_ago());
     assert!(expired.expires_within(Duration::ZERO));
 }
@@ -70,10 +70,10 @@ fn what_does_not_belong_together_is_not_held() {
     assert!(hold(&one, &key).is_ok());
     let error = hold(&one, &other).unwrap_err();
     assert!(error.contains("do not belong together"), "{error}");
-    // Of the same name, and another key.
+    // A CA with the same name and a different key.
     let error = hold(&two, &key).unwrap_err();
     assert!(error.contains("do not belong together"), "{error}");
-    // A node signs nobody.
+    // A CA certificate is not a node certificate.
     let authority = one.certificate().clone();
     let error = Held::new(authority.clone(), authority, key.into()).unwrap_err();
     assert_eq!(error, "the certificate names no node");
@@ -99,7 +99,7 @@ fn files_are_private_and_whole() {
     let directory = CertDir::of_data_dir(folder.path());
     assert!(directory.load().unwrap().is_none());
     let key = directory.key().unwrap();
-    // Made once; and without a certificate there is nothing to hold yet.
+    // The key is generated once; without a certificate there is nothing to load.
     assert_eq!(
         directory.key().unwrap().serialized_der(),
         key.serialized_der()

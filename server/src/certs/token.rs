@@ -1,10 +1,10 @@
-//! Join tokens: what an operator carries from a node of the cluster to a new one.
+//! Join tokens: the credential that an operator copies from a cluster node to a new one.
 //!
 //! ```text
 //! pt1-<SHA-256 of the authority's certificate, hex>-<secret, hex>
 //! ```
 //!
-//! By the fingerprint the new node knows whom it talks to before it sends the secret.
+//! The new node verifies the cluster by the fingerprint before it sends the secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,10 +14,10 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-/// The kind of token.
+/// The format prefix.
 const KIND: &str = "pt1";
 const FINGERPRINT_BYTES: usize = 32;
-/// Too many to be guessed by anybody who has to ask a node each time.
+/// Long enough to rule out online guessing.
 const SECRET_BYTES: usize = 20;
 
 /// Lets one new node into a cluster.
@@ -28,10 +28,10 @@ pub(crate) struct JoinToken {
 }
 
 impl JoinToken {
-    /// A new one for the cluster of an authority.
+    /// Generates a token for the cluster with this CA certificate.
     ///
     /// # Errors
-    /// A sentence; only if the system has no randomness.
+    /// A message, only if the system's random source fails.
     pub(crate) fn draw(authority: &CertificateDer<'_>) -> Result<Self, String> {
         let mut secret = [0; SECRET_BYTES];
         SystemRandom::new()
@@ -48,13 +48,13 @@ impl JoinToken {
         self.fingerprint == sha256(authority)
     }
 
-    /// What lets a node in. To be sent to a node of the cluster, and to be shown to nobody.
+    /// The secret that admits a node. Send it only to a node of the cluster, and never log it.
     pub(crate) fn secret(&self) -> &[u8] {
         &self.secret
     }
 
-    /// What the cluster keeps of a secret: it is long and drawn by chance, so that a plain hash
-    /// tells nothing about it.
+    /// The form in which the cluster stores a secret. A plain hash suffices, since secrets are long and
+    /// random.
     pub(crate) fn hash(secret: &[u8]) -> TokenHash {
         sha256(secret)
     }
@@ -98,7 +98,7 @@ impl FromStr for JoinToken {
                 secret: bytes(secret)?,
             })
         });
-        // Not a word of it is repeated: it may be a good one with a letter missing.
+        // Do not echo the input: it may be an almost complete secret.
         token.ok_or_else(|| {
             "this is no whole join token: copy all of what `pontoon node token` has printed, \
              which begins with pt1-"
