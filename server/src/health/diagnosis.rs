@@ -1,4 +1,4 @@
-//! What silent nodes mean for the ranges, and the words for it.
+//! Derives range availability from the unresponsive ("silent") nodes and describes it for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,25 +8,25 @@ use pontoon_kv::{NodeId, Span, keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-/// Tables that are named; the rest is counted.
+/// Maximum tables listed by name; the rest are counted.
 const TABLES_SHOWN: usize = 10;
 
 /// The cluster as one node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Diagnosis {
-    /// The node that sees it so.
+    /// The node that made the diagnosis.
     pub(crate) node: NodeId,
     /// The last view of the coordinator, with liveness as this node has measured it.
     pub(crate) view: View,
-    /// The silent nodes, each with the Unix time of its last sign of life.
+    /// The unresponsive nodes, each with the Unix time at which it was last seen.
     pub(crate) silent: BTreeMap<NodeId, i64>,
-    /// The ranges without a majority of voters that answer.
+    /// The ranges without a quorum of responsive voters.
     pub(crate) unavailable: Vec<(u64, Span)>,
     /// The tables with keys in them, as far as the node can name them.
     pub(crate) tables: Vec<String>,
     /// Number of the other ranges that have a voter on a silent node.
     pub(crate) degraded: usize,
-    /// Views of a coordinator arrive.
+    /// Whether this node is receiving views from a coordinator.
     pub(crate) has_coordinator: bool,
     /// The nodes whose disks are full.
     pub(crate) full: BTreeSet<NodeId>,
@@ -35,7 +35,7 @@ pub(crate) struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// Marks the silent nodes in the view, and finds which of `ranges` miss them.
+    /// Marks the silent nodes in the view, and finds which of `ranges` are unavailable or degraded.
     pub(super) fn conclude(&mut self, ranges: &[RangeVoters]) {
         for status in &mut self.view.nodes {
             let is_silent = self.silent.contains_key(&status.row.place.node);

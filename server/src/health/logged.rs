@@ -1,8 +1,8 @@
-//! [`Logged`]: which changes of a diagnosis get a line in the log.
+//! [`Logged`]: decides which changes of the diagnosis are logged.
 //!
-//! Silent nodes and lost majorities get one at once. What follows from them, and the state of disks, changes
-//! back and forth while replicas move and files are merged, so it must last for some rounds first. The same
-//! state of full disks gets one line a minute.
+//! Unresponsive nodes, lost quorums and the first full disk are logged at once. Under-replication and disk
+//! state flap during rebalancing and compaction, so other changes must persist for several rounds. The same
+//! disk-full state is logged at most once a minute.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +24,13 @@ struct Kind {
     refuses_writes: bool,
 }
 
-/// What the log has said last.
+/// The last logged state, with the history for debouncing.
 #[derive(Debug, Default)]
 pub(super) struct Logged {
     said: Kind,
-    /// What the last rounds have found, and how many in a row.
+    /// The latest state and the number of consecutive rounds that found it.
     found: (Kind, u32),
-    /// What it has said of full disks lately, and how many rounds ago.
+    /// Recently logged disk-full states, with their ages in rounds.
     recent: Vec<(Kind, u32)>,
 }
 

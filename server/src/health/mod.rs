@@ -1,8 +1,8 @@
-//! A node's local diagnosis of the cluster, made without a majority or a coordinator.
+//! A node's local diagnosis of the cluster, made without a quorum or a coordinator.
 //!
-//! [`silence`] decides which nodes do not answer, [`diagnosis`] says what follows for the ranges and
-//! puts it into words, and [`monitor`] does both once a second. The commands, the pages, the metrics
-//! and the log all show the monitor's diagnosis. Nothing here decides about leases or replicas.
+//! [`silence`] detects unresponsive nodes, [`diagnosis`] derives and describes the effect on ranges, and
+//! [`monitor`] runs both once a second. The CLI, the admin pages, the metrics and the log all show the
+//! monitor's diagnosis. It has no influence on leases or replica placement.
 
 mod diagnosis;
 mod logged;

@@ -1,7 +1,7 @@
-//! [`Monitor`]: renews the node's diagnosis once a second, and logs what changes.
+//! [`Monitor`]: refreshes the node's diagnosis once a second and logs changes.
 //!
-//! It also notices that the node has been removed from the cluster and, on the coordinator, removes
-//! nodes that have been silent for long and hold nothing that a range counts on.
+//! It also detects that this node has been removed from the cluster and, on the coordinator, removes
+//! long-unresponsive nodes that are not members of any range.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -24,10 +24,10 @@ use crate::rpc::{Network, Obstacle};
 
 /// How often the diagnosis is renewed.
 const EVERY: Duration = Duration::from_secs(1);
-/// How long a suspect may take to answer. Regions may be 400 ms apart.
+/// Timeout of a ping to a suspected node. Round trips between regions may take 400 ms.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
 
-/// Holds the SQL layer once it is open; it needs other nodes for that.
+/// Holds the SQL engine once it is open, which requires a quorum.
 pub(crate) type EngineSlot = Arc<OnceLock<Weak<Engine>>>;
 
 /// The health of the cluster as this node sees it.
@@ -81,7 +81,7 @@ impl Monitor {
         &self.db
     }
 
-    /// The last round's findings, with the view and the disk of this moment.
+    /// The last round's diagnosis, with the current view and disk state.
     pub(crate) fn diagnosis(&self) -> Diagnosis {
         let mut diagnosis = self.found.lock().clone();
         diagnosis.node = self.db.node().id();
@@ -96,7 +96,7 @@ impl Monitor {
         diagnosis.refuses_writes = !diagnosis.full.is_empty() && self.db.node().refuses_rows();
     }
 
-    /// Waits until the node learns that it has left the cluster for good.
+    /// Waits until the node learns that it has been decommissioned.
     pub(crate) async fn removed(&self) {
         // The sender lives as long as `self`.
         let _ = self.removed.subscribe().wait_for(|is_so| *is_so).await;
@@ -132,7 +132,7 @@ impl Rounds {
         }
     }
 
-    /// False when this node has been removed.
+    /// Pings the suspected nodes. Returns false if this node has been removed.
     async fn ask_suspects(&mut self) -> bool {
         let node = self.monitor.db.node();
         let (me, view) = (node.id(), node.view());
@@ -150,7 +150,7 @@ impl Rounds {
                 return false;
             }
         }
-        // The view may have been renewed while the suspects were asked.
+        // A newer view may have arrived during the pings.
         self.silences.note_view(&node.view(), self.began.elapsed());
         true
     }
@@ -225,7 +225,7 @@ impl Rounds {
     }
 }
 
-/// Removes a silent node, unless a range counts on it or some ranges are not reported.
+/// Removes a silent node, unless it is a member of a range or some ranges are unreported.
 async fn forget(db: Db, node: NodeId) {
     let Ok(overview) = db.node().overview().await else {
         return;

@@ -1,8 +1,8 @@
-//! Which nodes do not answer this one, and since when.
+//! The failure detector: which nodes are unresponsive ("silent"), and since when.
 //!
-//! While the coordinator's view arrives and calls a node alive, that node costs no message. Every other
-//! node is a suspect and is asked directly. A new coordinator takes all nodes for alive at first, so
-//! only an answer ends a suspicion. This module takes time as an argument and does no IO.
+//! A node that a fresh coordinator view reports alive is not pinged. Every other node is a suspect and is
+//! pinged directly. A new coordinator initially reports all nodes alive, so only a response clears a suspect.
+//! This module takes time as an argument and does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use std::time::Duration;
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::{NodeState, View};
 
-/// A node that has not answered for so long is silent. The coordinator waits as long.
+/// A node is silent after this long without a response. The coordinator uses the same timeout.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
-/// A view that has not been renewed for so long says nothing about the present.
+/// A view is stale after this long without an update.
 const STALE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// The suspects of one node. Times count from the start of its monitor.
@@ -22,14 +22,14 @@ pub(super) struct Silences {
     renewed: Option<((u64, u64), Duration)>,
     /// The coordinator's term when suspects were chosen last.
     term: Option<u64>,
-    /// When each suspect gave its last sign of life.
+    /// When each suspect was last known to be alive.
     suspects: BTreeMap<NodeId, Duration>,
     /// When each node answered last.
     answered: BTreeMap<NodeId, Duration>,
 }
 
 impl Silences {
-    /// Takes the newest view, and returns the nodes to ask.
+    /// Updates the suspects from the newest view and returns the nodes to ping.
     pub(super) fn suspects(&mut self, me: NodeId, view: &View, now: Duration) -> Vec<NodeId> {
         let renewed = self.note_view(view, now);
         let term = view.revision.0;
@@ -76,7 +76,7 @@ impl Silences {
         silences.filter(|(_, time)| *time >= SILENT_AFTER).collect()
     }
 
-    /// Whether views arrive. The one that a node has kept over a restart has term 0.
+    /// Whether fresh views are arriving. A view restored after a restart has term 0.
     pub(super) fn has_coordinator(&self, now: Duration) -> bool {
         self.renewed
             .is_some_and(|((term, _), at)| term > 0 && now.saturating_sub(at) < STALE_AFTER)
