@@ -1,17 +1,15 @@
-//! How many connections a node serves, and which ones.
+//! Admission control for SQL connections.
 //!
-//! Every connection takes an open file, of which the process has a limited number. So connections
-//! are counted from `accept` on: first among those that have not started a session, then among the
-//! sessions. Both numbers are fixed when the node starts.
+//! Every connection uses a file descriptor, so it holds a slot ("place") from `accept` on: first a startup
+//! slot, then a session slot. Both pools are sized when the node starts.
 //!
-//! - A client that opens connections and sends nothing takes no place from others: when all places
-//!   for starting are taken, the oldest connection that has one is closed.
-//! - The last [`RESERVED_SESSIONS`] sessions are for superusers, so that an operator gets in when an
-//!   application has taken everything else. One of these sessions that is idle gives its place to
-//!   the next superuser.
+//! - A client that connects and sends nothing cannot lock others out: when all startup slots are taken, the
+//!   oldest starting connection is closed.
+//! - The last [`RESERVED_SESSIONS`] session slots are for superusers, so that an operator can connect when an
+//!   application has taken the rest. An idle session in such a slot is evicted for the next superuser.
 //!
-//! `Invariant:` there are never more connections than places for starting and sessions together,
-//! plus the one that `accept` has just returned.
+//! `Invariant:` connections never exceed the startup and session slots together, plus the one that `accept`
+//! has just returned.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,26 +23,26 @@ use tokio::time::Instant;
 
 /// Sessions that only superusers get: `superuser_reserved_connections`.
 pub(crate) const RESERVED_SESSIONS: usize = 3;
-/// Of few sessions, no more than one of so many is reserved.
+/// At most the session limit divided by this is reserved.
 const RESERVED_PART: usize = 8;
-/// A connection may take so long to start its session before another one gets its place.
+/// The grace period before a starting connection can be evicted.
 const STARTING_TIME_MIN: Duration = Duration::from_secs(1);
-/// A reserved session that is idle for so long gives its place to the next superuser.
+/// A session in a reserved slot can be evicted after being idle this long.
 const RESERVED_IDLE_MIN: Duration = Duration::from_secs(1);
-/// How long a superuser waits for the place of a session that is told to end.
+/// How long a superuser waits for an evicted session to release its slot.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The places of a node's connections.
+/// The connection slots of a node.
 pub(crate) struct Admission {
-    /// Places for starting a session.
+    /// Startup slots.
     starting: Arc<Semaphore>,
-    /// Connections that have such a place, the oldest first.
+    /// Connections in startup slots, oldest first.
     oldest: Mutex<VecDeque<Arc<Starting>>>,
     ordinary: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
-    /// Sessions in reserved places that wait for their client, by the time since when.
+    /// Idle sessions in reserved slots, ordered by when they became idle.
     idle: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
-    /// Tells those apart that are idle since the same instant.
+    /// Breaks ties between sessions that became idle at the same instant.
     last: AtomicU64,
 }
 
@@ -54,22 +52,22 @@ struct Starting {
     close: Notify,
 }
 
-/// The place of a connection from `accept` to the start of its session.
+/// The slot of a connection from `accept` to the start of its session.
 pub(crate) struct StartingPlace {
     admission: Arc<Admission>,
     connection: Arc<Starting>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// The place of a session, which ends with this.
+/// The slot of a session, released on drop.
 pub(crate) struct SessionPlace {
-    /// Of a reserved one: where it says that it is idle.
+    /// For a reserved slot: where the session registers as idle.
     reserved: Option<Arc<Admission>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Admission {
-    /// Places for so many sessions, and for so many connections that start one.
+    /// Creates `sessions_max` session slots and `starting_max` startup slots.
     pub(crate) fn new(sessions_max: usize, starting_max: usize) -> Self {
         let places = |n: usize| Arc::new(Semaphore::new(n.min(Semaphore::MAX_PERMITS)));
         let reserved = RESERVED_SESSIONS.min(sessions_max / RESERVED_PART);
@@ -83,8 +81,8 @@ impl Admission {
         }
     }
 
-    /// A place for a connection that was accepted. Closes the oldest one that has started nothing
-    /// for a while when there is none.
+    /// Acquires a startup slot. If none is free, evicts the oldest starting connection after its grace
+    /// period.
     pub(crate) async fn starting(self: &Arc<Self>) -> Option<StartingPlace> {
         let permit = match Arc::clone(&self.starting).try_acquire_owned() {
             Ok(permit) => permit,
@@ -102,8 +100,7 @@ impl Admission {
         })
     }
 
-    /// The next place for starting that becomes free, or that of the oldest connection once it has
-    /// had one for long enough.
+    /// Waits for a free startup slot, closing the oldest starting connection if its grace period ends first.
     async fn close_oldest(&self) -> Option<OwnedSemaphorePermit> {
         let freed = Arc::clone(&self.starting).acquire_owned();
         let mut freed = std::pin::pin!(freed);
@@ -118,7 +115,7 @@ impl Admission {
         freed.await.ok()
     }
 
-    /// A place for a session. Superusers get reserved ones when all others are taken.
+    /// Acquires a session slot. Superusers get a reserved one when all others are taken.
     pub(crate) async fn session(
         self: &Arc<Self>,
         is_superuser: bool,
@@ -142,7 +139,7 @@ impl Admission {
         })
     }
 
-    /// The place of the reserved session that is idle for the longest time.
+    /// Evicts the longest-idle session in a reserved slot and takes its slot.
     async fn take_over(&self) -> Option<OwnedSemaphorePermit> {
         let idle = {
             let mut idle = self.idle.lock();
@@ -167,7 +164,7 @@ fn too_many() -> SqlError {
 }
 
 impl StartingPlace {
-    /// Returns when the connection has to close, as others need its place.
+    /// Completes when the connection is evicted and must close.
     pub(crate) async fn closed(&self) {
         self.connection.close.notified().await;
     }
@@ -181,8 +178,8 @@ impl Drop for StartingPlace {
 }
 
 impl SessionPlace {
-    /// While the session waits for its client: returns when it has to end, as a superuser
-    /// needs its place. Never of an ordinary session.
+    /// Registers the session as idle and completes when a superuser evicts it. Never completes for an
+    /// ordinary slot.
     pub(crate) async fn taken_over(&self) {
         let Some(admission) = &self.reserved else {
             return std::future::pending().await;
@@ -197,13 +194,13 @@ impl SessionPlace {
         end.notified().await;
     }
 
-    /// Whether it is one of those that are for superusers.
+    /// Whether the slot is reserved for superusers.
     pub(crate) fn is_reserved(&self) -> bool {
         self.reserved.is_some()
     }
 }
 
-/// An idle session is listed as long as this lives.
+/// Removes a session from the idle list on drop.
 struct Listed<'a> {
     admission: &'a Admission,
     key: (Instant, u64),

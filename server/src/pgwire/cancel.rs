@@ -1,4 +1,4 @@
-//! Which session a cancel request means: backend number and secret to cancel handle.
+//! Routes cancel requests: maps a backend PID and secret to a session's cancel handle.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use pontoon_kv::NodeId;
 use pontoon_sql::session::CancelHandle;
 
-/// Backend numbers of a node. Those of n3 are 3,000,001 and up, so that no two nodes share one.
+/// Backend PIDs per node. Those of n3 start at 3,000,001, so that no two nodes share one.
 pub(crate) const PIDS_A_NODE: u32 = 1_000_000;
-/// Numbers of nodes begin again after so many, to fit into an `int4`.
+/// Node ids wrap around at this value, so that PIDs fit into an `int4`.
 const NODES_MAX: u64 = 2_000;
 
 /// All sessions of the node that can be cancelled.
@@ -40,7 +40,7 @@ impl CancelRegistry {
         }
     }
 
-    /// A backend number that no living session of the cluster has.
+    /// A backend PID that no open session of the cluster has.
     pub(crate) fn next_pid(&self) -> i32 {
         let first = self.node.0 % NODES_MAX * u64::from(PIDS_A_NODE) + 1;
         loop {
@@ -52,7 +52,7 @@ impl CancelRegistry {
         }
     }
 
-    /// Makes a session known.
+    /// Registers a session.
     pub(crate) fn register(
         &self,
         pid: i32,
@@ -66,8 +66,7 @@ impl CancelRegistry {
         }
     }
 
-    /// Cancels what the session runs, if the secret is right. As in PostgreSQL, nobody is told
-    /// whether it was.
+    /// Cancels the session's statement if the secret matches. As in PostgreSQL, the sender gets no response.
     pub(crate) fn cancel(&self, pid: i32, secret: &[u8]) {
         let sessions = self.sessions.lock();
         if let Some(entry) = sessions.get(&pid) {
@@ -84,7 +83,7 @@ impl CancelRegistry {
 }
 
 impl CancelRegistry {
-    /// Cancels whatever any session runs.
+    /// Cancels the running statement of every session.
     pub(crate) fn cancel_all(&self) {
         for entry in self.sessions.lock().values() {
             entry.handle.cancel();

@@ -1,8 +1,8 @@
-//! One session: frames in, work, messages out.
+//! The message loop of one session.
 //!
-//! All complete frames that lie in the input buffer are worked off in one go; the future of that
-//! work is boxed, so that an idle connection costs its two small buffers and its session only. A
-//! panic in it ends this session with `XX000` and no other.
+//! All complete frames in the input buffer are processed in one pass. That future is boxed, so an idle
+//! connection costs only its two small buffers and its session. A panic in it ends just this session, with
+//! `XX000`.
 //!
 //! `Invariant:` after an error in the extended protocol every frame up to the next Sync is dropped;
 //! ReadyForQuery follows each Query and each Sync exactly once.
@@ -26,14 +26,14 @@ use super::out;
 use super::rows::RowEncoder;
 use crate::admin::metrics::Metrics;
 
-/// How often it is looked whether an idle session has its advisory locks yet.
+/// How often an idle session checks that it still holds its advisory locks.
 const LOCKS_EVERY: Duration = Duration::from_secs(1);
 
-/// To parse and bind a statement of so many bytes takes long.
+/// A longer statement is slow to parse and bind, so the session leaves its shared thread first.
 const LONG_STATEMENT_BYTES: usize = 4 << 10;
-/// To read parameters of so many bytes takes long.
+/// The same threshold for other frames, such as parameters.
 const LONG_FRAME_BYTES: usize = 16 << 10;
-/// Bind, Describe, Execute and Sync. The clock is read once for so many frames.
+/// Frames per statement (Bind, Describe, Execute, Sync). The clock is read once per this many frames.
 const STATEMENT_FRAMES: usize = 4;
 
 /// A portal as the server sees it.
@@ -42,30 +42,30 @@ pub(crate) enum Portal {
     Bound(Vec<Format>),
     /// Some rows were sent, more are to come.
     Suspended(Box<Running>),
-    /// Run to its end; the tag without rows that another Execute answers, if it may be run again.
+    /// Completed. Holds the zero-row command tag for a repeated Execute, if one is allowed.
     Finished(Option<&'static str>),
 }
 
-/// Rows on their way.
+/// A result set that is being streamed.
 pub(crate) struct Running {
-    /// Where they come from.
+    /// The source of the rows.
     pub(crate) source: Box<dyn RowSource>,
-    /// How they are written.
+    /// The encoder for the rows.
     pub(crate) encoder: RowEncoder,
-    /// How the command is named.
+    /// The command tag.
     pub(crate) tag: RowsTag,
     /// A batch and how many of its rows were sent.
     pub(crate) pending: Option<(RowBatch, usize)>,
-    /// Under which statement they count.
+    /// The statement fingerprint under which the rows are counted.
     pub(crate) fingerprint: Option<i64>,
 }
 
-/// Whether the connection goes on.
+/// Whether the connection stays open.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// With the next frame.
+    /// Continue with the next frame.
     Continue,
-    /// The client said goodbye, or the stream cannot be followed.
+    /// The client has terminated or disconnected, or the framing is invalid.
     Close,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Connection<S> {
     pub(crate) portals: HashMap<String, Portal>,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
-    /// Shutdown or termination has ended the statement: the farewell is all that is left to say.
+    /// Shutdown or termination has interrupted the statement: only the FATAL error remains to be sent.
     ending: bool,
 }
 
@@ -152,7 +152,7 @@ impl<S: Stream> Connection<S> {
         self.io.close().await;
     }
 
-    /// Waits for input, within the idle timeout of the session. Ends when the session must.
+    /// Waits for input. Closes the session on its idle timeout or when it must terminate.
     async fn wait(&mut self) -> Woken {
         let until = self
             .session
@@ -178,7 +178,7 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Waits for input as long as no other superuser needs the place.
+    /// Waits for input, unless another superuser evicts the session from its slot.
     async fn wait_in_reserved_place(&mut self) -> Woken {
         if self.session.status() != TransactionStatus::Idle {
             return self.wait().await;
@@ -200,13 +200,13 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Tells the client why its session ends.
+    /// Sends the FATAL error that ends the session.
     fn farewell(&mut self, mut error: SqlError) {
         error.0.severity = Severity::Fatal;
         out::error(&mut self.io.out, &error);
     }
 
-    /// Works off all complete frames of the input.
+    /// Processes all complete frames in the input buffer.
     async fn work(&mut self) -> Next {
         let mut taken = 0_usize;
         loop {
@@ -298,17 +298,17 @@ impl<S: Stream> Connection<S> {
         Next::Continue
     }
 
-    /// Counts the statement that has just ended, with so many rows or with an error.
+    /// Records the statistics of a finished statement; `rows` is `None` after an error.
     pub(crate) fn note_end(&mut self, began: Instant, rows: Option<u64>) {
         let duration = began.elapsed();
         self.metrics.statement_times.observe(duration);
         self.session.note_end(duration, rows);
     }
 
-    /// Sends an error and lets the session take note of it.
+    /// Sends an error and reports the failure to the session.
     pub(crate) fn report(&mut self, error: SqlError) {
         self.metrics.errors.add();
-        // As PostgreSQL: the statement's error is that the connection ends.
+        // As in PostgreSQL, the termination error replaces the statement's own.
         let is_interrupted = matches!(
             error.state,
             SqlState::QUERY_CANCELED | SqlState::CONNECTION_FAILURE
@@ -336,7 +336,7 @@ impl<S: Stream> Connection<S> {
         self.ready().await;
     }
 
-    /// ReadyForQuery, and everything goes out.
+    /// Sends ReadyForQuery and flushes.
     async fn ready(&mut self) {
         if self.ending {
             return;

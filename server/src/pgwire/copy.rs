@@ -9,7 +9,7 @@ use super::io::{Stream, Woken};
 use super::out;
 
 impl<S: Stream> Connection<S> {
-    /// Feeds the sink until the client ends the data; gives the tag.
+    /// Feeds the sink until the client ends the data; returns the command tag.
     pub(crate) async fn copy_in(
         &mut self,
         mut sink: Box<dyn CopySink>,
@@ -58,7 +58,7 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Sends all the data; gives the tag.
+    /// Sends all the data; returns the command tag.
     pub(crate) async fn copy_out(
         &mut self,
         mut source: Box<dyn CopySource>,

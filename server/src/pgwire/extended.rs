@@ -1,7 +1,7 @@
 //! The extended protocol: Parse, Bind, Describe, Execute, Close.
 //!
-//! Answers are only appended to the output buffer here; Sync and Flush write them. A portal whose
-//! row limit was reached keeps its source, and the next Execute goes on with it.
+//! Responses accumulate in the output buffer until Sync or Flush, or until it is large. A portal that reaches
+//! its row limit keeps its source, and the next Execute resumes it.
 
 use std::time::Instant;
 
@@ -115,12 +115,12 @@ impl<S: Stream> Connection<S> {
                 self.note_end(began, done.as_ref().ok().copied());
                 done.map(drop)
             }
-            // The session knows the right error.
+            // Let the session report the unknown portal.
             None => self.start(name, &[], rows_max).await.map(drop),
         }
     }
 
-    /// Runs a portal; returns the rows that it has sent or changed.
+    /// Runs a portal; returns the number of rows sent or changed.
     async fn start(
         &mut self,
         name: &str,

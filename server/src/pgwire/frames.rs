@@ -1,8 +1,7 @@
-//! Frames that a client sends after start-up: cutting them out of the input, and reading them.
+//! Framing and decoding of frontend messages after start-up.
 //!
-//! Every read is checked against the end of the frame; a frame that does not hold what it says
-//! gives `08P01`, text that is not UTF-8 gives `22021`. Nothing is allocated from a number in a
-//! frame before the bytes for it are there.
+//! Every read is bounds-checked: a malformed frame gives `08P01`, invalid UTF-8 gives `22021`. Allocations
+//! follow the bytes received, not the lengths that a frame declares.
 
 use bytes::{Buf, Bytes, BytesMut};
 use pontoon_sql::session::api::{Format, WireValue};
@@ -14,7 +13,7 @@ pub(crate) const LARGE_FRAME_BYTES_MAX: usize = 256 << 20;
 /// Longest frame of the other kinds.
 pub(crate) const SMALL_FRAME_BYTES_MAX: usize = 10_000;
 
-/// What Describe and Close speak of.
+/// The target of Describe and Close.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
     /// A prepared statement.
@@ -23,7 +22,7 @@ pub(crate) enum Target {
     Portal,
 }
 
-/// A frame, read.
+/// A decoded frontend message.
 #[derive(Debug)]
 pub(crate) enum Frontend<'a> {
     /// A string of statements.
@@ -45,9 +44,9 @@ pub(crate) enum Frontend<'a> {
     Describe(Target, &'a str),
     /// Run a portal; 0 rows means all.
     Execute { portal: &'a str, rows_max: usize },
-    /// Forget.
+    /// Close a statement or portal.
     Close(Target, &'a str),
-    /// Send what is buffered.
+    /// Flush the output buffer.
     Flush,
     /// End of a batch.
     Sync,
@@ -57,22 +56,22 @@ pub(crate) enum Frontend<'a> {
     CopyData(Bytes),
     /// End of COPY data.
     CopyDone,
-    /// The client gives up.
+    /// The client aborts COPY.
     CopyFail(&'a str),
     /// The function call protocol.
     FunctionCall,
 }
 
-/// A frame as it was cut out.
+/// An undecoded frame.
 #[derive(Debug)]
 pub(crate) struct Frame {
     /// Its type byte.
     pub(crate) kind: u8,
-    /// What follows the length.
+    /// The bytes after the length field.
     pub(crate) body: Bytes,
 }
 
-/// Statements that are looked at before their turn, and how long each may be.
+/// Limits of the pipeline lookahead: statements, and bytes per frame.
 const NEXT_MAX: usize = 128;
 const NEXT_BYTES_MAX: usize = 4 << 10;
 
@@ -89,8 +88,8 @@ fn limit(kind: u8) -> Option<usize> {
     }
 }
 
-/// How many bytes the first frame of `input` has in all, `None` while its length is not there.
-/// An error is fatal to the connection: the stream cannot be followed any more.
+/// The total length of the first frame of `input`; `None` until its header is complete. An error is fatal to
+/// the connection, since framing is lost.
 fn frame_bytes(input: &[u8]) -> Result<Option<usize>, SqlError> {
     let Some(&kind) = input.first() else {
         return Ok(None);
@@ -117,7 +116,7 @@ pub(crate) fn take(input: &mut BytesMut) -> Result<Option<Frame>, SqlError> {
             Ok(Some(Frame { kind, body }))
         }
         Some(n) => {
-            // Room for the rest, in steps: the length alone must not cost memory.
+            // Reserve in steps, so that a declared length alone cannot force a large allocation.
             input.reserve((n - input.len()).min(1 << 20));
             Ok(None)
         }
@@ -133,8 +132,8 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
     }
 }
 
-/// The Bind frames at the beginning of `input`, complete and short ones: what is executed next without
-/// the client waiting for an answer. Ends before whatever prepares a statement or ends a transaction.
+/// Pipeline lookahead: the complete, short Bind frames at the start of `input`. Stops at any frame that
+/// prepares a statement or ends a transaction.
 pub(crate) fn bound_next(input: &[u8]) -> Vec<Frame> {
     let (mut rest, mut found) = (input, Vec::new());
     while found.len() < NEXT_MAX
@@ -156,7 +155,7 @@ pub(crate) fn bound_next(input: &[u8]) -> Vec<Frame> {
 }
 
 impl Frame {
-    /// Reads the frame. An error concerns this frame only.
+    /// Decodes the frame. An error affects this frame only.
     pub(crate) fn read(&self) -> Result<Frontend<'_>, SqlError> {
         let mut r = Reader {
             frame: &self.body,
@@ -309,7 +308,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The text in `bytes`, or `22021` with PostgreSQL's words.
+/// Validates UTF-8; fails with `22021` and PostgreSQL's message.
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, SqlError> {
     std::str::from_utf8(bytes).map_err(|e| {
         let bad = bytes.get(e.valid_up_to()..).unwrap_or_default();

@@ -1,9 +1,8 @@
-//! The threads at which sessions are at home, and the way from and to them.
+//! Session threads ("homes"), and the migration of sessions to and from them.
 //!
-//! Every home is a thread with a reactor of its own. A session's socket belongs to the reactor of
-//! its home for good; the session runs there as long as its statements are short, and on the threads
-//! of long statements when they are not ([`pontoon_sql::place`], [`pontoon_sql::threads`]).
-//! `docs/design/0017-sessions-at-home.md` has the reasons and the figures.
+//! Each session thread has its own reactor, with which a session's socket stays registered. A session runs
+//! short statements on that thread and migrates to a separate pool for long ones ([`pontoon_sql::place`],
+//! [`pontoon_sql::threads`]). `docs/design/0017-sessions-at-home.md` has the rationale and measurements.
 
 use std::future::Future;
 use std::io;
@@ -18,13 +17,13 @@ use pontoon_sql::threads::{LongThreads, STACK_BYTES};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// A home may have so many sessions more than the emptiest one, and a quarter more than that.
+/// Allowed imbalance: a thread may exceed the lowest session count by a quarter plus this.
 const UNEVEN_MAX: usize = 2;
 
-/// The homes of a node's sessions.
+/// The session threads of a node.
 pub(crate) struct Homes {
     homes: Vec<Home>,
-    /// Where sessions run that are not at home.
+    /// The thread pool for long statements.
     away: Arc<LongThreads>,
 }
 
@@ -36,12 +35,12 @@ struct Home {
 }
 
 impl Homes {
-    /// As many as there are processors.
+    /// Starts one session thread per processor.
     pub(crate) fn start(away: Arc<LongThreads>) -> io::Result<Self> {
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let start = |_| {
-            // Not the runtime of the current thread: functions of SQL that wait block their
-            // thread, and the others of that home go on meanwhile at one that replaces it.
+            // Not a current-thread runtime: when a SQL function blocks the worker, a replacement thread must
+            // take over its other sessions.
             let runtime = Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("pontoon-home")
@@ -60,14 +59,14 @@ impl Homes {
         })
     }
 
-    /// Runs a task at one of the homes, which must take no time there.
+    /// Spawns a task on a session thread. The task must not block or compute for long.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(home) = self.homes.first() {
             home.handle.spawn(task);
         }
     }
 
-    /// Gives a socket a home, and runs `session` with it there.
+    /// Assigns a socket to a session thread and runs `session` there.
     pub(crate) fn take_in<S, F>(self: &Arc<Self>, socket: TcpStream, session: S)
     where
         S: FnOnce(TcpStream) -> F + Send + 'static,
@@ -82,7 +81,7 @@ impl Homes {
             }
         };
         let session = async move {
-            // Within the home's reactor: the first poll is there.
+            // The first poll is on the session thread, so the socket registers with its reactor.
             match TcpStream::from_std(socket) {
                 Ok(socket) => session(socket).await,
                 Err(error) => tracing::warn!(
@@ -97,9 +96,8 @@ impl Homes {
         .run();
     }
 
-    /// Takes the home at the processor that has received for the socket: that is where its client
-    /// is, if it is on this machine, and where its packets are in the caches. Unless that has many
-    /// more sessions than another.
+    /// Takes a slot on the thread for the CPU that received the socket's packets: they are in its cache, and
+    /// a local client runs there. Falls back to the least loaded thread if that one has too many sessions.
     fn lodging(self: &Arc<Self>, processor: Option<usize>) -> Lodging {
         let sessions = |home: &Home| home.sessions.load(Ordering::Relaxed);
         let counts: Vec<_> = self.homes.iter().map(sessions).collect();
@@ -124,19 +122,19 @@ impl Drop for Homes {
     }
 }
 
-/// The processor that has received for a socket.
+/// The CPU that received a socket's packets (`SO_INCOMING_CPU`).
 #[cfg(target_os = "linux")]
 fn receiver_of(socket: &TcpStream) -> Option<usize> {
     socket2::SockRef::from(socket).cpu_affinity().ok()
 }
 
-/// Elsewhere the system does not tell.
+/// Not available on other platforms.
 #[cfg(not(target_os = "linux"))]
 fn receiver_of(_: &TcpStream) -> Option<usize> {
     None
 }
 
-/// Which home a session gets.
+/// Chooses the thread for a new session.
 fn choose(sessions: &[usize], processor: Option<usize>) -> usize {
     let least = sessions.iter().copied().min().unwrap_or(0);
     let near = processor.map(|processor| processor % sessions.len().max(1));
@@ -147,7 +145,7 @@ fn choose(sessions: &[usize], processor: Option<usize>) -> usize {
     near.unwrap_or_else(|| sessions.iter().position(|n| *n == least).unwrap_or(0))
 }
 
-/// The claim of a session to its home.
+/// A session's slot on its thread, released on drop.
 struct Lodging {
     homes: Arc<Homes>,
     home: usize,
@@ -167,8 +165,8 @@ impl Drop for Lodging {
     }
 }
 
-/// A session at one of its places: a task that ends when the session moves. Another task goes on
-/// with the same future then, and polls it at once, so nothing that has woken the first one is lost.
+/// The task that runs a session on its thread or on the long-statement pool, and ends when the session
+/// migrates. A new task takes over the future and polls it at once, so no wake-up is lost.
 struct Resident {
     place: Place,
     /// `None` when the session has moved.
@@ -228,7 +226,7 @@ mod tests {
         assert_eq!(choose(&[2, 1, 1], None), 1);
     }
 
-    /// Echoes numbers, on threads whose names it sends with them.
+    /// Echoes each number with a flag for whether it ran on a session thread.
     async fn echo(mut socket: TcpStream) {
         while let Ok(number) = socket.read_u8().await {
             if number % 2 == 0 {
@@ -244,7 +242,7 @@ mod tests {
         }
     }
 
-    /// Sessions on several homes go back and forth while their clients wait and do not wait.
+    /// Sessions on several threads migrate back and forth, with and without pending input.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_session_that_moves_loses_nothing() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -255,7 +253,7 @@ mod tests {
                 tokio::spawn(async move {
                     let mut socket = TcpStream::connect(address).await.unwrap();
                     for round in 0..200_u8 {
-                        // One that moves, one that does not, and a pair of them at once.
+                        // Two pipelined numbers; even ones make the session migrate.
                         let sent = [round, round.wrapping_add(client)];
                         socket.write_all(&sent).await.unwrap();
                         for number in sent {

@@ -1,7 +1,7 @@
-//! The two buffers of a connection and the socket between which they lie.
+//! The socket of a connection with its input and output buffers.
 //!
-//! While a statement runs, [`Io::watched`] keeps reading: input that arrives is kept for later, the
-//! end of the stream or a shutdown of the node cancels the statement.
+//! While a statement runs, [`Io::watched`] keeps reading: new input is buffered, and a disconnect or a
+//! shutdown of the node cancels the statement.
 
 use std::future::Future;
 use std::pin::pin;
@@ -21,7 +21,7 @@ pub(crate) const FLUSH_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 8 << 10;
 /// Buffers of an idle connection larger than this are given back.
 const IDLE_BUFFER_BYTES_MAX: usize = 16 << 10;
-/// While a statement runs, no more than so many bytes are read ahead.
+/// Maximum bytes read ahead while a statement runs.
 const READ_AHEAD_BYTES_MAX: usize = 1 << 20;
 
 /// A byte stream to a client.
@@ -47,14 +47,14 @@ pub(crate) struct Io<S> {
     /// To be sent.
     pub(crate) out: Vec<u8>,
     shutdown: Shutdown,
-    /// Says when another session ends this one.
+    /// Signals that another session has terminated this one.
     pub(crate) termination: Termination,
     /// The client is gone; nothing more is read or written.
     pub(crate) closed: bool,
 }
 
 impl<S: Stream> Io<S> {
-    /// Over a socket, with what was read from it already.
+    /// Wraps a socket and the input already read from it.
     pub(crate) fn new(socket: S, input: BytesMut, shutdown: watch::Receiver<bool>) -> Self {
         Self {
             socket,
@@ -126,7 +126,7 @@ impl<S: Stream> Io<S> {
         }
     }
 
-    /// Writes the output if there is much of it.
+    /// Flushes if the output has reached the size threshold.
     pub(crate) async fn flush_if_large(&mut self) {
         if self.out.len() >= FLUSH_BYTES {
             self.flush().await;
@@ -163,7 +163,7 @@ impl<S: Stream> Io<S> {
         }
     }
 
-    /// Says goodbye to the other side.
+    /// Flushes and shuts down the socket.
     pub(crate) async fn close(&mut self) {
         self.flush().await;
         // The client may be gone already: nothing is left to do then.

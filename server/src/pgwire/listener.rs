@@ -1,4 +1,4 @@
-//! Accepting SQL connections: a place for each, socket options, one task each.
+//! Accepts SQL connections: admission, socket options, one task per connection.
 
 use std::io;
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use crate::admin::metrics::Metrics;
 
 /// A client that has not started a session by then is dropped.
 pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);
-/// After an idle time of so long the system asks a silent client whether it is there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
-/// What all connections of a node share.
+/// State shared by all SQL connections of a node.
 pub(crate) struct Front {
     /// Opens sessions.
     pub(crate) engine: Arc<Engine>,
-    /// Who can be cancelled.
+    /// The sessions that can be cancelled.
     pub(crate) cancels: CancelRegistry,
-    /// Where sessions run.
+    /// The session threads.
     pub(crate) homes: Arc<Homes>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
-    /// Places for connections and sessions.
+    /// Slots for connections and sessions.
     pub(crate) admission: Arc<Admission>,
     /// Other machines may connect without a password.
     pub(crate) insecure: bool,
@@ -41,7 +41,7 @@ pub(crate) struct Front {
     pub(crate) shutdown: watch::Receiver<bool>,
 }
 
-/// Starts to accept, at a home: long statements may keep all threads busy that share work.
+/// Starts the accept loop on a session thread, since long statements may occupy all pool threads.
 pub(crate) fn start(
     listener: TcpListener,
     front: Arc<Front>,

@@ -1,17 +1,16 @@
 //! The PostgreSQL wire protocol: from a socket to a [`pontoon_sql`] session and back.
 //!
-//! [`admission`] decides which connections have a place. A connection is one future, which lives at one of the [`homes`] and works elsewhere when a
-//! statement may be long. [`startup`] negotiates encryption, protocol version and session;
-//! [`connection`] then reads frames and hands them to [`simple`] and [`extended`]; results leave
-//! through [`rows`] into one output buffer that is written once per Sync, Flush, ReadyForQuery or
-//! when it exceeds [`connection::FLUSH_BYTES`].
+//! [`admission`] limits connections. A connection is one future, which runs on a session thread ([`homes`])
+//! and migrates to a pool for long statements. [`startup`] negotiates encryption, protocol version and
+//! session; [`connection`] then reads frames and hands them to [`simple`] and [`extended`]; [`rows`] encodes
+//! results into one output buffer that is written once per Sync, Flush, ReadyForQuery or when it exceeds
+//! [`io::FLUSH_BYTES`].
 //!
-//! Frames are decoded by [`frames`] and encoded by [`out`], our own: the decoder of the pgwire
-//! crate panics on frames shorter than their contents say, replaces invalid UTF-8 silently, and
-//! its handlers write once per message. What a frame may hold is checked before memory is reserved
-//! for it.
+//! Frames are decoded by [`frames`] and encoded by [`out`] rather than by the pgwire crate, whose decoder
+//! panics on truncated frames and silently replaces invalid UTF-8, and whose handlers write once per message.
+//! Frame lengths are validated before memory is reserved.
 //!
-//! This module must not look at the text of a statement.
+//! This module must not inspect the text of a statement.
 
 pub(crate) mod admission;
 pub(crate) mod cancel;

@@ -9,8 +9,8 @@ use pontoon_sql::session::api::{Format, SideMessage, TransactionStatus};
 use pontoon_sql::types::Oid;
 use pontoon_sql::types::registry::registry;
 
-/// Appends a frame whose body `body` appends. A body over 2 GiB cannot be told to a client; its
-/// caller must have refused the value before (see [`super::rows`]).
+/// Appends a frame whose contents `body` writes. The protocol cannot carry a body over 2 GiB, so the caller
+/// must reject such values first (see [`super::rows`]).
 pub(crate) fn frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out.push(kind);
     let at = out.len();
@@ -19,7 +19,7 @@ pub(crate) fn frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)
     close_frame(out, at);
 }
 
-/// Fills in the length that lies at `at`.
+/// Fills in the length field at `at`.
 pub(crate) fn close_frame(out: &mut [u8], at: usize) {
     let length = u32::try_from(out.len() - at)
         .unwrap_or(u32::MAX)

@@ -233,7 +233,7 @@ fn value(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Finds room before the buffer grows by `bytes`: a row may have one long value, or many.
+/// Checks the node's memory limit before the buffer grows by `bytes`: a row may have many long values.
 #[inline]
 fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
     let needed = out.len() + bytes;
@@ -250,12 +250,12 @@ fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// A value of a length that is known when it is written.
+/// Writes a value, then fills in its length prefix.
 fn sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), SqlError> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
     write(out);
-    // For another value of this length.
+    // Reserve space for another value of this length.
     if at >= room::LARGE {
         reserve(out, out.len() - at)?;
     }

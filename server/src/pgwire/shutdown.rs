@@ -1,7 +1,7 @@
-//! The shutdown of the node, as one connection sees it.
+//! A connection's view of the node's shutdown signal.
 //!
-//! A connection asks for it with each frame and waits for it between two statements. Doing so at the channel
-//! would write memory that all connections share, so it enters the channel's list of waiters once.
+//! A connection checks the signal for each frame and awaits it between statements. Using the channel directly
+//! would write to memory shared by all connections, so each registers as a waiter only once.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 
-/// Says when the node shuts down.
+/// The shutdown signal of one connection.
 pub(super) struct Shutdown {
     /// It never marks a value as seen.
     channel: watch::Receiver<bool>,
@@ -19,11 +19,11 @@ pub(super) struct Shutdown {
 }
 
 impl Shutdown {
-    /// Over a channel that becomes true when the node shuts down.
+    /// Wraps a channel that becomes true when the node shuts down.
     pub(super) fn new(mut channel: watch::Receiver<bool>) -> Self {
         let mut own = channel.clone();
         let waiter = FuturesUnordered::new();
-        // A channel without a sender is that of a node that has ended.
+        // A closed channel also means shutdown.
         waiter.push(Box::pin(async move { drop(own.wait_for(|down| *down).await) }) as Pin<Box<_>>);
         if *channel.borrow() {
             channel.mark_changed();

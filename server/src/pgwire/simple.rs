@@ -167,7 +167,7 @@ fn gone() -> SqlError {
     )
 }
 
-/// The command tag after so many rows.
+/// The command tag for a result of `rows` rows.
 pub(crate) fn rows_tag(tag: &RowsTag, rows: usize) -> String {
     match tag {
         RowsTag::Counted(verb) => format!("{verb} {rows}"),
@@ -175,7 +175,7 @@ pub(crate) fn rows_tag(tag: &RowsTag, rows: usize) -> String {
     }
 }
 
-/// The number of rows that a command tag tells; 0 where it tells none.
+/// The row count in a command tag; 0 if it has none.
 pub(crate) fn rows_in(tag: &str) -> u64 {
     let count = tag.rsplit_once(' ').map(|(_, count)| count.parse());
     count.and_then(Result::ok).unwrap_or(0)

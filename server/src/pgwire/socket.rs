@@ -1,9 +1,8 @@
-//! The socket of a client, and a look at it by a statement that computes.
+//! A client's socket, and disconnect detection for CPU-bound statements.
 //!
-//! A session that computes does not read its socket, so it does not learn that the client has hung up.
-//! The system tells the reactor of the session's home, which notes it at the socket; [`Line`] reads
-//! that note from any thread, without a system call. Bytes that the client has sent before it hung up
-//! stay where they are.
+//! A CPU-bound session does not read its socket, so it would miss a disconnect. The reactor of its session
+//! thread records the event in the socket's readiness, which [`Line`] reads from any thread without a system
+//! call and without consuming input.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,15 +19,15 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// A client's socket.
 pub(crate) struct Socket {
     reader: OwnedReadHalf,
-    /// Never contended but by a [`Line`], and by that only while the session computes.
+    /// Contended only by a [`Line`], and only while the session computes.
     writer: Arc<Mutex<OwnedWriteHalf>>,
 }
 
-/// Whether the client of a [`Socket`] has hung up.
+/// Detects that the client of a [`Socket`] has disconnected.
 pub(crate) struct Line(Weak<Mutex<OwnedWriteHalf>>);
 
 impl Socket {
-    /// Over a connection.
+    /// Wraps a TCP stream.
     pub(crate) fn new(socket: TcpStream) -> Self {
         let (reader, writer) = socket.into_split();
         Self {
@@ -37,7 +36,7 @@ impl Socket {
         }
     }
 
-    /// Its line.
+    /// The disconnect detector for this socket.
     pub(crate) fn line(&self) -> Line {
         Line(Arc::downgrade(&self.writer))
     }
@@ -60,7 +59,7 @@ impl Line {
             return true;
         };
         let socket = socket.lock();
-        // Ready at once when there is something to know.
+        // Completes at once if the reactor has recorded an event.
         let known = socket.ready(Interest::READABLE).now_or_never();
         known.is_some_and(|ready| ready.is_ok_and(|ready| ready.is_read_closed()))
     }

@@ -13,11 +13,11 @@ use tokio_rustls::TlsAcceptor;
 use super::socket::Socket;
 use super::startup;
 
-/// For so long clients wait in the system's queue instead: most starts are over by then.
+/// Clients first wait this long in the listen backlog: most starts finish by then.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 /// How long a client may take to send its start-up packet.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-/// Clients that are answered at one time.
+/// Maximum clients being refused concurrently.
 const ANSWERED_MAX: usize = 32;
 
 /// Refuses every client until it is dropped. Clients that could get a session also get `detail`.

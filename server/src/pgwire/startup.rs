@@ -1,8 +1,7 @@
-//! From an accepted socket to a session: encryption, cancel requests, protocol version, user and
-//! database.
+//! From an accepted socket to a session: encryption, cancel requests, protocol version, user and database.
 //!
-//! What is not a start-up packet (wrong length, another protocol) is answered by closing the
-//! socket, as PostgreSQL does: a scanner learns nothing. Everything else gets a FATAL error.
+//! Input that is not a start-up packet (wrong length, another protocol) closes the socket without a response,
+//! as in PostgreSQL, so a scanner learns nothing. Other failures get a FATAL error.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -84,7 +83,7 @@ pub(super) async fn refuse(
     }
 }
 
-/// Runs a step before the session starts, for as long as the connection may take for it.
+/// Runs a start-up step; `None` on timeout or if the connection is evicted.
 async fn within<T>(place: &StartingPlace, step: impl Future<Output = Option<T>>) -> Option<T> {
     tokio::select! {
         done = tokio::time::timeout(AUTHENTICATION_TIME_MAX, step) => done.ok()?,
@@ -97,7 +96,7 @@ enum First {
     Packet(Packet),
     /// The client speaks TLS from here on.
     Tls {
-        /// It has not asked whether it may (`sslnegotiation=direct`).
+        /// No SSLRequest came first (`sslnegotiation=direct`).
         is_direct: bool,
     },
 }
@@ -107,7 +106,7 @@ struct Packet {
     body: Bytes,
 }
 
-/// What the connection begins with: a packet, or a TLS handshake.
+/// Reads the start of a connection: a packet or a TLS handshake.
 async fn first(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
     let mut byte = [0];
     if has_tls && socket.peek(&mut byte).await.ok()? == 1 && byte == [TLS_HANDSHAKE] {
@@ -116,7 +115,7 @@ async fn first(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Opti
     negotiate(socket, input, has_tls).await
 }
 
-/// The first packets, until one that is not about encryption.
+/// Answers encryption requests until TLS starts or another packet arrives.
 async fn negotiate(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
     for _ in 0..3 {
         let packet = packet(socket, input).await?;
@@ -170,11 +169,11 @@ struct Client {
     line: Line,
 }
 
-/// A start-up packet, read.
+/// A parsed start-up packet.
 struct Startup {
     /// Negotiated minor version.
     minor: u32,
-    /// Whether the client must be told about it or about options.
+    /// Whether to send NegotiateProtocolVersion.
     negotiate: bool,
     unknown: Vec<String>,
     user: String,
@@ -229,7 +228,7 @@ async fn session<S: Stream>(
     }
 }
 
-/// Checks who the client is, opens the session and writes the start-up answer.
+/// Authorizes the client, opens the session and writes the start-up response.
 async fn open(
     startup: Startup,
     pid: i32,
@@ -332,7 +331,7 @@ fn read_startup(packet: &Packet) -> Result<Startup, SqlError> {
         .filter(|d| !d.is_empty())
         .unwrap_or_else(|| user.clone());
     Ok(Startup {
-        // 3.1 was never spoken by anyone.
+        // Protocol 3.1 was never used.
         minor: if minor >= MINOR_MAX { MINOR_MAX } else { 0 },
         negotiate: minor > MINOR_MAX || minor == 1 || !unknown.is_empty(),
         unknown,

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// PostgreSQL's name among the protocols that a TLS connection may carry.
+/// PostgreSQL's ALPN identifier.
 pub(crate) const PROTOCOL: &[u8] = b"postgresql";
 
 /// Reads certificate chain and key. The error says which file is wrong.
