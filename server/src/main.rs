@@ -1,9 +1,8 @@
-//! The binary `pontoon`: reads the command line and runs a node.
+//! The binary `pontoon`: parses the command line and runs a node.
 //!
-//! [`cli`] turns arguments and configuration file into what a node needs, [`node`] opens the data
-//! directory and the listeners and shuts them down, [`pgwire`] serves SQL clients, [`admin`] serves
-//! operators, [`health`] finds what is wrong with the cluster.
-//! Every way to fail before serving ends with a sentence that says what to do.
+//! [`cli`] builds the node's configuration from arguments and file, [`node`] opens and shuts down the data
+//! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, and [`health`]
+//! diagnoses the cluster. Every startup error tells the operator what to do.
 
 mod admin;
 mod allocator;

@@ -135,7 +135,7 @@ pub(crate) enum NodeAction {
     },
 }
 
-/// Reads how long a token may be used.
+/// Parses the lifetime of a join token.
 fn ttl(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         ttl if ttl.as_secs() <= TTL_SECS_MAX => Ok(ttl),

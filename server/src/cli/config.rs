@@ -1,4 +1,4 @@
-//! Flags over configuration file over defaults.
+//! Resolves a node's configuration: flags override the configuration file, which overrides defaults.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,61 +10,61 @@ use super::config_file::File;
 use crate::certs::JoinToken;
 use crate::node::{FileShares, share_open_files};
 
-/// How a node stands to others.
+/// How a node communicates with other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PeerMode {
-    /// It listens to none.
+    /// Standalone: no RPC listener.
     Alone,
-    /// Everybody shows a certificate, and connections are encrypted.
+    /// Mutual TLS.
     Secure,
-    /// Nobody does, and none is.
+    /// No authentication and no encryption.
     Insecure,
 }
 
-/// What a node is started with.
+/// The resolved configuration of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeConfig {
-    /// Where the data lies.
+    /// The data directory.
     pub(crate) data_dir: Option<PathBuf>,
-    /// What it does.
+    /// The node's roles.
     pub(crate) roles: Roles,
-    /// Address for SQL clients, and whether the user chose it; `None`: it answers none.
+    /// Address for SQL clients, and whether the user chose it; `None` if the node serves no SQL.
     pub(crate) listen_sql: Option<(String, bool)>,
     /// Address for other nodes, and whether the user chose it.
     pub(crate) listen_rpc: (String, bool),
-    /// Address by which others reach this node, where it is another one.
+    /// The RPC address advertised to other nodes, if it differs from the listen address.
     pub(crate) advertise_rpc: Option<String>,
     /// Nodes of the cluster that a new node joins.
     pub(crate) join: Vec<String>,
-    /// Where the node stands, from the widest place to the narrowest; `None`: as at its last start.
+    /// The node's locality tiers, widest first; `None` keeps those of the last start.
     pub(crate) locality: Option<Vec<(String, String)>>,
     /// Address of the admin pages, and whether the user chose it.
     pub(crate) listen_admin: (String, bool),
     /// Other machines may connect without a password.
     pub(crate) insecure: bool,
-    /// How it stands to other nodes.
+    /// How the node communicates with other nodes.
     pub(crate) peers: PeerMode,
-    /// What lets a new node into the cluster that it joins.
+    /// The token with which a new node joins.
     pub(crate) join_token: Option<JoinToken>,
     /// Certificate and key.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
-    /// Sessions at one time that the user wants.
+    /// The requested limit on concurrent sessions.
     pub(crate) sessions_wanted: Sessions,
-    /// Open files of this node, by what uses them.
+    /// The node's file descriptor budget.
     pub(crate) files: FileShares,
     /// Bytes of the disk that writes leave free; `None`: by the size of the file system.
     pub(crate) disk_reserve_bytes: Option<u64>,
-    /// Memory for the columns of tables that were scanned; `None`: the default.
+    /// The size of the column cache; `None`: the default.
     pub(crate) column_cache_bytes: Option<usize>,
     /// Memory for queries; `None`: the default.
     pub(crate) query_memory_bytes: Option<usize>,
-    /// Memory of the node beyond which nothing large is made; `None`: the default.
+    /// The node's memory limit, above which large allocations are refused; `None`: the default.
     pub(crate) memory_bytes: Option<usize>,
     /// Disk for queries; `None`: the default.
     pub(crate) query_disk_bytes: Option<u64>,
-    /// The coordinator removes a node that has been silent for so long.
+    /// The coordinator removes a node that has been unresponsive for this long.
     pub(crate) forget_dead_after: Duration,
-    /// How log lines look.
+    /// The log format.
     pub(crate) log_format: LogFormat,
 }
 
@@ -81,7 +81,7 @@ const SESSIONS_MAX_DEFAULT: usize = 20_000;
 const FORGET_DEAD_AFTER_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 impl NodeConfig {
-    /// Sessions at one time: what the user wants, within the limit of open files.
+    /// The requested session limit, capped by the open file limit.
     pub(crate) fn sessions_max(&self) -> usize {
         let wanted = match self.sessions_wanted {
             Sessions::Chosen(wanted) => wanted,
@@ -90,8 +90,8 @@ impl NodeConfig {
         wanted.min(self.files.sessions)
     }
 
-    /// From the arguments and the file they name, for a process that runs so many nodes. The error is
-    /// a sentence for the user.
+    /// Merges the arguments with their configuration file, for a process that runs `nodes` nodes. The error
+    /// is a message for the user.
     pub(crate) fn new(args: &NodeArguments, nodes: usize) -> Result<Self, String> {
         let file = match &args.config {
             None => File::default(),
@@ -173,7 +173,7 @@ impl NodeConfig {
     }
 }
 
-/// Reads `key=value` pairs, or `none`.
+/// Parses `key=value` pairs, or `none`.
 fn locality(given: &[String]) -> Result<Option<Vec<(String, String)>>, String> {
     let pair = |place: &String| match place.split_once('=') {
         Some((key, value)) if !key.is_empty() && !value.is_empty() => {
@@ -190,7 +190,7 @@ fn locality(given: &[String]) -> Result<Option<Vec<(String, String)>>, String> {
     }
 }
 
-/// What a node does that was given these roles.
+/// Validates and converts a list of roles.
 fn roles(given: &[Role]) -> Result<Roles, String> {
     if given.is_empty() {
         return Err("a node needs a role: data, query, or both".to_owned());

@@ -10,7 +10,7 @@ use toml::Value;
 use super::args::{LogFormat, Role};
 use super::units;
 
-/// A name that does not exist is an error, so that a typing mistake is seen.
+/// The file's settings. Unknown keys are an error, to catch typos.
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct File {
@@ -46,7 +46,7 @@ pub(super) struct File {
 }
 
 impl File {
-    /// Reads a file in UTF-8 or, with a byte order mark, UTF-16. The error is a sentence for the user.
+    /// Reads a file in UTF-8 or, with a byte order mark, UTF-16. The error is a message for the user.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let bytes = std::fs::read(path)

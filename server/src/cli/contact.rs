@@ -1,5 +1,5 @@
-//! How commands of operators reach a running cluster: over the address by which its nodes reach each
-//! other, with the certificate of one of them.
+//! The RPC client of the operator commands. It connects to a node's RPC address and authenticates with a node
+//! certificate.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ use crate::health::Diagnosis;
 use crate::node::Failure;
 use crate::rpc::{Identity, Network, Operated, Operation, wrong_address};
 
-/// How long a node may take to answer.
+/// Timeout of an ordinary request.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
-/// And to give its diagnosis, which it has in memory.
+/// Timeout of a diagnosis request, which the node serves from memory.
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(3);
-/// The pause before a node without a coordinator is asked again.
+/// The retry interval while the node knows no coordinator.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// How long a statement may take.
 const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
-/// How often the progress of what takes time is looked at.
+/// The polling interval for long-running operations.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(1_000);
 
-/// Runs what asks a cluster, to its end.
+/// Runs a command's future to completion on a new runtime.
 pub(super) fn block_on<F>(asking: F) -> Result<(), Failure>
 where
     F: Future<Output = Result<(), Failure>>,
@@ -42,7 +42,7 @@ where
     done
 }
 
-/// The certificate that is shown; `None`: the nodes are insecure.
+/// Loads the client certificate; `None` with `--insecure`.
 pub(super) fn keyring(contact: &ContactArguments) -> Result<Option<Arc<Keyring>>, Failure> {
     let directory = match (&contact.certs, &contact.data_dir) {
         _ if contact.insecure => return Ok(None),
@@ -69,23 +69,23 @@ pub(super) fn keyring(contact: &ContactArguments) -> Result<Option<Arc<Keyring>>
     Ok(Some(Arc::new(keyring)))
 }
 
-/// A cluster, by one of its nodes.
+/// A client that reaches a cluster through the node at `--host`.
 pub(super) struct Contact {
     host: String,
     network: Network,
-    /// The certificate that is shown.
+    /// The client certificate.
     pub(super) held: Option<Arc<Held>>,
 }
 
 impl Contact {
-    /// What the arguments say; nobody is asked yet.
+    /// Builds the client from the arguments, without connecting.
     pub(super) fn new(contact: &ContactArguments) -> Result<Self, Failure> {
         let keyring = keyring(contact)?;
         let held = keyring.as_ref().and_then(|keyring| keyring.held());
         let credentials = keyring.map_or(Credentials::Insecure, Credentials::Member);
         let identity = Identity::at(String::new(), credentials);
         if let Some(held) = &held {
-            // It speaks for the node whose certificate it has.
+            // The client identifies as the node whose certificate it uses.
             identity.set(held.name.cluster, held.name.node);
         }
         Ok(Self {
@@ -95,12 +95,12 @@ impl Contact {
         })
     }
 
-    /// Asks the node that was named.
+    /// Sends a request to the node at `--host`.
     pub(super) async fn ask(&self, call: Call) -> Result<Answer, Failure> {
         self.ask_at(&self.host, call).await
     }
 
-    /// Asks the node at an address; again while the cluster elects a coordinator.
+    /// Sends a request to `address`, retrying while the cluster elects a coordinator.
     pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<Answer, Failure> {
         let asking = async {
             loop {
@@ -129,7 +129,7 @@ impl Contact {
         }))
     }
 
-    /// The local diagnosis of the named node; `None` if it does not answer.
+    /// The local diagnosis of the node at `--host`; `None` if it does not respond.
     pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
         let asked = self.network.operate(self.host.clone(), Operation::Diagnose);
         match timeout(DIAGNOSIS_TIME_MAX, asked).await {
@@ -138,7 +138,7 @@ impl Contact {
         }
     }
 
-    /// Waits for `work`, unless the named node finds that the cluster has lost its majority.
+    /// Waits for `work`, unless the node at `--host` reports that the cluster has lost quorum.
     async fn with_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         let lost = async {
             loop {
@@ -154,8 +154,8 @@ impl Contact {
         }
     }
 
-    /// Asks the node that coordinates; an error of the cluster is told as it is. `None`: it does
-    /// not coordinate any more.
+    /// Sends a request to the coordinator, passing cluster errors on unchanged. `None` if that node is no
+    /// longer the coordinator.
     pub(super) async fn ask_coordinator(
         &self,
         overview: &Overview,
@@ -183,7 +183,7 @@ impl Contact {
         )))
     }
 
-    /// Has the node that was named do something in SQL. The error is a sentence.
+    /// Runs an operation in the SQL layer of the node at `--host`. The error is a message for the user.
     pub(super) async fn operate(
         &self,
         operation: Operation,
@@ -194,7 +194,7 @@ impl Contact {
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
     }
 
-    /// Has the node that was named run a statement about ranges, and prints what that tells.
+    /// Runs a split or unsplit statement on the node at `--host` and prints its notices.
     pub(super) async fn reshape(&self, statement: String) -> Result<(), Failure> {
         let operation = Operation::Reshape(statement);
         match self
@@ -212,7 +212,7 @@ impl Contact {
         }
     }
 
-    /// The cluster as it is.
+    /// Fetches the cluster overview.
     pub(super) async fn look(&self) -> Result<Overview, Failure> {
         match self.ask(Call::Look).await? {
             Answer::Overview(overview) => Ok(overview),
@@ -220,13 +220,13 @@ impl Contact {
         }
     }
 
-    /// What is said of an answer that makes no sense.
+    /// The error for an unexpected response type.
     pub(super) fn odd(&self) -> Failure {
         Failure::Usage(format!("the node at {} gives an odd answer", self.host))
     }
 }
 
-/// Reads `n2` or `2`.
+/// Parses `n2` or `2`.
 pub(super) fn number(text: &str) -> Result<NodeId, Failure> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map(NodeId).map_err(|_| {
@@ -236,9 +236,9 @@ pub(super) fn number(text: &str) -> Result<NodeId, Failure> {
     })
 }
 
-/// Prints.
+/// Writes to standard output and flushes.
 pub(super) fn say(text: &str) {
     let mut out = std::io::stdout().lock();
-    // Nobody reads: nothing to do about it.
+    // Ignore a closed standard output.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -58,7 +58,7 @@ INSERT INTO books (isbn, title, author, published, copies, on_loan) VALUES
     ('978-0-15-662863-1', 'Mrs Dalloway',               'Virginia Woolf',     1925, 2, 1),
     ('978-0-14-118776-1', 'Nineteen Eighty-Four',       'George Orwell',      1949, 7, 7)";
 
-/// Makes the tables that are not there yet.
+/// Creates the tables that do not exist yet.
 pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
     for script in [INVENTORY, BOOKS] {
         let start = SessionStart {
@@ -70,7 +70,7 @@ pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
         };
         let mut session = engine.session(start).await?;
         match run(&mut session, script).await {
-            // It is there from the last time, with what the user has made of it.
+            // Keep the table of an earlier run, with the user's changes.
             Err(e) if e.state == SqlState::DUPLICATE_TABLE => session.fail(),
             done => done?,
         }
@@ -103,7 +103,7 @@ pub(crate) fn joining(first: &NodeConfig, address: Option<SocketAddr>) -> NodeCo
     }
 }
 
-/// Prints what to type.
+/// Prints how to connect.
 pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &NodeConfig) {
     let (Some(address), Some((wanted, _))) = (node.sql_address(), &config.listen_sql) else {
         return;
@@ -142,6 +142,6 @@ pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &Node
     }
     use std::io::Write;
     let mut out = std::io::stdout().lock();
-    // Nobody listens: nothing to do about it.
+    // Ignore a closed standard output.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -1,4 +1,4 @@
-//! The log of a node: its levels, its two formats, and the rule that no line comes twice in a minute.
+//! Logging setup: levels, the text and JSON formats, and suppression of lines repeated within a minute.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,11 +20,11 @@ use tracing_subscriber::{EnvFilter, Layer};
 
 use super::args::LogFormat;
 
-/// A line is left out if the same one was written within so long.
+/// A line is suppressed if an identical one was written within this time.
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
-/// Lines that are remembered for that; more are all written.
+/// Maximum lines tracked for suppression; lines beyond that are always written.
 const REMEMBERED_MAX: usize = 4_096;
-/// Its lines tell changes of state, so that the last one has to be written.
+/// This target logs state transitions, so its lines are never suppressed.
 const HEALTH: &str = "pontoon::health";
 
 /// The component that a line names, by the module that writes it. The first match counts.
@@ -51,7 +51,7 @@ const COMPONENTS: [(&str, &str); 17] = [
 
 /// Sends the log to standard error; with `is_quiet` only warnings and errors.
 pub(super) fn start(format: LogFormat, is_quiet: bool) {
-    // The libraries write for their own developers. What stops a Raft group is logged by its host.
+    // Library logs are not meant for operators. The Raft host itself logs why a group stops.
     let default = match is_quiet {
         true => "warn,openraft=off,pontoon_sql::statements=info",
         false => "info,openraft=off,fjall=warn,lsm_tree=warn",

@@ -1,5 +1,4 @@
-//! `pontoon node`: looks at a cluster and tells its nodes what to do, over the address by which they
-//! reach each other.
+//! `pontoon node`: inspects and administers the nodes of a cluster over RPC.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
 
-/// Runs the command and prints what comes of it.
+/// Runs the command and prints its result.
 pub(super) fn run(command: &NodeCommand) -> Result<(), Failure> {
     block_on(execute(command))
 }
@@ -66,7 +65,7 @@ impl Contact {
         let mut view = overview.view;
         if let Some(found) = self.diagnosis().await {
             say(&format!("{}\n", found.lines()));
-            // A new coordinator takes all nodes for alive at first.
+            // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
                 status.alive &= !found.silent.contains_key(&status.row.place.node);
             }
@@ -85,7 +84,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Takes back a decommission and a drain.
+    /// Cancels a decommission or a drain.
     async fn recommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Active;
         self.ask(Call::Want { node, state }).await?;
@@ -100,7 +99,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Has the cluster keep a token, and prints it. Its secret is drawn here and goes nowhere else.
+    /// Generates a join token and prints it. The cluster receives only the hash of its secret.
     async fn token(&self, ttl: Duration) -> Result<(), Failure> {
         let held = self.held.as_ref().ok_or_else(|| {
             Failure::Usage(
@@ -121,7 +120,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Has a node give up everything, telling how far it is.
+    /// Decommissions a node and prints the progress.
     async fn decommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Leaving;
         self.ask(Call::Want { node, state }).await?;
@@ -129,8 +128,8 @@ impl Contact {
         loop {
             let overview = self.look_at_ranges().await?;
             let known = |status: &&NodeStatus| status.row.place.node == node;
-            // It was there a moment ago. A new coordinator does not know all nodes and ranges at once;
-            // before it does, no node is taken for empty.
+            // A new coordinator's overview is incomplete at first. Until it is complete, the node must not be
+            // assumed empty.
             let is_whole = overview.gaps().is_empty();
             let status = overview.view.nodes.iter().find(known);
             let Some(status) = status.filter(|_| is_whole) else {
@@ -143,7 +142,7 @@ impl Contact {
                 continue;
             };
             let member = overview.memberships_of(node);
-            // A silent node cannot close its replicas, and no range counts on them.
+            // An unresponsive node cannot close its replicas, and they are no longer members of any range.
             if member == 0 && (status.replicas == 0 || !status.alive) {
                 break;
             }

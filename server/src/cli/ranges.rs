@@ -1,9 +1,8 @@
-//! `pontoon range`: looks at the ranges of a cluster and changes them, over the address by which its
-//! nodes reach each other.
+//! `pontoon range`: inspects and changes the ranges of a cluster over RPC.
 //!
-//! What ranges there are is known to the coordinator; the names of tables and indexes are those of
-//! the SQL layer of the node that is asked, and left out where that cannot say them. Changes are made
-//! by the coordinator, to the members that a range had when it was looked at.
+//! The range list comes from the coordinator. Table and index names come from the SQL layer of the contacted
+//! node and are omitted if it is unavailable. The coordinator applies a change only if the range's membership
+//! is still the one that the command read.
 
 use std::time::Duration;
 
@@ -17,14 +16,14 @@ use crate::admin::ranges;
 use crate::node::Failure;
 use crate::rpc::{Operated, Operation};
 
-/// How long the names of tables are waited for.
+/// Timeout for resolving table names.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
-/// A range whose leader has just changed is not reported for a moment: it is looked for so often.
+/// Attempts to get a complete overview: a range is briefly unreported after a leader change.
 const LOOKS_MAX: usize = 6;
-/// And again after this.
+/// The delay between those attempts.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Runs the command and prints what comes of it.
+/// Runs the command and prints its result.
 pub(super) fn run(command: &RangeCommand) -> Result<(), Failure> {
     block_on(execute(command))
 }
@@ -61,7 +60,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
     }
 }
 
-/// A statement that splits, or takes that back.
+/// Builds a split or unsplit statement.
 fn statement(of: &Splittable, what: &str, at: &[String]) -> String {
     let (kind, name) = match (&of.table, &of.index) {
         (Some(table), _) => ("TABLE", table.as_str()),
@@ -87,7 +86,7 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
 }
 
 impl Contact {
-    /// How people read spans; without the names of tables where the node cannot say them.
+    /// Resolves spans to readable bounds and table names. On failure, returns raw keys and the reason.
     pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
         let operation = Operation::Name(spans.clone());
         let unknown = match self.operate(operation, NAMES_TIME_MAX).await {
@@ -98,7 +97,7 @@ impl Contact {
         (spans.iter().map(ranges::unnamed).collect(), Some(unknown))
     }
 
-    /// The cluster as it is, with all of its ranges if these can be seen soon.
+    /// Fetches the cluster overview, retrying briefly while ranges are missing from it.
     pub(super) async fn look_at_ranges(&self) -> Result<Overview, Failure> {
         for _ in 1..LOOKS_MAX {
             let overview = self.look().await?;
@@ -156,7 +155,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Has the coordinator change a range, if its members are those that were seen.
+    /// Asks the coordinator to change a range, provided that its membership is still that of `range`.
     async fn want(
         &self,
         overview: &Overview,
@@ -195,7 +194,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Has a replica moved, telling how far it is.
+    /// Moves a replica and prints the progress.
     async fn move_replica(&self, range: u64, from: NodeId, to: NodeId) -> Result<(), Failure> {
         let overview = self.look_at_ranges().await?;
         let report = find(&overview, range)?;

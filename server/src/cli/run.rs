@@ -61,7 +61,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         .build()
         .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
     let done = runtime.block_on(serve(config, &data_dir, demo_nodes));
-    // Nothing durable depends on tasks that are still there.
+    // Durability does not depend on the remaining tasks.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     done
 }
@@ -74,7 +74,7 @@ async fn serve(
     let is_demo = demo_nodes.is_some();
     let nodes = demo_nodes.unwrap_or(1);
     if is_demo {
-        // They are all here, and listen on this machine only unless told otherwise.
+        // The demo's nodes share this process and listen on loopback by default.
         config.peers = match nodes {
             1 if !config.insecure => PeerMode::Alone,
             _ => PeerMode::Insecure,
@@ -88,7 +88,7 @@ async fn serve(
         all.push(Bound::take(config, &data_dir, true).await?);
     }
     all.insert(0, first);
-    // Together: the first does not come up alone when it has had others before.
+    // Start concurrently: after a restart, the first node needs the others for a quorum.
     let mut others = try_join_all(all.into_iter().map(Node::start)).await?;
     let node = others.remove(0);
     if is_demo {

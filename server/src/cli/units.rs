@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Reads `1048576`, `512MB`, `512 MiB` or `2g`. Every unit is 1,024 of the one before, as in PostgreSQL.
+/// Parses `1048576`, `512MB`, `512 MiB` or `2g`. Units are powers of 1,024, as in PostgreSQL.
 pub(super) fn bytes<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     let (number, unit) = split(text);
     let shift = match unit.to_ascii_lowercase().as_str() {
@@ -23,7 +23,7 @@ pub(super) fn bytes<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     bytes.ok_or_else(|| "this size is too large".to_owned())
 }
 
-/// Reads `90s`, `30m`, `1h` or `7d`.
+/// Parses `90s`, `30m`, `1h` or `7d`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let (number, unit) = split(text);
     let unit_secs = match unit {

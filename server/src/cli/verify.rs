@@ -1,4 +1,4 @@
-//! `pontoon verify`: has clients work on a database together, and says whether what they saw can be.
+//! `pontoon verify`: runs concurrent transactions and checks their history for isolation anomalies.
 
 use std::time::{Duration, Instant};
 

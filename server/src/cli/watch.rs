@@ -1,5 +1,4 @@
-//! `pontoon watch`: prints what is known of the cluster's metadata and every change of it, until it
-//! is ended.
+//! `pontoon watch`: prints the cluster's metadata, then streams changes until interrupted.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -15,9 +14,9 @@ use crate::certs::Credentials;
 use crate::node::Failure;
 use crate::rpc::watch::{Event, Request, Response, watch};
 
-/// A node that is lost is tried again for so long.
+/// How long to keep reconnecting to an unavailable node.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// The pause before it is.
+/// The delay before reconnecting.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// Runs the command.
@@ -34,15 +33,15 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
     })
 }
 
-/// Prints to standard error when the health of the cluster changes. The rows of nodes do not show it: their
-/// state is what the operator wants.
+/// Prints changes of the cluster's health to standard error. Node rows do not show health: they hold the
+/// state that the operator has requested.
 async fn tell_health(asked: &Contact) -> Infallible {
     let mut told = None;
     loop {
         if let Some(found) = asked.diagnosis().await {
             let trouble = (!found.is_well()).then(|| found.sentence());
             if trouble != told {
-                // Nobody may be reading it.
+                // Ignore a closed standard error.
                 let _ = writeln!(io::stderr(), "{}", found.sentence());
             }
             told = trouble;
@@ -53,9 +52,9 @@ async fn tell_health(asked: &Contact) -> Infallible {
 
 /// How a stream has ended.
 enum End {
-    /// Nobody reads what is printed.
+    /// Standard output is closed.
     Unread,
-    /// It broke.
+    /// The stream failed.
     Broken(Status),
 }
 
@@ -117,7 +116,7 @@ async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &
     }
 }
 
-/// A line for each event, and one that says from where to go on.
+/// One JSON line per event, then one with the revision to resume from.
 fn as_json(page: &Response) -> String {
     let row = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
     let event = |event: &Event| {
@@ -147,7 +146,7 @@ fn in_words(page: &Response) -> String {
         format!("{revision} what changed since is not known any more, this is what there is:\n")
     });
     let line = |event: &Event| format!("{} {}\n", event.revision, words(event));
-    // Nodes that have left keep their rows, only to be refused.
+    // Decommissioned nodes keep their rows only so that they can be refused.
     let is_past = |event: &&Event| {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
         page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
@@ -159,7 +158,7 @@ fn in_words(page: &Response) -> String {
 fn words(event: &Event) -> String {
     let row = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
     let (value, old) = (row(&event.value), row(&event.old));
-    // "nodes" are many.
+    // Topic names are plural.
     let what = event.topic.strip_suffix('s').unwrap_or(&event.topic);
     let what = format!("{what} {}", event.id);
     match (&value, &old) {
@@ -192,7 +191,7 @@ fn fields(value: &Value) -> String {
     fields.collect::<Vec<_>>().join(", ")
 }
 
-/// A value without quotes: members by their nodes, lists by their parts.
+/// Formats a value without quotes: members as node ids, lists element by element.
 fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
