@@ -1,5 +1,5 @@
-//! What a node takes before it opens anything: its directory and its ports, so that a taken one is
-//! known before any recovery, and others can be told where it is.
+//! The first step of startup: locks the data directory and binds the ports. Conflicts thus surface before
+//! recovery, and the node's addresses are known for advertising.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::data_dir::DataDir;
 use super::peers::Peers;
 use crate::cli::{NodeConfig, PeerMode, VERSION};
 
-/// A node that has taken its directory and its ports.
+/// A node that has locked its directory and bound its ports.
 pub(crate) struct Bound {
     pub(super) config: NodeConfig,
     pub(super) data_dir: PathBuf,
@@ -24,8 +24,8 @@ pub(crate) struct Bound {
 }
 
 impl Bound {
-    /// Takes directory and ports. With `other_ports` a port that is taken and was not asked for is
-    /// replaced by a free one.
+    /// Locks the directory and binds the ports. With `other_ports`, a default port that is in use is replaced
+    /// by a free one.
     pub(crate) async fn take(
         config: NodeConfig,
         data_dir: &Path,
@@ -70,7 +70,7 @@ impl Bound {
         })
     }
 
-    /// Where other nodes will reach it, if they do.
+    /// The RPC listen address, unless the node is standalone.
     pub(crate) fn rpc_address(&self) -> Option<SocketAddr> {
         self.rpc_address
     }

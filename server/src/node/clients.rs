@@ -1,4 +1,4 @@
-//! [`Clients`]: what a node has that answers SQL clients.
+//! [`Clients`]: starts and stops a node's SQL front end.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::pgwire::cancel::{CancelRegistry, PIDS_A_NODE};
 use crate::pgwire::homes::Homes;
 use crate::pgwire::listener::{self, Front};
 
-/// How often what sessions run is cancelled while the node shuts down.
+/// The interval at which running statements are cancelled during shutdown.
 const CANCEL_AGAIN: Duration = Duration::from_millis(100);
 
 /// The sessions of a node.
@@ -29,7 +29,7 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Answers clients from now on, until `shutdown` is true; by TLS too where there is `tls`.
+    /// Serves clients until `shutdown` is true, offering TLS if `tls` is set.
     pub(super) fn serve(
         listener: TcpListener,
         tls: Option<TlsAcceptor>,
@@ -65,15 +65,15 @@ impl Clients {
         })
     }
 
-    /// Where they connect.
+    /// The SQL listen address.
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Ends all sessions, after shutdown was said.
+    /// Ends all sessions. Shutdown must have been signalled.
     pub(super) async fn end(&mut self) {
-        // Sessions cancel what they run by themselves, unless it holds up its task. Again and
-        // again, as a string of statements may go on with its next.
+        // A session cancels its own statement, unless the statement blocks its task. Cancel repeatedly, since
+        // a multi-statement query may continue with the next.
         loop {
             self.front.cancels.cancel_all();
             let ended = tokio::time::timeout(CANCEL_AGAIN, self.sessions.recv());

@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use super::Failure;
 
-/// What `FORMAT` holds. Raised when a newer version cannot be read by an older one.
+/// The contents of `FORMAT`. Bump it when older versions cannot read the data.
 const FORMAT: &str = "pontoon data format 1\n";
 
-/// A directory that belongs to this process as long as this lives.
+/// A data directory, locked until this is dropped.
 pub(crate) struct DataDir {
     _lock: File,
 }
 
 impl DataDir {
-    /// Makes the directory if there is none, and takes it.
+    /// Creates the directory if necessary, locks it and checks its format.
     pub(crate) fn take(path: &Path) -> Result<Self, Failure> {
         let fail = |reason: String, advice| Failure::DataDir {
             path: PathBuf::from(path),
@@ -96,7 +96,7 @@ fn make_private(path: &Path) -> io::Result<()> {
         .create(path)
 }
 
-/// Whether nothing lies in the directory but what an interrupted first start leaves.
+/// Whether the directory is empty, apart from leftovers of an interrupted first start.
 fn is_fresh(path: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         let name = entry?.file_name();
@@ -107,7 +107,7 @@ fn is_fresh(path: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Whole or not at all, also after a power failure.
+/// Writes `FORMAT` atomically and durably.
 fn write_format(path: &Path) -> io::Result<()> {
     let new = path.join("FORMAT.new");
     let mut file = File::create(&new)?;

@@ -1,4 +1,4 @@
-//! Why a node could not start or had to stop, in sentences that say what to do.
+//! Startup and fatal errors of a node, with messages that tell the operator what to do.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use crate::health::Diagnosis;
 /// A reason to end the process with an error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// Arguments or configuration do not make sense; a whole sentence.
+    /// Invalid arguments or configuration, or a failed command; the complete message.
     #[error("{0}")]
     Usage(String),
     /// The directory cannot be made or opened.
@@ -18,9 +18,9 @@ pub(crate) enum Failure {
     DataDir {
         /// The directory.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         reason: String,
-        /// What to do.
+        /// The suggested fix.
         advice: &'static str,
     },
     /// An address cannot be listened on.
@@ -28,18 +28,18 @@ pub(crate) enum Failure {
     Listen {
         /// The address.
         address: String,
-        /// What is wrong.
+        /// The cause.
         reason: String,
-        /// What to do.
+        /// The suggested fix.
         advice: String,
     },
-    /// The node has no certificate that it could show to others; a whole sentence.
+    /// The node has no usable certificate; the complete message.
     #[error("{0}")]
     Certificates(String),
-    /// The cluster does not let the node in.
+    /// The cluster has refused the join request.
     #[error("cannot join the cluster: {0}")]
     Join(String),
-    /// The directory is of another cluster than the one that the node is told to join.
+    /// The directory belongs to a different cluster than the one to join.
     #[error(
         "the data directory {} belongs to another cluster than {other}\n\
          To join, start with an empty directory; move this one aside if its data matters. To go on \
@@ -49,7 +49,7 @@ pub(crate) enum Failure {
     Foreign {
         /// The data directory.
         path: PathBuf,
-        /// What names the other cluster.
+        /// Identifies the other cluster: a node's address or the join token.
         other: String,
     },
     /// The node was decommissioned.
@@ -66,7 +66,7 @@ pub(crate) enum Failure {
     Store {
         /// The data directory.
         path: PathBuf,
-        /// What the store says.
+        /// The store's error.
         source: pontoon_kv::Error,
     },
     /// The catalog does not open.
@@ -74,7 +74,7 @@ pub(crate) enum Failure {
     Catalog {
         /// The data directory.
         path: PathBuf,
-        /// What the SQL layer says.
+        /// The SQL layer's error.
         source: SqlError,
     },
     /// The tables of the demo could not be made.

@@ -1,4 +1,4 @@
-//! How a node asks to be let into a cluster: with `--insecure` by asking, otherwise by a join token.
+//! The client side of joining a cluster: unauthenticated with `--insecure`, otherwise with a join token.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use crate::certs::{CertDir, Credentials, Held, JoinToken, Keyring, Pin, SigningRequest};
 use crate::rpc::{Identity, Network, wrong_address};
 
-/// What a node is told whose token is of no use.
+/// The advice for a rejected token.
 const GET_ANOTHER: &str =
     "run `pontoon node token` on the machine of a node that runs, and start again with that token";
 
-/// Asks, and nothing has to be proven.
+/// Joins without authentication.
 pub(super) struct Insecurely(pub(super) Network);
 
 impl Joining for Insecurely {
@@ -38,7 +38,7 @@ impl Joining for Insecurely {
     }
 }
 
-/// Shows the secret of a token to the cluster whose fingerprint is in it, and gets a certificate.
+/// Joins by sending a token's secret to the cluster that the token pins, and receives a certificate.
 pub(super) struct ByToken {
     /// The token.
     pub(super) token: JoinToken,
@@ -59,7 +59,7 @@ impl Joining for ByToken {
         async move {
             let prepared = prepare(&token, &directory).map_err(NotJoined::Ever);
             let (pin, request) = prepared?;
-            // A network of its own: what comes later is said on connections with the certificate.
+            // A separate network, so that later requests use new connections with the certificate.
             let credentials = Credentials::Joining(Arc::clone(&pin));
             let identity = Identity::at(String::new(), credentials);
             let network = Network::new(Arc::default(), Arc::new(identity));
@@ -97,14 +97,14 @@ impl Joining for ByToken {
     }
 }
 
-/// The key lies on the disk before anybody is asked: whoever asks twice asks for the same one.
+/// Persists the key before any request is sent, so that a retry uses the same key.
 fn prepare(token: &JoinToken, directory: &CertDir) -> Result<(Arc<Pin>, Bytes), String> {
     let key = directory.key()?;
     let request = SigningRequest::write(&key, token.secret())?;
     Ok((Arc::new(Pin::new(token.clone())?), request))
 }
 
-/// Takes over a certificate that was signed.
+/// Verifies, saves and installs the issued certificate.
 fn keep(
     token: &JoinToken,
     directory: &CertDir,
@@ -115,7 +115,7 @@ fn keep(
     if !token.is_of(&authority) {
         return Err("the cluster has sent another authority than that of the token".into());
     }
-    // Checked before it is kept: the next start has nothing else.
+    // Verify before saving: the next start depends on these files.
     let key = directory.key()?;
     let held = Held::new(certificate.clone(), authority.clone(), key.into())?;
     directory.save(&certificate, &authority)?;
@@ -123,7 +123,7 @@ fn keep(
     Ok(())
 }
 
-/// Why there was no answer at an address, and whether one may yet come.
+/// Classifies a failed join request: its cause, and whether a retry at this address may succeed.
 async fn not_joined(
     network: &Network,
     address: String,

@@ -1,8 +1,8 @@
-//! Open files of the process: raises the limit and divides it among the store, the sessions and the
-//! rest, so that none of them takes what another needs.
+//! The file descriptor budget: raises the process's limit and divides it among the store, the sessions and
+//! everything else, so that none starves another.
 //!
-//! A store that lacks a file ends the process, since what it could not write is lost to it. So its
-//! share is fixed when the node starts, and connections beyond theirs are refused.
+//! Running out of descriptors is fatal to the store, since it cannot recover a failed write. So its share is
+//! fixed at startup, and connections beyond their share are refused.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -16,12 +16,12 @@ const OTHER_FILES: usize = 128;
 const FILES_PER_PROCESSOR: usize = 4;
 /// Connections that have not started a session yet.
 const CONNECTING_MAX: usize = 1_000;
-/// Of a limit that is smaller than what everything could use, a store gets one part of so many.
+/// Under a low limit, the store gets the limit divided by this.
 const STORE_PART: usize = 4;
-/// And connections that have not started a session get one of so many.
+/// The same divisor for connections that have not started a session.
 const CONNECTING_PART: usize = 16;
 
-/// Open files that one node may use, by what uses them.
+/// The file descriptor budget of one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileShares {
     /// Tables of the store.
@@ -33,10 +33,10 @@ pub(crate) struct FileShares {
 }
 
 impl FileShares {
-    /// Divides a limit of `limit` open files on a machine with that many processors.
+    /// Divides `limit` descriptors on a machine with `processors` processors.
     ///
-    /// `Invariant:` the shares and what everything else needs are within the limit, unless that is
-    /// too small for a node at all.
+    /// `Invariant:` the shares plus the fixed overhead fit within the limit, unless it is too small to run a
+    /// node at all.
     fn of(limit: usize, processors: usize) -> Self {
         let others = OTHER_FILES.saturating_add(processors.saturating_mul(FILES_PER_PROCESSOR));
         let store = (limit / STORE_PART).clamp(STORE_FILES_MIN, STORE_FILES_MAX);
@@ -58,7 +58,7 @@ pub(crate) fn share_open_files(nodes: usize) -> FileShares {
     FileShares::of(limit, processors)
 }
 
-/// Raises the soft limit to the hard one; returns what is in force.
+/// Raises the soft limit to the hard one; returns the effective limit.
 fn raise_open_files() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {

@@ -1,4 +1,4 @@
-//! The node among others: what it says to them, and what it answers.
+//! Connects a node to its peers: RPC setup, certificates, joining, and the handler for incoming requests.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -28,7 +28,7 @@ use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operated, Operation
 /// How long a node at `--join` may take to show which cluster it belongs to.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// What a node has to do with others, before it knows who it is.
+/// A node's RPC listener, client and credentials, set up before its id is known.
 pub(super) struct Peers {
     listener: TcpListener,
     identity: Arc<Identity>,
@@ -39,21 +39,21 @@ pub(super) struct Peers {
     join: Vec<String>,
     certificates: Option<Certificates>,
     joining: Arc<dyn Joining>,
-    /// It asks to be let in, though it has a number.
+    /// The node already has an id but joins again to obtain a certificate.
     rejoin: bool,
 }
 
-/// What a node with certificates has of them.
+/// The certificate directory and keyring of a secure node.
 struct Certificates {
     directory: CertDir,
     keyring: Arc<Keyring>,
 }
 
 impl Peers {
-    /// Prepares a node that is what `row` says; its number is not known yet.
+    /// Sets up RPC for the node that `row` describes; its id is not known yet.
     ///
     /// # Errors
-    /// Its certificates cannot be read, or it has none and no way to get some.
+    /// Its certificates cannot be read, or it has none and no way to obtain one.
     pub(super) fn new(
         config: &NodeConfig,
         data_dir: &Path,
@@ -85,12 +85,12 @@ impl Peers {
         })
     }
 
-    /// What is said to other nodes.
+    /// The RPC client for other nodes.
     pub(super) fn network(&self) -> Network {
         self.network.clone()
     }
 
-    /// What the store is told of the cluster.
+    /// The cluster configuration for opening the store.
     pub(super) fn belonging(&self) -> Belonging {
         let identity = Arc::clone(&self.identity);
         Belonging {
@@ -106,8 +106,8 @@ impl Peers {
         }
     }
 
-    /// Refuses a directory of another cluster than the one at `--join`. Addresses of known members are
-    /// not asked, and one that does not answer in time decides nothing.
+    /// Rejects a directory that belongs to a different cluster than the nodes at `--join`. The check is
+    /// skipped if any of them is a known member, and a timeout does not fail it.
     ///
     /// # Errors
     /// [`Failure::Foreign`].
@@ -142,10 +142,10 @@ impl Peers {
         Ok(())
     }
 
-    /// Sees to it that the node has a certificate to show, now and later.
+    /// Ensures that the node has a valid certificate and starts the renewal task.
     ///
     /// # Errors
-    /// It cannot get one.
+    /// The node cannot obtain one.
     pub(super) async fn certify(
         &self,
         db: &Db,
@@ -169,7 +169,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Answers other nodes from now on, until shutdown.
+    /// Starts the RPC server, which runs until shutdown.
     pub(super) fn serve(
         self,
         monitor: &Arc<Monitor>,
@@ -205,8 +205,8 @@ impl Certificates {
         Credentials::Member(Arc::clone(&self.keyring))
     }
 
-    /// How the node asks to be let in, and whether it does so though it has a number: its
-    /// certificate is lost or has expired, and it was given a token for another.
+    /// Chooses the join method, and whether to join even if the node has an id: that is when its certificate
+    /// is missing or expired and it has a token.
     fn joining(
         &self,
         config: &NodeConfig,
@@ -243,13 +243,13 @@ impl Certificates {
                  (a cluster whose nodes run with --insecure is joined with --insecure)"
                     .to_owned(),
             )),
-            // A member does not ask, and the first node has nobody to ask.
+            // Neither an existing member nor the first node sends a join request.
             _ => Ok((Arc::new(Nobody), false)),
         }
     }
 }
 
-/// Whom a node asks that has nobody to ask.
+/// The join method of a node that is not expected to join: it always fails.
 struct Nobody;
 
 impl Joining for Nobody {
@@ -260,7 +260,7 @@ impl Joining for Nobody {
     }
 }
 
-/// Brings what others say to the store.
+/// Dispatches incoming RPCs to the store and the SQL engine.
 struct Answers {
     db: Db,
     monitor: Arc<Monitor>,
@@ -270,7 +270,7 @@ struct Answers {
 }
 
 impl Answers {
-    /// Lets a node in that has the secret of a join token, and signs a certificate for it.
+    /// Admits a node that presents a join token's secret, and signs a certificate for it.
     async fn let_in(
         db: Db,
         candidate: Candidate,
@@ -278,7 +278,7 @@ impl Answers {
         request: &[u8],
     ) -> Result<Answer, CallRefusal> {
         let node = db.node();
-        // Before the token is used up. Who asks for the key of another has seen the secret only.
+        // Verify the proof of possession before the token is consumed.
         let Some(key) = SigningRequest::check(request, secret) else {
             return Ok(Answer::Denied(Denial::Token));
         };
@@ -287,7 +287,7 @@ impl Answers {
             Answer::Joined(joined) => joined,
             other => return Ok(other),
         };
-        // If this fails the node asks again, and gets the same number.
+        // If this fails, the node retries and gets the same id.
         let unavailable = |message| CallRefusal::Error(Error::Unavailable { message });
         let stored = node.authority().await?;
         let stored = stored.ok_or_else(|| unavailable("the cluster has no authority".into()))?;
@@ -316,7 +316,7 @@ impl Handler for Answers {
                     secret,
                     request,
                 } if secure => Self::let_in(db, candidate, &secret.0, &request).await,
-                // Nobody is let in without one, a friend of a member neither.
+                // A token is required even if the caller has a certificate.
                 Call::Join(_) if secure => Ok(Answer::Denied(Denial::Token)),
                 call => db.node().answer(call).await,
             }

@@ -1,18 +1,18 @@
-//! How far a node has come with its start, for clients and pages that ask meanwhile.
+//! The startup phase of a node, reported to SQL clients and on the admin pages.
 
 use std::sync::Arc;
 
 use crate::admin::pages::NodeFacts;
 use crate::health::Monitor;
 
-/// The steps of a start, in their order.
+/// The startup phases, in order.
 #[derive(Clone)]
 pub(crate) enum Phase {
-    /// It reads its store and, if it is new, asks these addresses to let it in.
+    /// Opening the store and, for a new node, joining through these addresses.
     Opening(Vec<String>),
-    /// It needs a majority to read the catalog.
+    /// Waiting for a quorum to read the catalog.
     Waiting(Arc<Monitor>),
-    /// It serves.
+    /// Serving requests.
     Serving(Arc<NodeFacts>),
 }
 

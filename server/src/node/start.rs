@@ -34,14 +34,14 @@ use crate::health::{EngineSlot, Monitor};
 use crate::pgwire::starting::refuse_all;
 use crate::pgwire::tls;
 
-/// Sessions that have not ended by then are left behind, and so is a store.
+/// How long shutdown waits for the sessions, and then for the store.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A node that serves.
 pub(crate) struct Node {
     engine: Arc<Engine>,
     monitor: Arc<Monitor>,
-    /// `None`: it answers none.
+    /// `None` if the node serves no SQL.
     clients: Option<Clients>,
     admin_address: SocketAddr,
     rpc_address: Option<SocketAddr>,
@@ -50,11 +50,11 @@ pub(crate) struct Node {
     _data_dir: DataDir,
 }
 
-/// Ranges that were not taken over by then are left to an election.
+/// Timeout for leadership transfers at shutdown; the remaining ranges hold elections.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Starts a node on what it has taken.
+    /// Starts a node on its locked directory and bound ports.
     pub(crate) async fn start(bound: Bound) -> Result<Self, Failure> {
         let Bound {
             config,
@@ -114,7 +114,7 @@ impl Node {
         })
     }
 
-    /// Its number in the cluster.
+    /// The node's id.
     pub(crate) fn id(&self) -> NodeId {
         self.monitor.db().node().id()
     }
@@ -124,7 +124,7 @@ impl Node {
         &self.engine
     }
 
-    /// Where SQL clients connect, if it answers them.
+    /// The SQL listen address, if the node serves SQL.
     pub(crate) fn sql_address(&self) -> Option<SocketAddr> {
         self.clients.as_ref().map(Clients::address)
     }
@@ -134,7 +134,7 @@ impl Node {
         self.admin_address
     }
 
-    /// Where other nodes reach this one, if they do.
+    /// The RPC listen address, unless the node is standalone.
     pub(crate) fn rpc_address(&self) -> Option<SocketAddr> {
         self.rpc_address
     }
@@ -154,7 +154,7 @@ impl Node {
             ),
         }
         let stopped = async {
-            // When all of them go there is nobody to hand anything over to.
+            // When all nodes stop together, none can take over leadership.
             let drain = others.is_empty();
             let all = others.into_iter().chain([self]);
             try_join_all(all.map(|node| node.stop(drain))).await
@@ -166,9 +166,9 @@ impl Node {
         }
     }
 
-    /// Ends all sessions and makes the data durable. With `drain` others take over what it leads.
+    /// Ends all sessions and makes the data durable. With `drain`, transfers leaderships to other nodes.
     async fn stop(mut self, drain: bool) -> Result<(), Failure> {
-        // Nobody may be left to hear it.
+        // All receivers may be gone.
         let _ = self.shutdown.send(true);
         if let Some(clients) = &mut self.clients {
             let ended = tokio::time::timeout(SHUTDOWN_TIME_MAX, clients.end()).await;
@@ -185,15 +185,15 @@ impl Node {
             }
         }
         close_store(self.monitor.db()).await;
-        // Others were answered up to now, so that they could take over.
+        // The RPC server stops last, since leadership transfers need it.
         let _ = self.shutdown_peers.send(true);
         tracing::info!("stopped");
         Ok(())
     }
 }
 
-/// Opens the store and, once a majority answers, the SQL layer. `shutdown` ends the node's own tasks,
-/// `shutdown_peers` its answers to other nodes.
+/// Opens the store and, once there is a quorum, the SQL layer. `shutdown` stops the node's background tasks,
+/// `shutdown_peers` its RPC server.
 async fn open(
     config: &NodeConfig,
     data_dir: &Path,
@@ -254,7 +254,7 @@ async fn open_store(
     }
 }
 
-/// Opens the database, as soon as enough nodes are there.
+/// Opens the SQL engine, retrying until there is a quorum.
 async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlError> {
     let defaults = EngineConfig::default();
     let engine_config = EngineConfig {
@@ -277,7 +277,7 @@ async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlErr
 }
 
 async fn close_store(db: &Db) {
-    // On a full disk it may wait for room.
+    // On a full disk, shutdown may block waiting for free space.
     match tokio::time::timeout(SHUTDOWN_TIME_MAX, db.shutdown()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
@@ -287,7 +287,7 @@ async fn close_store(db: &Db) {
     }
 }
 
-/// Says what keeps clients out that the user may expect to get in.
+/// Warns about settings that may refuse clients unexpectedly.
 fn warn_of_limits(config: &NodeConfig, sql: SocketAddr) {
     let limit = config.sessions_max();
     if let Sessions::Chosen(wanted) = config.sessions_wanted
