@@ -1,4 +1,4 @@
-//! Classes of messages, each with connections of its own, and what is counted of them.
+//! Message classes, each with its own connections and counters.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use pontoon_kv::cluster::Call;
 use pontoon_raft::transport::{Envelope, Request};
 
-/// What must not wait for each other. A class has its own connection to each node.
+/// A traffic class. Each has its own connection to each node, to avoid head-of-line blocking.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Class {
     /// Small and urgent: votes, transfers of leadership, heartbeats.
     Control,
     /// Log entries.
     Log,
-    /// Questions of the key-value layer.
+    /// Requests of the key-value layer.
     Data,
-    /// Snapshots, and parts of queries.
+    /// Snapshots and query plan fragments.
     Bulk,
 }
 
@@ -38,7 +38,7 @@ impl Class {
         }
     }
 
-    /// The class of a question.
+    /// The class of a key-value request.
     pub(super) fn of_call(call: &Call) -> Self {
         match call {
             Call::Heartbeat(_) | Call::PassedOn(_) => Self::Control,
@@ -68,20 +68,20 @@ impl fmt::Display for Class {
     }
 }
 
-/// What a node has asked others in one class since it was started.
+/// Counts of a node's outgoing requests in one class since startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClassStats {
     /// The class.
     pub(crate) class: Class,
     /// Messages handed to a connection.
     pub(crate) sent: u64,
-    /// Answers.
+    /// Responses received.
     pub(crate) received: u64,
     /// Bytes of the messages.
     pub(crate) sent_bytes: u64,
-    /// Bytes of the answers.
+    /// Bytes of the responses.
     pub(crate) received_bytes: u64,
-    /// Messages that nobody answered, in time or at all.
+    /// Requests that failed or timed out.
     pub(crate) failures: u64,
 }
 
@@ -102,19 +102,19 @@ impl Counters {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Answers have come.
+    /// Counts received responses.
     pub(super) fn received(&self, messages: usize, bytes: usize) {
         self.received.fetch_add(messages as u64, Ordering::Relaxed);
         self.received_bytes
             .fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// A message has no answer.
+    /// Counts a request that got no response.
     pub(super) fn failed(&self) {
         self.failures.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What has been counted.
+    /// The current counts.
     pub(super) fn read(&self, class: Class) -> ClassStats {
         ClassStats {
             class,

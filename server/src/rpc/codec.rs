@@ -6,15 +6,15 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 /// The service and its one method.
 pub(super) const PATH: &str = "/pontoon.Node/Exchange";
-/// No frame is longer. The largest Raft command is 64 MiB; a frame holds more than one message only
-/// up to [`super::outbox::FRAME_BYTES`].
+/// The maximum frame size. The largest Raft command is 64 MiB; a frame holds more than one message only up to
+/// [`super::outbox::FRAME_BYTES`].
 pub(super) const FRAME_BYTES_MAX: usize = 256 << 20;
 
 /// A frame to be sent: encoded messages, each with its length before it.
 #[derive(Debug)]
 pub(super) struct Frame(pub(super) Vec<Bytes>);
 
-/// Writes frames and reads what others have written.
+/// The tonic codec for frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FrameCodec;
 

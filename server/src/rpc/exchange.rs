@@ -1,7 +1,7 @@
-//! One stream as its caller sees it: who waits for which answer.
+//! The client side of one stream: matches responses to pending calls.
 //!
-//! Every call ends: with its answer, or when the stream breaks. A call that had not been handed to
-//! the stream by then has certainly not arrived; about the others nothing is known.
+//! Every call completes, with its response or when the stream breaks. A call that had not been handed to the
+//! stream by then was certainly not delivered; the outcome of the others is unknown.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::codec::Frame;
 use super::message::{self, Answer, Malformed};
 use super::outbox::{Batches, Outbox, Refused, Tagged};
 
-/// Calls of one stream that wait for an answer, whether or not they have been sent.
+/// Maximum pending calls per stream, sent or not.
 pub(super) const UNANSWERED_MAX: usize = 65_536;
 
-/// Why a call has no answer.
+/// Why a call has no response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Broken {
     /// It has not been sent.
@@ -28,12 +28,12 @@ pub(super) enum Broken {
     Lost(Arc<str>),
 }
 
-/// Why a call is not taken.
+/// Why a call is rejected before it is queued.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum NotTaken {
-    /// Too many wait.
+    /// Too many calls are pending.
     Full,
-    /// The stream has ended, and it will soon be known why.
+    /// The stream has ended, and the reason is not known yet.
     Ended,
     /// The stream has ended, or is unlikely to come up.
     Down(Arc<str>),
@@ -50,9 +50,9 @@ pub(super) struct Exchange {
 #[derive(Default)]
 struct Waiting {
     calls: HashMap<u64, Call>,
-    /// Why no call is taken, if none is.
+    /// Why new calls are rejected, if they are.
     down: Option<Arc<str>>,
-    /// It stays so.
+    /// The stream has ended, so `down` is permanent.
     ended: bool,
 }
 
@@ -63,7 +63,7 @@ struct Call {
 }
 
 impl Exchange {
-    /// One that takes calls and keeps them until it is opened.
+    /// Creates an exchange that queues calls until the stream opens.
     pub(super) fn new(counters: Arc<Counters>) -> Arc<Self> {
         Arc::new(Self {
             outbox: Outbox::new(false),
@@ -73,7 +73,7 @@ impl Exchange {
         })
     }
 
-    /// Takes a call.
+    /// Registers and queues a call.
     pub(super) fn take(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, NotTaken> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
@@ -102,17 +102,17 @@ impl Exchange {
         })
     }
 
-    /// What the stream shall send. Call it once.
+    /// The stream of outgoing frames. Call it once.
     pub(super) fn frames(self: &Arc<Self>) -> impl Stream<Item = Frame> + Send + use<> {
         let exchange = Arc::clone(self);
         Batches(Arc::clone(&self.outbox)).filter_map(move |batch| {
-            // An outbox ends with a status only on the side that answers.
+            // Only a server-side outbox ends with a status.
             let frame = batch.ok().and_then(|batch| exchange.hand_over(batch));
             future::ready(frame)
         })
     }
 
-    /// From here on the messages may arrive. Those whose callers have given up are left out.
+    /// Marks a batch as sent and builds its frame, omitting cancelled calls.
     fn hand_over(&self, batch: Vec<Tagged<u64>>) -> Option<Frame> {
         let mut messages = Vec::with_capacity(batch.len());
         let mut waiting = self.waiting.lock();
@@ -128,7 +128,7 @@ impl Exchange {
         (!messages.is_empty()).then_some(Frame(messages))
     }
 
-    /// Takes the answers of a frame.
+    /// Decodes a frame of responses and completes their calls.
     pub(super) fn answer(&self, mut frame: Bytes) -> Result<(), Malformed> {
         let bytes = frame.len();
         let mut answers = Vec::new();
@@ -138,7 +138,7 @@ impl Exchange {
         self.counters.received(answers.len(), bytes);
         let mut waiting = self.waiting.lock();
         for (id, answer) in answers {
-            // Nobody waits any more if the caller has given up.
+            // The call may have been cancelled.
             if let Some(call) = waiting.calls.remove(&id) {
                 let _ = call.answer.send(Ok(answer));
             }
@@ -156,12 +156,12 @@ impl Exchange {
         self.outbox.open();
     }
 
-    /// The stream takes long to come up: calls fail at once until it has.
+    /// Fails pending calls, and new ones until the stream opens. Used when reconnecting is slow.
     pub(super) fn doubt(&self, reason: Arc<str>) {
         self.fail(reason, false);
     }
 
-    /// The stream has ended, and every call with it.
+    /// Ends the stream and fails all pending calls.
     pub(super) fn end(&self, reason: Arc<str>) {
         self.fail(reason, true);
         self.outbox.end(None);
@@ -184,17 +184,17 @@ impl Exchange {
         }
     }
 
-    /// Waits for [`Self::end`]. One task may.
+    /// Waits for [`Self::end`]. At most one task may wait.
     pub(super) async fn ended(&self) {
         self.ended.notified().await;
     }
 
-    /// Why a call would not be taken, if it would not.
+    /// Why new calls are rejected, if they are.
     pub(super) fn down(&self) -> Option<Arc<str>> {
         self.waiting.lock().down.clone()
     }
 
-    /// Whether nobody waits for an answer.
+    /// Whether no call is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.lock().calls.is_empty()
     }
@@ -204,8 +204,7 @@ impl Exchange {
     }
 }
 
-/// The claim to an answer. Dropped, it gives up the answer, and the question too if that has not
-/// been sent.
+/// A pending call. Dropping it discards the response, and the request too if it is still unsent.
 pub(super) struct Ticket {
     exchange: Arc<Exchange>,
     id: u64,
@@ -213,9 +212,9 @@ pub(super) struct Ticket {
 }
 
 impl Ticket {
-    /// Waits for the answer.
+    /// Waits for the response.
     pub(super) async fn wait(mut self) -> Result<Answer, Broken> {
-        // The sender is dropped only after it was used, or with the exchange, which lives in here.
+        // Not expected: the sender is dropped unused only with the exchange, which `self` keeps alive.
         let lost = |_| Err(Broken::Lost("the connection has ended".into()));
         (&mut self.answer).await.unwrap_or_else(lost)
     }
@@ -223,7 +222,7 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        // Terminated: the answer has been taken, and the call is not noted any more.
+        // A completed call is already unregistered.
         if !self.answer.is_terminated() {
             self.exchange.forget(self.id);
         }

@@ -1,9 +1,8 @@
-//! Who talks to whom: what a caller says of itself when it opens a stream, and whether the other
-//! side will hear it.
+//! The stream handshake: the caller's identity, and the server's checks of it.
 //!
-//! A node never takes messages that are meant for another one (an address may have passed to a node
-//! of another cluster, or to a successor with an empty store) nor such that it would read wrongly.
-//! Where nodes have certificates, a caller is believed only what its certificate says too.
+//! A node rejects streams of another protocol version and streams meant for another node (an address may have
+//! passed to a node of another cluster, or to a replacement with an empty store). In a secure cluster, the
+//! claimed identity must match the caller's certificate.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -27,19 +26,19 @@ const TO_KEY: &str = "pontoon-to";
 const CLASS_KEY: &str = "pontoon-class";
 const RPC_KEY: &str = "pontoon-rpc";
 
-/// Which node this is; a new one learns it only when it has joined.
+/// The local node's identity. A new node learns its ids when it joins.
 #[derive(Debug, Default)]
 pub(crate) struct Identity {
     cluster: AtomicU64,
     node: AtomicU64,
-    /// Where others reach it, empty where nobody does.
+    /// Its advertised RPC address; empty if it does not listen.
     rpc: String,
-    /// How it proves who it is.
+    /// Its TLS credentials.
     credentials: Credentials,
 }
 
 impl Identity {
-    /// A node that others reach at `rpc`, `host:port`; who it is is not known yet.
+    /// A node reachable at `rpc` (`host:port`) whose ids are not known yet.
     pub(crate) fn at(rpc: String, credentials: Credentials) -> Self {
         Self {
             rpc,
@@ -48,12 +47,12 @@ impl Identity {
         }
     }
 
-    /// How it proves who it is, and wants others to.
+    /// How the node authenticates itself and its peers.
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
-    /// A node of a cluster; both numbers are 0 as long as they are not known.
+    /// A node of a cluster; an id of 0 means unknown.
     #[cfg(test)]
     pub(crate) fn new(cluster: u64, node: NodeId) -> Self {
         Self {
@@ -80,25 +79,25 @@ impl Identity {
     }
 }
 
-/// What a caller says of itself, as the metadata of a stream.
+/// The caller's handshake, sent as stream metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Hello {
     /// The version of its encoding.
     pub(super) protocol: u32,
     /// Its cluster, 0 if it has none yet.
     pub(super) cluster: u64,
-    /// Itself, 0 if it has no number yet.
+    /// Its node id, 0 if it has none yet.
     pub(super) from: NodeId,
-    /// Whom it means to call, 0 if it knows no more than an address.
+    /// The intended recipient, 0 if only the address is known.
     pub(super) to: NodeId,
-    /// What it will send.
+    /// The stream's message class.
     pub(super) class: Class,
-    /// Where it is reached, empty if it is not; it may be elsewhere than before.
+    /// Its RPC address, which may have changed; empty if it does not listen.
     pub(super) rpc: String,
 }
 
 impl Hello {
-    /// What this node says to another.
+    /// This node's handshake for a stream to `to`.
     pub(super) fn new(identity: &Identity, to: NodeId, class: Class) -> Self {
         Self {
             protocol: PROTOCOL,
@@ -120,7 +119,7 @@ impl Hello {
             CLASS_KEY,
             tonic::metadata::MetadataValue::from_static(self.class.name()),
         );
-        // What is no text of HTTP is no address either.
+        // An invalid header value cannot be a valid address, so it is omitted.
         if let Ok(rpc) = self.rpc.parse()
             && !self.rpc.is_empty()
         {
@@ -128,12 +127,12 @@ impl Hello {
         }
     }
 
-    /// Reads it, if the caller speaks as this node does.
+    /// Parses the handshake and checks the protocol version.
     ///
     /// # Errors
-    /// A status that says in plain words what is wrong.
+    /// A status that describes the problem.
     pub(super) fn read(metadata: &MetadataMap) -> Result<Self, Status> {
-        // First, for with another version the rest may mean something else.
+        // Checked first: the other fields depend on the version.
         let protocol = number(metadata, PROTOCOL_KEY)?;
         if protocol != u64::from(PROTOCOL) {
             return Err(Obstacle::Mismatch.mark(Status::failed_precondition(format!(
@@ -152,10 +151,10 @@ impl Hello {
         })
     }
 
-    /// Whether the caller has reached whom it means.
+    /// Checks that the caller has reached the intended cluster and node.
     ///
     /// # Errors
-    /// A status that says in plain words what is wrong.
+    /// A status that describes the mismatch.
     pub(super) fn check(&self, here: &Identity) -> Result<(), Status> {
         let (cluster, node) = (here.cluster(), here.node());
         if self.cluster != 0 && cluster != 0 && self.cluster != cluster {
@@ -176,13 +175,12 @@ impl Hello {
     }
 }
 
-/// Whether a caller may say what it says of itself, and to whom it may say anything.
+/// Checks the claimed identity against the caller's certificate and returns the caller's access level.
 ///
-/// Invariant: who passes with a number has proven to be the node of that number, where nodes have
-/// certificates.
+/// Invariant: in a secure cluster, a caller that passes with a node id is authenticated as that node.
 ///
 /// # Errors
-/// A status that says in plain words what is wrong.
+/// A status that describes why the caller is rejected.
 pub(super) fn check_proof(
     hello: &Hello,
     proof: Proof,
@@ -194,7 +192,7 @@ pub(super) fn check_proof(
     }
     let name = match proof {
         Proof::Node(name) => name,
-        // It can say one thing, and says so by its number which is none.
+        // Without a certificate or a node id, the caller may only ask to join.
         Proof::Nothing if hello.from.0 == 0 => return Ok(Standing::Stranger),
         Proof::Nothing => {
             return Err(Status::unauthenticated(format!(
@@ -227,18 +225,18 @@ pub(super) fn check_proof(
     Ok(Standing::Member)
 }
 
-/// What a node is told that was decommissioned.
+/// The status returned to a decommissioned node.
 pub(super) fn gone(node: NodeId) -> Status {
     let status = Status::permission_denied(format!("{node} has left the cluster for good"));
     Obstacle::Removed.mark(status)
 }
 
-/// What a caller may ask.
+/// A caller's access level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Standing {
-    /// Anything.
+    /// Any request.
     Member,
-    /// To be let in by a join token, and nothing else.
+    /// Unauthenticated: only a join request with a token.
     Stranger,
 }
 

@@ -1,12 +1,12 @@
-//! The way to one node in one class: at most one [`Exchange`] at a time, opened when there is
-//! something to say and opened again after it broke.
+//! The connection to one node for one message class: at most one [`Exchange`] at a time, opened on demand and
+//! reopened with backoff after a failure.
 //!
 //! ```text
 //! Idle --call--> Live --broken--> Down --call after the pause--> Live
 //!  ^---unused for long---'
 //! ```
 //!
-//! Invariant: the exchange of a live link has not ended: both change under the lock of the state.
+//! Invariant: the exchange of a live link has not ended; both change under the state lock.
 
 use std::error::Error;
 use std::fmt;
@@ -32,25 +32,25 @@ use super::handshake::{Hello, Identity};
 use super::obstacle::{NotConnected, Obstacle};
 use super::socket;
 
-/// The pause after a first failure; it doubles with each.
+/// The initial reconnect backoff; it doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// The longest pause.
+/// The maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The pause is doubled no more often.
+/// The maximum backoff exponent.
 const DOUBLINGS_MAX: u32 = 5;
-/// A node that accepts a connection must accept the stream by then.
+/// Timeout for opening the stream once connected.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(3);
-/// After a failure nobody waits longer for the stream to come up again.
+/// After a failure, calls wait at most this long for the reconnect.
 const DOUBT_AFTER: Duration = Duration::from_millis(250);
-/// An unused stream is found after its time, and a fraction of it: one of so many.
+/// Idle checks per idle timeout.
 const IDLE_CHECKS: u32 = 10;
 
-/// Whom a link leads to.
+/// The destination of a link.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Target {
-    /// A node, wherever it is.
+    /// A node, resolved by id.
     Node(NodeId),
-    /// Whoever is there.
+    /// Any node at this address.
     Address(String),
 }
 
@@ -72,27 +72,26 @@ impl fmt::Display for Target {
     }
 }
 
-/// What the links of a node share.
+/// State shared by the links of a node.
 #[derive(Clone)]
 pub(super) struct Here {
-    /// Where the others are.
+    /// The cached cluster view, for node addresses.
     pub(super) book: Arc<Book>,
-    /// Who this is.
+    /// The local node's identity.
     pub(super) identity: Arc<Identity>,
-    /// An unused stream is closed after so long.
+    /// The idle timeout of a stream.
     pub(super) idle_after: Duration,
-    /// Where connections live, also those that are opened for a session at its home; `None`: where
-    /// they are opened.
+    /// The runtime for connection tasks, even those opened from a session thread; `None`: the caller's.
     pub(super) runtime: Option<Handle>,
 }
 
-/// The way to one node in one class.
+/// The connection to one node for one message class.
 pub(super) struct Link {
     target: Target,
     class: Class,
     here: Here,
     counters: Arc<Counters>,
-    /// Failures since the other side answered last.
+    /// Failures since the last response.
     failures: AtomicU32,
     state: Mutex<State>,
 }
@@ -100,9 +99,9 @@ pub(super) struct Link {
 struct State {
     stage: Stage,
     used: Instant,
-    /// Until then nobody is asked to pass something on, as nobody could a moment ago.
+    /// Relaying through other nodes is suspended until then, after a failed attempt.
     no_way_around_until: Instant,
-    /// Why the last attempt to open a stream failed, if that will last.
+    /// Why the last attempt to open a stream failed, if the cause is permanent.
     obstacle: Option<Obstacle>,
 }
 
@@ -138,36 +137,36 @@ impl Link {
         }
     }
 
-    /// Fails if a call would: saves the trouble of encoding it.
+    /// Fails fast if the link is down, which saves encoding the request.
     pub(super) fn check(&self) -> Result<(), Broken> {
         match &self.state.lock().stage {
             Stage::Down { until, reason } if Instant::now() < *until => {
                 Err(Broken::Unsent(Arc::clone(reason)))
             }
             Stage::Live(exchange) => exchange.down().map_or(Ok(()), |reason| {
-                // It is being opened, in vain as it seems.
+                // A reconnect is in progress but overdue.
                 Err(Broken::Unsent(reason))
             }),
             Stage::Down { .. } | Stage::Idle => Ok(()),
         }
     }
 
-    /// Why the last attempt to open a stream failed, if that will last.
+    /// Why the last attempt to open a stream failed, if the cause is permanent.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
         self.state.lock().obstacle
     }
 
-    /// Whether another node may be asked to pass something on.
+    /// Whether requests may be relayed through another node.
     pub(super) fn may_go_around(&self) -> bool {
         Instant::now() >= self.state.lock().no_way_around_until
     }
 
-    /// Nobody else has reached the node either.
+    /// Suspends relaying after a relay could not reach the node either.
     pub(super) fn no_way_around(&self) {
         self.state.lock().no_way_around_until = Instant::now() + PAUSE_MAX;
     }
 
-    /// Sends an encoded question. Does not wait.
+    /// Queues an encoded request without waiting.
     pub(super) fn send(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Broken> {
         let mut state = self.state.lock();
         let now = Instant::now();
@@ -180,7 +179,7 @@ impl Link {
             Stage::Down { .. } | Stage::Idle => {
                 let exchange = Exchange::new(Arc::clone(&self.counters));
                 state.stage = Stage::Live(Arc::clone(&exchange));
-                // It takes the call before anything can go wrong with it.
+                // Queue the call before the connection task can fail.
                 let taken = exchange.take(id, message);
                 let run = Arc::clone(self).run(exchange);
                 match &self.here.runtime {
@@ -202,7 +201,7 @@ impl Link {
         })
     }
 
-    /// Ends the exchange that there may be.
+    /// Ends the current exchange, if any.
     pub(super) fn close(&self) {
         let stage = std::mem::replace(&mut self.state.lock().stage, Stage::Idle);
         if let Stage::Live(exchange) = stage {
@@ -215,7 +214,7 @@ impl Link {
         matches!(self.state.lock().stage, Stage::Idle)
     }
 
-    /// The life of an exchange.
+    /// Drives an exchange until it ends, and starts the backoff if it failed.
     async fn run(self: Arc<Self>, exchange: Arc<Exchange>) {
         let end = tokio::select! {
             end = self.converse(&exchange) => end,
@@ -231,7 +230,7 @@ impl Link {
             tracing::debug!(class = %self.class, %reason, "a stream has broken");
         }
         let mut state = self.state.lock();
-        // Not so if it was closed meanwhile.
+        // The link may have been closed meanwhile.
         if matches!(&state.stage, Stage::Live(live) if Arc::ptr_eq(live, &exchange)) {
             state.stage = Stage::Down {
                 until: Instant::now() + pause.min(PAUSE_MAX),
@@ -276,7 +275,7 @@ impl Link {
         }
     }
 
-    /// Ends an exchange that was not used for long. Under the lock, so that no call comes between.
+    /// Ends an exchange after the idle timeout. Holds the lock, so that no call races with it.
     fn end_unused(&self, exchange: &Arc<Exchange>) -> bool {
         let mut state = self.state.lock();
         if state.used.elapsed() < self.here.idle_after || !exchange.is_idle() {
@@ -287,8 +286,8 @@ impl Link {
         true
     }
 
-    /// Opens the stream. A node that has just failed may take as long as any to answer, but nobody
-    /// waits for it.
+    /// Opens the stream. After a recent failure the attempt gets the full timeout, but calls stop waiting for
+    /// it early.
     async fn open_or_doubt(
         &self,
         exchange: &Arc<Exchange>,
@@ -330,8 +329,7 @@ impl Link {
     }
 }
 
-/// What a status says. Those of the other node are sentences already; the ones that the connection
-/// makes up tell little without what they come from.
+/// The message of a status. The peer's are complete; transport errors need their source chain.
 fn explain(status: &Status) -> String {
     match (status.code(), status.source()) {
         (
@@ -346,7 +344,7 @@ fn explain(status: &Status) -> String {
     }
 }
 
-/// An error with what it comes from.
+/// Formats an error with its source chain.
 pub(super) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

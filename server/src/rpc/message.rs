@@ -1,12 +1,11 @@
-//! Messages as bytes.
+//! The wire format of requests (`Question`) and responses (`Answer`).
 //!
 //! ```text
 //! frame   = message, message, ...
 //! message = length (u32, little endian), postcard of (number of the request, question or answer)
 //! ```
 //!
-//! New variants are appended at the end; a change of what is there needs a new
-//! [`super::handshake::PROTOCOL`].
+//! Add new variants at the end; changing existing ones requires a new [`super::handshake::PROTOCOL`].
 
 use bytes::{Buf, Bytes};
 use pontoon_kv::Span;
@@ -23,74 +22,73 @@ use crate::health::Diagnosis;
 
 /// Bytes of the length before a message.
 const LENGTH_BYTES: usize = size_of::<u32>();
-/// Room for what a message has beside its long values.
+/// Estimated size of a message without its large values.
 const SMALL_BYTES: usize = 128;
-/// Room for what a log entry has beside its command.
+/// Estimated size of a log entry without its command.
 const ENTRY_BYTES: usize = 32;
 
-/// What is asked.
+/// An RPC request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Question {
     /// A Raft message.
     Raft(Envelope),
-    /// A question of the key-value layer.
+    /// A request of the key-value layer.
     Call(Call),
-    /// A question of the SQL layer, in its encoding.
+    /// A request of the SQL layer, in its own encoding.
     Sql(Bytes),
-    /// What an operator asks of the SQL layer.
+    /// An operator request.
     Operate(Operation),
-    /// A question to a node that the caller does not reach, to be passed on to it.
+    /// A request to relay to a node that the caller cannot reach.
     PassOn {
-        /// Whom it is for.
+        /// The final recipient.
         to: NodeId,
-        /// The question, which is not such a one itself.
+        /// The request, which must not itself be a relay request.
         question: Box<Question>,
     },
 }
 
-/// What an operator asks of the SQL layer of any node.
+/// An operator request that any node can serve.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Operation {
-    /// How people read spans of keys.
+    /// Resolves key spans to readable bounds and table names.
     Name(Vec<Span>),
-    /// To run ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
+    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
     Reshape(String),
     /// The node's local diagnosis, which needs no SQL layer.
     Diagnose,
 }
 
-/// The answer to an [`Operation`].
+/// The response to an [`Operation`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Operated {
     /// To [`Operation::Name`], in the same order.
     Named(Vec<NamedSpan>),
-    /// To [`Operation::Reshape`]: what the statement had to tell.
+    /// To [`Operation::Reshape`]: the statement's notices.
     Reshaped(Vec<String>),
     /// To [`Operation::Diagnose`].
     Diagnosed(Box<Diagnosis>),
 }
 
-/// What is answered.
+/// An RPC response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     /// To [`Question::Raft`].
     Raft(Result<Reply, Refusal>),
     /// To [`Question::Call`].
     Call(Result<CallAnswer, CallRefusal>),
-    /// The handler has not come to an end, or its answer cannot be sent. What it was asked for may
-    /// have happened.
+    /// The handler did not complete, or its response cannot be encoded. The request may have taken effect.
     Failed,
-    /// To [`Question::Sql`]; the error says in plain words why there is no answer.
+    /// To [`Question::Sql`]; the error is a readable message.
     Sql(Result<Bytes, String>),
-    /// To [`Question::Operate`]; the error says in plain words what is wrong.
+    /// To [`Question::Operate`]; the error is a readable message.
     Operate(Result<Operated, String>),
-    /// To [`Question::PassOn`]: what the other node has answered.
+    /// To [`Question::PassOn`]: the final recipient's response.
     PassedOn(Box<Answer>),
     /// To [`Question::PassOn`]: the other node was not reached.
     NotPassedOn,
 }
 
-/// A message that cannot be written.
+/// A message that cannot be encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum EncodeError {
     /// It is longer than a frame may be.
@@ -99,19 +97,18 @@ pub(super) enum EncodeError {
         /// Its length.
         bytes: usize,
     },
-    /// It has no encoding.
+    /// Serialization failed.
     #[error("a message has no encoding")]
     Unencodable,
 }
 
-/// A frame that cannot be read.
+/// A frame that cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed message")]
 pub(super) struct Malformed;
 
 impl Question {
-    /// About how many bytes it takes, so that long ones are written without growing their buffer
-    /// again and again.
+    /// The estimated encoded size, to avoid reallocations for large messages.
     fn bytes_hint(&self) -> usize {
         let envelope = match self {
             Self::Raft(envelope) => envelope,
@@ -142,14 +139,14 @@ impl Question {
             }
     }
 
-    /// The message of that number.
+    /// Encodes the request under `id`.
     pub(super) fn encode(&self, id: u64) -> Result<Bytes, EncodeError> {
         encode(id, self, self.bytes_hint())
     }
 }
 
 impl Answer {
-    /// The message that answers the one of that number.
+    /// Encodes the response to the request `id`.
     pub(super) fn encode(&self, id: u64) -> Result<Bytes, EncodeError> {
         let page = match self {
             Self::Sql(Ok(page)) => page.len(),
@@ -175,7 +172,7 @@ fn encode(id: u64, body: &impl Serialize, bytes_hint: usize) -> Result<Bytes, En
     Ok(message.into())
 }
 
-/// Takes the first message off a frame; `None` when nothing is left of it.
+/// Decodes and consumes the first message of a frame; `None` if the frame is empty.
 pub(super) fn decode<T: DeserializeOwned>(
     frame: &mut Bytes,
 ) -> Result<Option<(u64, T)>, Malformed> {

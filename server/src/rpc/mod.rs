@@ -1,31 +1,28 @@
-//! The network between nodes: Raft messages and the questions of the key-value layer.
+//! RPC between nodes: Raft messages and requests of the key-value and SQL layers.
 //!
 //! ```text
 //! Group --Envelope--> Network --Link (node, class)--> Exchange ==HTTP/2 stream=> serve --> Handler
 //! Node  ----Call---->         <------------------------answers===============         <--
 //! ```
 //!
-//! A [`Network`] carries what this node says, [`serve`] what it is told. For each node and each
-//! class of messages there is one connection with one long-lived stream, opened when there is
-//! something to say, so that a snapshot never delays a heartbeat. Requests and answers are written
-//! into frames, as many as wait and without a timer, and find each other again by a number; nothing
-//! promises an order.
+//! [`Network`] is the client and [`serve`] the server. Each pair of node and message class has its own
+//! connection with one long-lived stream, opened on demand, so a snapshot never delays a heartbeat. Queued
+//! messages are batched into frames without a timer. Responses are matched to requests by id; there is no
+//! ordering guarantee.
 //!
-//! The life of a call: `network` picks the link and encodes, `link` finds or opens the exchange,
-//! `exchange` notes who waits, `outbox` queues until the stream takes a frame. On the other side
-//! `server` reads the frame, handles each message in a task of its own and queues the answer.
+//! The path of a call: `network` picks the link and encodes, `link` finds or opens the exchange, `exchange`
+//! registers the pending call, `outbox` queues it until the stream takes a frame. On the other side `server`
+//! decodes the frame, handles each message in its own task and queues the response.
 //!
-//! A peer that is dead or slow costs its callers an error and nobody else anything: queues are
-//! limited and refuse at once when they are full, and both ends look after each other by HTTP/2
-//! pings, so that silence is noticed in about three seconds.
+//! A dead or slow peer affects only its own callers: queues are bounded and fail fast when full, and HTTP/2
+//! pings let a caller detect an unresponsive peer in about three seconds.
 //!
-//! Connections are made in `socket`, by TLS with certificates on both sides unless nodes run with
-//! `--insecure`; `handshake` decides who is heard.
+//! `socket` makes the connections, with mutual TLS unless nodes run with `--insecure`; `handshake` authorizes
+//! the caller.
 //!
-//! Beside that there is a service for tools: [`watch`].
+//! [`watch`] is a separate service for external tools.
 //!
-//! This module knows nothing of what the messages mean, beyond their class, and which one may be
-//! asked without a certificate.
+//! This module does not interpret messages, beyond their class and whether they need a certificate.
 
 mod class;
 mod codec;

@@ -1,4 +1,4 @@
-//! [`Network`]: what this node says to others.
+//! [`Network`]: the RPC client of a node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,11 +23,10 @@ use super::link::{Here, Link, Target};
 use super::message::{Answer, Operated, Operation, Question};
 use super::obstacle::Obstacle;
 
-/// A connection that was not used for so long is closed.
+/// The idle timeout of a connection.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Carries messages to other nodes. Clones are the same network; with the last of them the
-/// connections are closed.
+/// Sends requests to other nodes. Clones share the connections, which close when the last is dropped.
 #[derive(Clone)]
 pub(crate) struct Network {
     inner: Arc<Inner>,
@@ -36,19 +35,19 @@ pub(crate) struct Network {
 struct Inner {
     here: Here,
     links: RwLock<HashMap<(Target, Class), Arc<Link>>>,
-    /// Numbers of requests.
+    /// The next request id.
     next: AtomicU64,
     counters: [(Class, Arc<Counters>); Class::ALL.len()],
 }
 
 impl Network {
-    /// The network as a node sees it that is `identity` and knows of others what is in `book`. Its
-    /// connections live in the runtime in which this is called.
+    /// A client that identifies as `identity` and resolves nodes through `book`. Its connections run on the
+    /// current runtime.
     pub(crate) fn new(book: Arc<Book>, identity: Arc<Identity>) -> Self {
         Self::closing_after(book, identity, IDLE_TIME_MAX)
     }
 
-    /// [`Self::new`] with another limit for connections that are not used.
+    /// [`Self::new`] with a custom idle timeout.
     pub(super) fn closing_after(
         book: Arc<Book>,
         identity: Arc<Identity>,
@@ -69,10 +68,10 @@ impl Network {
         }
     }
 
-    /// Has a node do what an operator asks of its SQL layer.
+    /// Sends an operator request to the node at `address`.
     ///
     /// # Errors
-    /// What is wrong, or why there is no answer, in plain words.
+    /// A readable message, if the operation fails or gets no response.
     pub(crate) async fn operate(
         &self,
         address: String,
@@ -89,18 +88,18 @@ impl Network {
         Err(reason)
     }
 
-    /// Whether a node answers in time. The call needs no majority, and every release knows it.
+    /// Whether a node responds within `patience`. The request needs no quorum, and every release supports it.
     pub(crate) async fn ping(&self, whom: Whom, patience: Duration) -> bool {
         let called = self.call(whom, Call::OpenTxns(Vec::new()));
         matches!(tokio::time::timeout(patience, called).await, Ok(Ok(_)))
     }
 
-    /// Why the last call that is no heartbeat has not reached a node, if that will last.
+    /// Why the last attempt to open a data-class stream to a node failed, if the cause is permanent.
     pub(crate) fn obstacle(&self, whom: Whom) -> Option<Obstacle> {
         self.inner.link(whom.into(), Class::Data).obstacle()
     }
 
-    /// What was sent and answered since the start, class by class.
+    /// Request and response counts since startup, per class.
     pub(crate) fn stats(&self) -> Vec<ClassStats> {
         let counters = self.inner.counters.iter();
         counters
@@ -108,19 +107,19 @@ impl Network {
             .collect()
     }
 
-    /// Who this is.
+    /// The local node's identity.
     pub(super) fn identity(&self) -> &Arc<Identity> {
         &self.inner.here.identity
     }
 
-    /// Where the others are.
+    /// The cached cluster view, for node addresses.
     pub(super) fn book(&self) -> &Arc<Book> {
         &self.inner.here.book
     }
 
-    /// Passes a question of another node on.
+    /// Relays another node's request.
     ///
-    /// Invariant: directly or not at all, so that nothing is passed on without end.
+    /// Invariant: a request is relayed at most once, which rules out loops.
     pub(super) async fn pass_on(&self, to: NodeId, class: Class, question: Question) -> Answer {
         if matches!(question, Question::PassOn { .. }) {
             return Answer::NotPassedOn;
@@ -166,7 +165,8 @@ impl Inner {
         }))
     }
 
-    /// Asks, by way of another node if there is no stream to this one. Dropped, it gives up.
+    /// Sends a request, relayed through another node if the direct link is down. Dropping the future abandons
+    /// the call.
     async fn ask(
         &self,
         target: Target,
@@ -188,7 +188,7 @@ impl Inner {
         }
     }
 
-    /// Has another node pass a question on; `None` when none can.
+    /// Relays a request through another node; `None` if it could not be delivered.
     async fn ask_around(
         &self,
         to: NodeId,
@@ -201,7 +201,7 @@ impl Inner {
         let others = others.filter(|node| *node != to && *node != here);
         let ways = others.map(|node| self.link(Target::Node(node), class));
         let ways: Vec<_> = ways.filter(|way| way.check().is_ok()).collect();
-        // Another one each time: one of them may be cut off from it too.
+        // Rotate among the relays: some may be partitioned from the target too.
         let turn = usize::try_from(self.next.load(Ordering::Relaxed)).unwrap_or_default();
         let way = ways.get(turn.checked_rem(ways.len())?)?;
         let question = Box::new(question);
@@ -220,7 +220,8 @@ impl Inner {
         }
     }
 
-    /// Asks, for as long as the stream lives. Dropped, it gives up.
+    /// Sends a request and waits until the response arrives or the stream ends. Dropping the future abandons
+    /// the call.
     async fn ask_directly(&self, link: &Arc<Link>, question: Question) -> Result<Answer, Broken> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let message = question

@@ -1,6 +1,6 @@
-//! Why a connection to another node fails, where another attempt would fail too.
+//! Permanent connection failures, which a retry cannot fix.
 //!
-//! A refusal carries its [`Obstacle`] in the metadata of its status, beside the sentence for people.
+//! A rejection carries its [`Obstacle`] in the status metadata, alongside the readable message.
 
 use std::io;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use tonic::metadata::MetadataValue;
 use crate::certs::explain;
 
 const KEY: &str = "pontoon-obstacle";
-/// How long a port may take to show what it is.
+/// Timeout for probing which protocol a port speaks.
 const PORT_TIME_MAX: Duration = Duration::from_millis(500);
 /// PostgreSQL's request for TLS, which a server answers with one letter.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
-/// A lasting reason for which the other side does not hear this one.
+/// A permanent reason why the peer rejects this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Obstacle {
     /// It belongs to another cluster.
@@ -58,7 +58,7 @@ impl Obstacle {
 /// A failure to open a stream.
 #[derive(Debug)]
 pub(super) struct NotConnected {
-    /// A sentence about the other side.
+    /// A message with the peer as its subject.
     pub(super) reason: String,
     /// `None` where another attempt may succeed.
     pub(super) obstacle: Option<Obstacle>,
@@ -112,13 +112,13 @@ pub(crate) async fn wrong_address(address: &str) -> Option<&'static str> {
     is_health.then_some("it is the port of the status pages")
 }
 
-/// The first bytes that a port answers in time; `None` if it takes no connection.
+/// Sends `request` and returns the first bytes received in time; `None` if the connection fails.
 async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
     let connecting = tokio::time::timeout(PORT_TIME_MAX, TcpStream::connect(address));
     let mut socket = connecting.await.ok()?.ok()?;
     socket.write_all(request).await.ok()?;
     let mut answer = Vec::with_capacity(512);
-    // A port that stays silent or hangs up has answered nothing.
+    // A timeout or a disconnect yields an empty response.
     let _ = tokio::time::timeout(PORT_TIME_MAX, socket.read_buf(&mut answer)).await;
     Some(answer)
 }

@@ -1,8 +1,7 @@
-//! What waits to be sent on a stream.
+//! The send queue of a stream.
 //!
-//! The stream takes frames whenever HTTP/2 has room for them: everything that waits, up to a limit,
-//! and without a timer. While it has no room, messages stay here, and the limits of an outbox are
-//! what keeps a slow peer from costing memory.
+//! Whenever HTTP/2 flow control allows, the stream takes all queued messages, up to a limit, as one frame;
+//! there is no batching timer. Meanwhile the queue's limits bound the memory that a slow peer can consume.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -15,28 +14,28 @@ use futures::Stream;
 use parking_lot::Mutex;
 use tonic::Status;
 
-/// A frame holds no more messages.
+/// Maximum messages per frame.
 pub(super) const FRAME_MESSAGES: usize = 256;
-/// A frame is full when its messages have so many bytes; a longer message is a frame of its own.
+/// Maximum bytes batched into a frame; a longer message gets its own frame.
 pub(super) const FRAME_BYTES: usize = 1 << 20;
-/// Messages that wait for one stream.
+/// Maximum queued messages per stream.
 pub(super) const QUEUE_MESSAGES_MAX: usize = 32_768;
-/// Bytes that wait for one stream; a longer message may wait alone.
+/// Maximum queued bytes per stream; an empty queue accepts a longer message.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// A message with what its sender wants to know it by.
+/// A message with a tag chosen by its sender.
 pub(super) type Tagged<T> = (T, Bytes);
 
-/// Why a message cannot wait here.
+/// Why a message cannot be queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Refused {
-    /// Too many do.
+    /// The queue is full.
     Full,
     /// The stream has ended.
     Ended,
 }
 
-/// What waits to be sent on a stream.
+/// The send queue of a stream.
 pub(super) struct Outbox<T> {
     state: Mutex<State<T>>,
 }
@@ -49,14 +48,14 @@ struct State<T> {
     /// Nothing is sent any more; the status tells the other side why.
     ended: bool,
     status: Option<Status>,
-    /// The stream, when it has found nothing to send.
+    /// Wakes the stream when there is something to send.
     stream: Option<Waker>,
-    /// Who waits for room.
+    /// Wakes the task that waits for queue capacity.
     room: Option<Waker>,
 }
 
 impl<T> Outbox<T> {
-    /// An empty one. Messages wait in it until it is open.
+    /// An empty outbox. Messages stay queued until it is open.
     pub(super) fn new(open: bool) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(State {
@@ -71,7 +70,7 @@ impl<T> Outbox<T> {
         })
     }
 
-    /// Adds a message, unless too many wait.
+    /// Queues a message, unless the queue is full.
     pub(super) fn push(&self, tag: T, message: Bytes) -> Result<(), Refused> {
         let state = self.state.lock();
         let full = state.queue.len() >= QUEUE_MESSAGES_MAX
@@ -82,7 +81,7 @@ impl<T> Outbox<T> {
         self.add(state, tag, message)
     }
 
-    /// Adds a message however many wait; the caller sees to it that they are not too many.
+    /// Queues a message regardless of the limits; the caller must apply backpressure.
     pub(super) fn push_anyway(&self, tag: T, message: Bytes) -> Result<(), Refused> {
         self.add(self.state.lock(), tag, message)
     }
@@ -104,7 +103,7 @@ impl<T> Outbox<T> {
         Ok(())
     }
 
-    /// Waits until there is room for more bytes, or no need for it. One task at a time may wait.
+    /// Waits until the queue is below its byte limit or has ended. One task at a time may wait.
     pub(super) async fn room(&self) {
         poll_fn(|cx| {
             let mut state = self.state.lock();
@@ -126,7 +125,7 @@ impl<T> Outbox<T> {
         wake(waker);
     }
 
-    /// Ends the stream. What waits is dropped.
+    /// Ends the stream and drops the queued messages.
     pub(super) fn end(&self, status: Option<Status>) {
         let mut state = self.state.lock();
         if !state.ended {
@@ -136,7 +135,7 @@ impl<T> Outbox<T> {
         state.bytes = 0;
         let (queue, stream) = (std::mem::take(&mut state.queue), state.stream.take());
         let room = state.room.take();
-        // Tags may have a destructor that comes back here.
+        // Unlock first: a tag's destructor may re-enter the outbox.
         drop(state);
         drop(queue);
         wake(stream);
@@ -177,8 +176,7 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// The stream's end of an outbox. There is one of each outbox; when it is dropped, the outbox has
-/// ended.
+/// The single consumer of an outbox. Dropping it ends the outbox.
 pub(super) struct Batches<T>(pub(super) Arc<Outbox<T>>);
 
 impl<T> Stream for Batches<T> {

@@ -2,23 +2,23 @@
 
 use bytes::{Buf, Bytes};
 
-/// A field holds a number of variable length.
+/// Wire type of a varint.
 const VARINT: u64 = 0;
-/// A field holds eight bytes.
+/// Wire type of an eight-byte value.
 const FIXED64: u64 = 1;
-/// A field holds a length and so many bytes.
+/// Wire type of a length-delimited value.
 const BYTES: u64 = 2;
-/// A field holds four bytes.
+/// Wire type of a four-byte value.
 const FIXED32: u64 = 5;
-/// Bits of a key that say what a field holds.
+/// Bits of a tag that hold the wire type.
 const KIND_BITS: u32 = 3;
 
-/// What cannot be read.
+/// The input is not a valid message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed message")]
 pub(super) struct Malformed;
 
-/// What a field holds.
+/// The value of a field.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Value {
     /// A number.
@@ -50,7 +50,7 @@ impl Value {
     }
 }
 
-/// Appends a field with a number; 0 is what a field holds that is not there.
+/// Appends a varint field, omitting the default 0.
 pub(super) fn put_number(to: &mut Vec<u8>, field: u64, number: u64) {
     if number != 0 {
         put_varint(to, field << KIND_BITS | VARINT);
@@ -58,7 +58,7 @@ pub(super) fn put_number(to: &mut Vec<u8>, field: u64, number: u64) {
     }
 }
 
-/// Appends a field with text; none is what a field holds that is not there.
+/// Appends a string field, omitting the default empty string.
 pub(super) fn put_text(to: &mut Vec<u8>, field: u64, text: &str) {
     if !text.is_empty() {
         put_message(to, field, text.as_bytes());
@@ -101,7 +101,7 @@ fn take_varint(from: &mut Bytes) -> Result<u64, Malformed> {
     Err(Malformed)
 }
 
-/// Takes the next field off a message: its number and what it holds; `None` at the end.
+/// Decodes and consumes the next field's number and value; `None` at the end.
 pub(super) fn take_field(from: &mut Bytes) -> Result<Option<(u64, Value)>, Malformed> {
     if from.is_empty() {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! Nodes with certificates: who is answered, who is refused and in which words, and that nobody can
-//! hold up the others.
+//! RPC with TLS: which callers are accepted, the errors for rejected ones, and that a stalled caller blocks
+//! no other.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ fn serving(authority: &Authority, node: NodeId) -> Served {
     Served::showing("127.0.0.1:0", identity(member(authority, node), node))
 }
 
-/// How a caller without a certificate connects, who knows the authority.
+/// Credentials of a caller that pins the CA but has no certificate.
 fn stranger(authority: &Authority) -> Credentials {
     let token = JoinToken::draw(authority.certificate()).unwrap();
     Credentials::Joining(Arc::new(Pin::new(token).unwrap()))
@@ -89,7 +89,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
     let status = answers.message().await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
 
-    // What it says is short.
+    // An unauthenticated caller may send only small frames.
     let call = |bytes| Call::JoinByToken {
         candidate: Candidate {
             row: NodeRow::default(),
@@ -107,7 +107,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
     .unwrap();
     let mut answer = answers.message().await.unwrap().unwrap();
     let answer = message::decode::<Answer>(&mut answer).unwrap();
-    // The handler of these tests lets nobody in, but it was asked.
+    // The request reaches the test handler, which rejects all joins.
     assert!(matches!(answer, Some((1, Answer::Call(Err(_))))));
     let long = question(call(100_000));
     let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), long)
@@ -131,7 +131,7 @@ async fn who_watches_shows_a_certificate_of_the_cluster() {
         let status = watch(other).await.unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated);
     }
-    // One that was decommissioned is told so.
+    // A decommissioned node gets a specific error.
     let left = NodeStatus {
         row: NodeRow {
             place: Place {
@@ -162,7 +162,7 @@ async fn a_node_of_another_cluster_is_refused() {
         Authority::found(CLUSTER).unwrap(),
         Authority::found(CLUSTER + 1).unwrap(),
     );
-    // Of the same number, as if somebody had copied it.
+    // A different CA with the same cluster id.
     let forged = Authority::found(CLUSTER).unwrap();
     let peer = serving(&ours, PEER);
     for other in [&theirs, &forged] {
@@ -174,7 +174,7 @@ async fn a_node_of_another_cluster_is_refused() {
         );
     }
 
-    // One that does not mind whom it has reached, and shows what it has.
+    // A client that trusts the server but presents a foreign certificate.
     for other in [&theirs, &forged] {
         let folder = tempfile::tempdir().unwrap();
         let directory = CertDir::at(folder.path());
@@ -197,7 +197,7 @@ async fn a_node_of_another_cluster_is_refused() {
         };
         let expected = name.expected().unwrap();
         let connector = TlsConnector::from(Arc::new(config));
-        // The other side has looked at it only when this one is done.
+        // In TLS 1.3 the server checks the certificate after the client's handshake has completed.
         let refused = async {
             let mut stream = connector.connect(expected, socket).await?;
             stream
@@ -219,13 +219,13 @@ async fn a_node_of_another_cluster_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_who_its_certificate_says() {
     let authority = Authority::found(CLUSTER).unwrap();
-    // Where another node answers, nothing is said.
+    // The client rejects a server with another node's certificate.
     let other = serving(&authority, NodeId(3));
     let me = identity(member(&authority, ME), ME);
     let error = reason(now(&network_of(&other.address, me)).await.unwrap_err());
     assert_eq!(error, "n2: another node answers at its address");
 
-    // Nor is a node heard that says to be another.
+    // The server rejects a caller that claims another node's id.
     let peer = serving(&authority, PEER);
     let me = identity(member(&authority, ME), NodeId(5));
     let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
@@ -304,10 +304,10 @@ async fn who_has_left_is_heard_no_more() {
         }],
         ..View::default()
     });
-    // On the stream that it has too.
+    // Its existing stream is closed too.
     let refused = async {
         loop {
-            // At first it may only hear that the stream has ended.
+            // The first errors may only report the closed stream.
             if let Err(PeerError::Unreachable { reason }) = now(&network).await
                 && reason.contains("n1 has left the cluster for good")
             {
@@ -342,7 +342,7 @@ async fn who_does_not_finish_its_handshake_holds_up_nobody() {
     let network = network_of(&peer.address, identity(member(&authority, ME), ME));
     now_at_last(&network).await;
     assert!(start.elapsed() < Duration::from_secs(2).min(NOTICED));
-    // And is let go.
+    // The stalled connections are eventually closed.
     for socket in &mut held {
         let mut rest = Vec::new();
         // Closed or reset.

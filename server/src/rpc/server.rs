@@ -1,12 +1,11 @@
-//! What other nodes say to this one: streams of questions, each answered by a [`Handler`] in a task
-//! of its own.
+//! The RPC server: accepts streams of requests and runs the [`Handler`] for each in its own task.
 //!
-//! A stream has a limited number of questions in work, and of their bytes. A question counts until
-//! its answer has been handed to the stream, so that a peer that does not read its answers is not
-//! read either. Invariant: a question that was read is answered, or its stream ends.
+//! In-flight requests per stream are limited in number and bytes. A request counts until its response is
+//! handed to the stream, which applies backpressure to a peer that does not read. Invariant: every request
+//! that is read gets a response, or its stream ends.
 //!
-//! What a peer has asked for is carried out even when its stream breaks meanwhile: half of a commit
-//! is worth less than one without an answer.
+//! A request runs to completion even if its stream breaks, since a half-finished commit is worse than an
+//! unacknowledged one. Only SQL plan fragments are cancelled.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -36,35 +35,35 @@ use super::outbox::{Batches, Outbox, Refused};
 use super::socket::{self, Caller, Proof};
 use crate::certs::Credentials;
 
-/// Questions of one stream in work.
+/// Maximum in-flight requests per stream.
 const IN_WORK_MAX: u32 = 1_024;
-/// Bytes of the questions of one stream in work; a longer one is in work alone.
+/// Maximum bytes of in-flight requests per stream; a larger request runs alone.
 const IN_WORK_BYTES_MAX: u32 = 128 << 20;
-/// No frame of a caller without a certificate is longer: all it can say is short.
+/// Maximum frame size for unauthenticated callers, which send only short join requests.
 const STRANGERS_FRAME_BYTES_MAX: usize = 16 << 10;
-/// Tools that watch the cluster's metadata at this node.
+/// Maximum concurrent metadata watches on this node.
 const WATCHERS_MAX: usize = 1_024;
-/// How often it is looked whether a caller has left the cluster.
+/// How often a stream checks whether its caller has been decommissioned.
 const LEFT_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// When the node shuts down, what is in work has so long to end.
+/// The grace period for in-flight requests at shutdown.
 const LAST_WORK_TIME_MAX: Duration = Duration::from_secs(1);
-/// And so long to be sent.
+/// The additional time for sending their responses.
 const LAST_WORDS_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Answers questions of other nodes. A handler may panic; the question is then without an answer.
+/// Handles requests of other nodes. If a handler panics, only that request fails.
 pub(crate) trait Handler: Send + Sync + 'static {
     /// Handles a Raft message; see [`pontoon_raft::Host::handle`].
     fn raft(&self, envelope: Envelope) -> BoxFuture<'static, Result<Reply, Refusal>>;
 
-    /// Answers a question of the key-value layer.
+    /// Handles a request of the key-value layer.
     fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>>;
 
-    /// Answers a question of the SQL layer.
+    /// Handles a request of the SQL layer.
     fn sql(&self, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 
-    /// Does what an operator asks of the SQL layer.
+    /// Handles an operator request.
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<Operated, String>>;
-    /// Tells what has changed of the cluster's metadata; see [`pontoon_kv::Db::watch`].
+    /// Returns changes of the cluster's metadata; see [`pontoon_kv::Db::watch`].
     fn watch(
         &self,
         topics: Vec<Topic>,
@@ -73,20 +72,20 @@ pub(crate) trait Handler: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Watched, Error>>;
 }
 
-/// What the streams of a node share.
+/// State shared by the incoming streams of a node.
 pub(super) struct Front {
     pub(super) handler: Arc<dyn Handler>,
     pub(super) network: Network,
     pub(super) shutdown: watch::Receiver<bool>,
-    /// How many more may watch.
+    /// One permit per watch.
     pub(super) watchers: Arc<Semaphore>,
 }
 
-/// Serves other nodes, and passes on by `network` what is for others, until `shutdown` is true or its
-/// sender is gone; then what is in work has about a second to end.
+/// Serves other nodes, relaying requests through `network`, until `shutdown` is true or its sender is
+/// dropped. In-flight requests then have about a second to finish.
 ///
 /// # Errors
-/// Only if it cannot serve at all; a connection that fails is the concern of its peer.
+/// Only if the server cannot run at all, not when a connection fails.
 pub(crate) async fn serve(
     listener: TcpListener,
     handler: Arc<dyn Handler>,
@@ -117,11 +116,11 @@ pub(crate) async fn serve(
 }
 
 pub(super) async fn wait_for(mut shutdown: watch::Receiver<bool>) {
-    // An error: nobody is left who could say it.
+    // A dropped sender also means shutdown.
     let _ = shutdown.wait_for(|down| *down).await;
 }
 
-/// The gRPC service, as a generator would write it.
+/// The gRPC service, written without a code generator.
 #[derive(Clone)]
 struct NodeService(Arc<Front>);
 
@@ -160,11 +159,11 @@ impl Service<http::Request<Body>> for NodeService {
     }
 }
 
-/// Accepts a stream, or says why not.
+/// Accepts or rejects an incoming stream.
 struct Accept(Arc<Front>);
 
 impl Accept {
-    /// Whether the caller is heard, and what it may ask.
+    /// Validates the handshake and returns the caller's access level.
     fn check(
         &self,
         metadata: &MetadataMap,
@@ -172,7 +171,7 @@ impl Accept {
     ) -> Result<(Hello, Standing), Status> {
         let (identity, book) = (self.0.network.identity(), self.0.network.book());
         let hello = Hello::read(metadata)?;
-        // First, as the rest tells who is here.
+        // Authenticate first: later errors reveal this node's identity.
         let proof = caller.map_or(Proof::Plain, |caller| caller.proof);
         let standing = handshake::check_proof(&hello, proof, identity, book)?;
         hello.check(identity)?;
@@ -196,14 +195,14 @@ impl StreamingService<Bytes> for Accept {
                 return future::ready(Err(status));
             }
         };
-        // Only of a node of this very cluster: others have numbers of their own.
+        // Record addresses only for this cluster: node ids are per cluster.
         let known = hello.from.0 != 0 && hello.cluster == self.0.network.identity().cluster();
         if known && !hello.rpc.is_empty() {
             self.0.network.book().note(hello.from, hello.rpc.clone());
         }
         let outbox = Outbox::new(true);
         let answers = Batches(Arc::clone(&outbox)).map(|batch| {
-            // They are not in work any more.
+            // Dropping the tags releases the in-flight permits.
             let messages = batch?.into_iter().map(|(_, message)| message);
             Ok(Frame(messages.collect()))
         });
@@ -223,7 +222,7 @@ impl StreamingService<Bytes> for Accept {
 
 type Answers = Arc<Outbox<InWork>>;
 
-/// A question counts as being in work while this lives.
+/// The permits that count a request as in flight.
 struct InWork {
     _question: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
@@ -254,7 +253,7 @@ impl Conversation {
         self.outbox.end(status);
     }
 
-    /// Waits until the caller has left the cluster for good, where that can be told.
+    /// Completes when the caller is decommissioned; never in an insecure cluster.
     async fn left(&self) {
         if let Credentials::Insecure = self.front.network.identity().credentials() {
             return future::pending().await;
@@ -264,14 +263,14 @@ impl Conversation {
         }
     }
 
-    /// Reads questions until there are no more.
+    /// Reads and dispatches requests until the stream ends.
     async fn listen(&self, questions: &mut Streaming<Bytes>) -> Option<Status> {
         loop {
             let mut frame = match questions.message().await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return None,
                 Err(status) => {
-                    // The peer knows, and logs it: mostly it is its connection that has broken.
+                    // Usually a broken connection, which the peer also detects and logs.
                     tracing::debug!(from = %self.hello.from, %status, "a stream has broken");
                     return Some(status);
                 }
@@ -302,8 +301,7 @@ impl Conversation {
         }
     }
 
-    /// Waits until one more question may be in work; `None` never happens, as nobody closes the
-    /// semaphores.
+    /// Acquires the in-flight permits for a request. Never `None`, since the semaphores are never closed.
     async fn begin(&self, bytes: usize) -> Option<InWork> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let all_bytes = Arc::clone(&self.bytes_in_work);
@@ -327,11 +325,11 @@ impl Conversation {
             let Front {
                 handler, network, ..
             } = &*front;
-            // Called in here, so that a panic ends this task and no more.
+            // The handler is called inside the task, so that a panic ends only this task.
             reply.send(&match question {
                 Question::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),
                 Question::Call(call) => Answer::Call(handler.call(call).await),
-                // A part of a query has no deadline and no effect: it ends with its caller.
+                // A plan fragment has no deadline and no side effects, so it is cancelled with its stream.
                 Question::Sql(question) => tokio::select! {
                     answer = handler.sql(question) => Answer::Sql(answer),
                     () = wait_for(ended) => Answer::Failed,
@@ -342,14 +340,14 @@ impl Conversation {
         });
     }
 
-    /// Waits until nothing is in work any more, but not for long.
+    /// Waits for in-flight requests, up to the grace period.
     async fn finish(&self) {
         let all = self.in_work.acquire_many(IN_WORK_MAX);
         let _ = tokio::time::timeout(LAST_WORK_TIME_MAX, all).await;
     }
 }
 
-/// The duty to answer a question: whoever asked waits for it.
+/// Guarantees a response: sends `Failed` if it is dropped without one.
 struct Answering {
     outbox: Answers,
     id: u64,
@@ -362,7 +360,7 @@ impl Answering {
             tracing::error!("could not answer another node: {error}");
             Answer::Failed.encode(self.id)
         });
-        // Ended: the peer has gone, and knows that it has no answer.
+        // The push fails only if the stream has ended, which fails the call at the peer.
         if let (Ok(message), Some(in_work)) = (message, self.in_work.take()) {
             let _: Result<(), Refused> = self.outbox.push_anyway(in_work, message);
         }

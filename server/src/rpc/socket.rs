@@ -1,11 +1,10 @@
-//! Connections: the one place where sockets are opened and accepted, and where TLS is.
+//! Opens and accepts all RPC sockets, and performs the TLS handshakes.
 //!
-//! Between nodes with certificates both sides show theirs while they connect, so that [`connect`]
-//! reaches whom it means or nobody, and [`accept`] knows who has called. A node may connect without
-//! a certificate; what it is answered is decided in [`super::handshake`]. Of the two kinds of nodes,
-//! those with `--insecure` and those without, each notices the other and says so.
+//! With mutual TLS, [`connect`] reaches only the intended node and [`accept`] learns the caller's identity. A
+//! client may connect without a certificate; [`super::handshake`] then restricts its access. If only one side
+//! runs with `--insecure`, both detect and report the mismatch.
 //!
-//! Each handshake is made in a task of its own and has a limited time.
+//! Each handshake runs in its own task, with a timeout.
 
 use std::error::Error;
 use std::io;
@@ -32,41 +31,39 @@ use super::handshake::Identity;
 use super::obstacle::NotConnected;
 use crate::certs::{Credentials, NodeName, explain};
 
-/// A connection must be made by then.
+/// The TCP connect timeout.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
-/// How often who has made a connection asks whether the other side is there, when nothing else comes
-/// from it.
+/// The client's HTTP/2 ping interval while it receives nothing.
 const PING_EVERY: Duration = Duration::from_secs(1);
-/// And how often who serves it does. Nobody waits for that: a dead caller only keeps a connection, and
-/// what goes over idle connections is most of what an idle cluster does.
+/// The server's ping interval. It is longer because a dead client only ties up a connection, and pings are
+/// most of an idle cluster's work.
 const SERVER_PING_EVERY: Duration = Duration::from_secs(10);
-/// A connection whose other side has not answered by then is closed.
+/// The ping timeout, after which the connection is closed.
 const PING_TIME_MAX: Duration = Duration::from_secs(2);
-/// Bytes that one side may send before the other has read them. A connection has one stream.
+/// The HTTP/2 flow-control window, for both the connection and its single stream.
 const WINDOW_BYTES: u32 = 8 << 20;
-/// Bytes of an HTTP/2 frame. A ping waits until the frame before it is sent, and must be answered within
-/// [`PING_TIME_MAX`] on slow lines, too: this takes half a second at 1 Mbit/s.
+/// The HTTP/2 frame size. A ping queues behind the current frame and must be answered within
+/// [`PING_TIME_MAX`] even on slow links: one frame takes half a second at 1 Mbit/s.
 const HTTP_FRAME_BYTES: u32 = 64 << 10;
-/// Bytes that the kernel takes before it has begun to send them; a ping waits for those as well.
-/// Without a limit they are megabytes on a slow line, and a connection that carries a large message
-/// would be closed for a late answer.
+/// Limit on unsent bytes in the kernel (`TCP_NOTSENT_LOWAT`), behind which a ping also queues. Without it
+/// they reach megabytes on a slow link, and a large message would cause a ping timeout.
 const UNSENT_BYTES: u32 = 64 << 10;
-/// A caller that has not said anything by then, or not proven who it is, is dropped.
+/// Timeout for a caller's first byte and TLS handshake.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Connections that have been made and not been taken over yet.
+/// Maximum established connections queued for the server.
 const ACCEPTED_MAX: usize = 64;
-/// How long to wait when the system cannot accept.
+/// The retry delay after an `accept` error.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 /// Streams of a connection. One is used; one more may be opened before the first has ended.
 const STREAMS_MAX: u32 = 4;
 
-/// The first byte of what a client of TLS says.
+/// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// What an insecure node answers to that: a fatal alert, `insufficient_security` (RFC 8446, 6.2).
+/// An insecure node's response to TLS: a fatal alert, `insufficient_security` (RFC 8446, 6.2).
 const NO_TLS_HERE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 71];
 
-/// Connects to the node `to` at `address`, `host:port`; 0 is whoever is there. The error is a
-/// sentence without its subject: the other side.
+/// Connects to the node `to` at `address` (`host:port`); id 0 accepts any node. The error message does not
+/// name the peer.
 pub(super) async fn connect(
     address: &str,
     to: NodeId,
@@ -96,7 +93,7 @@ async fn dial(
 ) -> Result<Socket, NotConnected> {
     let tls = match credentials {
         Credentials::Insecure => None,
-        // Whom it reaches is known by the fingerprint; the name is not looked at.
+        // The server is verified by the CA fingerprint; the name is ignored.
         Credentials::Joining(pin) => Some((
             pin.client(),
             NodeName {
@@ -137,7 +134,7 @@ fn set_options(socket: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives away the one connection that it has: a broken one is made again by the link.
+/// A connector that yields one established socket. The link handles reconnects.
 struct Once(Option<Socket>);
 
 impl Service<http::Uri> for Once {
@@ -155,7 +152,7 @@ impl Service<http::Uri> for Once {
     }
 }
 
-/// How this node serves its connections.
+/// The HTTP/2 server configuration.
 pub(super) fn server() -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(SERVER_PING_EVERY))
@@ -197,7 +194,7 @@ pub(super) fn accept(
                                 return;
                             }
                         };
-                        // Refused when the node shuts down.
+                        // Fails only during shutdown.
                         let _ = sender.send(socket).await;
                     });
                 }
@@ -211,8 +208,8 @@ pub(super) fn accept(
     )
 }
 
-/// A connection whose caller has begun to speak, and has proven who it is if it can: whoever only
-/// connects holds nothing for long. `None`: it said nothing, or has hung up.
+/// Waits for the caller's first byte and performs the TLS handshake, if it starts one. Runs under a timeout,
+/// so that a silent caller is dropped. `None` if the caller has disconnected.
 async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<Socket>, String> {
     let mut first = [0];
     if !matches!(socket.peek(&mut first).await, Ok(1..)) || set_options(&socket).is_err() {
@@ -227,7 +224,7 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
         Some(acceptor) if speaks_tls => {
             match acceptor.accept(socket).await {
                 Ok(stream) => Ok(Some(Socket::Tls(Box::new(stream.into())))),
-                // A caller that objects sends an alert first. This one has stopped, or its time is up.
+                // No alert, so this is not a rejection: the caller has stopped or timed out.
                 Err(error)
                     if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe) =>
                 {
@@ -237,11 +234,11 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
             }
         }
         None if speaks_tls => {
-            // Nobody waits for it if it cannot be sent.
+            // Best effort.
             let _ = socket.write_all(&NO_TLS_HERE).await;
             Err("it speaks TLS, and this node was started with --insecure".into())
         }
-        // One that should speak TLS is told so where it says what it wants.
+        // A secure node rejects a plaintext caller later, in the stream handshake, with a readable error.
         Some(_) | None => Ok(Some(Socket::Plain(socket))),
     }
 }
@@ -249,29 +246,29 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
 /// A connection between nodes.
 #[derive(Debug)]
 pub(super) enum Socket {
-    /// As it is.
+    /// Unencrypted.
     Plain(TcpStream),
     /// Encrypted.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// What a caller has shown by the way in which it has connected.
+/// The result of a caller's TLS authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Proof {
     /// It speaks no TLS.
     Plain,
     /// It has no certificate.
     Nothing,
-    /// It has the key to a certificate of this cluster's authority, which names it so.
+    /// It is authenticated as this node by a certificate of the cluster's CA.
     Node(NodeName),
 }
 
-/// Who has connected.
+/// The peer of an accepted connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Caller {
-    /// From where.
+    /// Its socket address.
     pub(super) address: Option<SocketAddr>,
-    /// Who it is.
+    /// Its authenticated identity, if any.
     pub(super) proof: Proof,
 }
 
@@ -284,7 +281,7 @@ impl Connected for Socket {
             Self::Tls(stream) => {
                 let (socket, session) = stream.get_ref();
                 let shown = session.peer_certificates().and_then(|chain| chain.first());
-                // One that names nobody proves nothing.
+                // A certificate without a node name counts as none.
                 let name = shown.and_then(NodeName::of);
                 (socket, name.map_or(Proof::Nothing, Proof::Node))
             }

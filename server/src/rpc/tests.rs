@@ -1,5 +1,4 @@
-//! Nodes that talk over real sockets of this machine: what arrives, what is refused, and how soon a
-//! caller learns that nobody answers.
+//! RPC over loopback sockets: delivery, rejections, and how soon a caller detects an unresponsive peer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,10 +46,10 @@ pub(super) const ME: NodeId = NodeId(1);
 pub(super) const PEER: NodeId = NodeId(2);
 /// Longer than anything here should take.
 pub(super) const LONG: Duration = Duration::from_secs(60);
-/// A silent node is noticed by then, far earlier than [`LONG`]: three seconds, and a busy machine.
+/// Deadline for detecting an unresponsive node, far below [`LONG`]: three seconds plus slack for load.
 pub(super) const NOTICED: Duration = Duration::from_secs(20);
 
-/// Answers everything, except what it is told to leave alone.
+/// A handler that responds to every request except those meant to hang or panic.
 struct Echo;
 
 impl Handler for Echo {
@@ -151,7 +150,7 @@ impl Served {
         Self::showing(address, Identity::new(cluster, node))
     }
 
-    /// A node with certificates, perhaps.
+    /// A node with the given identity and credentials.
     pub(super) fn showing(address: &str, identity: Identity) -> Self {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.enable_all().worker_threads(2).build().unwrap();
@@ -208,7 +207,7 @@ fn network(peer: &str) -> Network {
     Network::new(Arc::new(book), Arc::new(Identity::new(CLUSTER, ME)))
 }
 
-/// [`network`] of a node that is somebody else.
+/// [`network`] with a custom identity.
 pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
     let book = Book::default();
     book.note(PEER, peer.into());
@@ -265,7 +264,7 @@ pub(super) fn reason(error: PeerError) -> String {
     }
 }
 
-/// Asks until there is an answer.
+/// Retries until a request succeeds.
 pub(super) async fn now_at_last(network: &Network) {
     let asking = async {
         while now(network).await.is_err() {
@@ -275,7 +274,7 @@ pub(super) async fn now_at_last(network: &Network) {
     tokio::time::timeout(LONG, asking).await.unwrap();
 }
 
-/// A node that does not reach another, but a third that does.
+/// A request to an unreachable node is relayed through a third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_question_takes_a_way_around() {
     const THIRD: NodeId = NodeId(3);
@@ -298,7 +297,7 @@ async fn a_question_takes_a_way_around() {
         ..View::default()
     });
     book.note(THIRD, third.address.clone());
-    // Nobody listens there.
+    // A closed port.
     book.note(PEER, "127.0.0.1:1".into());
     let network = Network::new(Arc::new(book), Arc::new(Identity::new(CLUSTER, ME)));
     now_at_last(&network).await;
@@ -312,11 +311,11 @@ async fn a_question_takes_a_way_around() {
     };
     assert_eq!(tokio::time::timeout(LONG, sent).await.unwrap(), 1);
 
-    // The third does not reach it either, and says so.
+    // The relay reports that it cannot reach the target either.
     peer.kill();
     let refused = async { while now(&network).await.is_ok() {} };
     tokio::time::timeout(NOTICED, refused).await.unwrap();
-    // Nor is anything passed on twice.
+    // A request is never relayed twice.
     let question = Box::new(Question::Call(Call::Now { count: 1 }));
     let question = Question::PassOn { to: PEER, question };
     let answer = network.pass_on(THIRD, Class::Data, question).await;
@@ -396,7 +395,7 @@ async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
         assert_eq!([&*event.topic, &*event.id], ["settings", "name"]);
         assert_eq!([&*event.value, &*event.old], ["\"new\"", ""]);
     }
-    // Those of nodes and ranges are damaged.
+    // The test handler's rows for nodes and ranges are corrupt.
     let status = watch(&[], 1).await.unwrap().message().await.unwrap_err();
     assert_eq!(status.code(), Code::Internal);
     let status = watch(&["tokens"], 1).await.unwrap_err();
@@ -414,7 +413,7 @@ async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
 async fn ask_in_vain(network: &Network) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
     let mut waiting = network.call(Whom::Node(PEER), NEVER);
     assert!(futures::poll!(&mut waiting).is_pending());
-    // Sent behind it.
+    // The response to a later request proves that the first was sent.
     now(network).await.unwrap();
     waiting
 }
@@ -474,7 +473,7 @@ async fn strangers_are_refused_in_plain_words() {
     let other = Served::start("127.0.0.1:0", CLUSTER, NodeId(3));
     let error = reason(now(&network(&other.address)).await.unwrap_err());
     assert_eq!(error, "n2: this node is n3, the caller wants n2");
-    // By address it is whoever it is.
+    // A call by address accepts any node.
     let by_address = Whom::Address(other.address.clone());
     let answer = network(&other.address)
         .call(by_address, Call::Now { count: 1 })
@@ -523,7 +522,7 @@ async fn who_calls_says_where_it_is() {
     let peer = Served::peer();
     let book = Arc::new(Book::default());
     book.note(PEER, peer.address.clone());
-    // Before it has joined it has no number, and nobody has to call it.
+    // The address of a node that has not joined is not recorded.
     for (cluster, told) in [(0, None), (CLUSTER, Some("elsewhere:7".to_owned()))] {
         let identity = Identity::at("elsewhere:7".to_owned(), Credentials::Insecure);
         identity.set(cluster, ME);
@@ -543,7 +542,7 @@ async fn who_waits_for_a_node_that_dies_is_told_so() {
     let start = Instant::now();
     peer.kill();
     is_lost(waiting).await;
-    // The port is closed: nobody waits for anything.
+    // The port is closed, so calls fail fast.
     let dead = async {
         while !matches!(
             network.send(append(&[]), LONG).await,
@@ -565,20 +564,20 @@ async fn a_handler_that_panics_leaves_no_one_waiting() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_never_says_anything_is_noticed() {
-    // The system accepts for it.
+    // The kernel accepts connections into the backlog.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let network = network(&silent.local_addr().unwrap().to_string());
     let start = Instant::now();
     reason(now(&network).await.unwrap_err());
     assert!(start.elapsed() < NOTICED);
 
-    // A Raft message waits as long as its sender says, if that is shorter.
+    // A Raft message uses its sender's timeout if that is shorter.
     let start = Instant::now();
     let reply = network.send(append(&[]), Duration::from_millis(100)).await;
     assert_eq!(reply.unwrap_err(), TransportError::Timeout);
     assert!(start.elapsed() < NOTICED);
 
-    // After one failure nobody waits for the next: the pause, and a moment for the attempt.
+    // After one failure, calls fail fast: during the backoff, and shortly into the next attempt.
     let start = Instant::now();
     while reason(now(&network).await.unwrap_err()) != "n2: no connection" {
         tokio::task::yield_now().await;
@@ -586,7 +585,7 @@ async fn a_peer_that_never_says_anything_is_noticed() {
     assert!(start.elapsed() < NOTICED);
 }
 
-/// Stands between two nodes and passes on what they say, until it is told to be silent.
+/// A proxy that forwards traffic until `silent` is set.
 async fn proxy(to: String, mut silent: watch::Receiver<bool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -621,7 +620,7 @@ async fn a_peer_that_falls_silent_is_noticed() {
     assert!(start.elapsed() < NOTICED);
 }
 
-/// Forwards so many bytes a second.
+/// Forwards `bytes_per_s` bytes a second.
 async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, bytes_per_s: u64) {
     let mut piece = vec![0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut piece).await {
@@ -633,7 +632,7 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, bytes_per_s: u64
     }
 }
 
-/// A proxy that forwards so many bytes a second in each direction and buffers few.
+/// A proxy with small buffers that limits each direction to `bytes_per_s`.
 async fn slow_line(to: String, bytes_per_s: u64) -> String {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(32 << 10).unwrap();
@@ -748,7 +747,7 @@ async fn a_long_append_does_not_delay_heartbeats() {
             sender.send(append, LONG).await.unwrap();
         }
     });
-    // On the same connection the first of them would come behind all that is sent there.
+    // On a shared connection the first heartbeat would queue behind all appends.
     let mut beats = 0;
     while !appending.is_finished() {
         beat().await.unwrap();
@@ -833,7 +832,7 @@ fn an_outbox_keeps_its_limits() {
     assert_eq!(batch.len(), FRAME_MESSAGES);
     while batches.next().now_or_never().is_some() {}
 
-    // A message that is longer than the queue waits alone.
+    // An empty queue accepts one message above its byte limit.
     outbox
         .push(0, Bytes::from(vec![0; QUEUE_BYTES_MAX + 1]))
         .unwrap();

@@ -1,4 +1,4 @@
-//! The asking side, for the command line.
+//! The watch client, used by the command line.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::certs::Credentials;
 use crate::rpc::link::chain;
 use crate::rpc::socket;
 
-/// A node that accepts a connection must accept the watch by then.
+/// Timeout for opening the watch once connected.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(3);
-/// No response is longer.
+/// The maximum response size.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// Begins a watch at a node, by its address.

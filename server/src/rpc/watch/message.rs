@@ -10,21 +10,21 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::rpc::protobuf::{Malformed, put_message, put_number, put_text, take_field};
 
-/// What is to be watched.
+/// A watch request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Request {
     /// Names of topics; none: all.
     pub(crate) topics: Vec<String>,
-    /// Up to where everything has been seen.
+    /// The revision to resume after.
     pub(crate) since: u64,
 }
 
 /// A page of a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Response {
-    /// Everything up to it has been told now.
+    /// All changes up to this revision have been delivered.
     pub(crate) revision: u64,
-    /// What the events are.
+    /// Whether the events are changes or a full snapshot.
     pub(crate) kind: WatchedKind,
     /// The events.
     pub(crate) events: Vec<Event>,
@@ -33,17 +33,17 @@ pub(crate) struct Response {
 /// A row that was written or deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Event {
-    /// The commit that did.
+    /// The revision of the commit.
     pub(crate) revision: u64,
     /// It was deleted.
     pub(crate) deleted: bool,
     /// The name of its topic.
     pub(crate) topic: String,
-    /// What it is about.
+    /// The row's identifier within its topic.
     pub(crate) id: String,
     /// The row as JSON, empty when there is none.
     pub(crate) value: String,
-    /// The row before as JSON, empty when there was none, or it is not told.
+    /// The previous row as JSON; empty if there was none or it is not included.
     pub(crate) old: String,
 }
 
@@ -85,7 +85,7 @@ pub(super) trait Message: Sized + Send + 'static {
     /// Appends its fields.
     fn put(&self, to: &mut Vec<u8>);
 
-    /// Reads them; those that are not known are left out.
+    /// Decodes a message, skipping unknown fields.
     fn take(from: Bytes) -> Result<Self, Malformed>;
 }
 
@@ -265,7 +265,7 @@ mod tests {
             Response::take(Bytes::from_static(b"\x10\x03")),
             Err(Malformed)
         );
-        // Text that is none.
+        // Invalid UTF-8.
         assert_eq!(
             Request::take(Bytes::from_static(b"\x0a\x01\xff")),
             Err(Malformed)

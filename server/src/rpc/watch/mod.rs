@@ -1,8 +1,7 @@
 //! The gRPC service by which tools watch the cluster's metadata: `proto/watch.proto`.
 //!
-//! Any node serves it. It asks the coordinator for one page after the other, whichever node that is,
-//! and asks for the next when the caller has taken the last: one that is slow holds up nobody, and
-//! hears later of more.
+//! Any node serves it by fetching pages from the current coordinator. It fetches the next page only when the
+//! client has consumed the last, so a slow client blocks no other and just gets larger pages.
 
 mod client;
 mod message;

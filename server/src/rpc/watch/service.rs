@@ -1,4 +1,4 @@
-//! The serving side.
+//! The watch server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +19,16 @@ use crate::rpc::socket::{Caller, Proof};
 
 /// The service and its one method.
 pub(in crate::rpc) const PATH: &str = "/pontoon.Watch/Watch";
-/// No request is longer.
+/// The maximum request size.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// A response without changes comes at least so often: it moves the revision.
+/// The interval of empty responses, which advance the revision when nothing changes.
 const EVERY: Duration = Duration::from_secs(10);
 
 /// Serves watches.
 #[derive(Clone)]
 pub(in crate::rpc) struct Service(pub(in crate::rpc) Arc<Front>);
 
-/// A watch from page to page.
+/// The state of a watch between pages.
 struct Page {
     front: Arc<Front>,
     caller: Option<Caller>,
@@ -76,7 +76,7 @@ impl Service {
     }
 }
 
-/// Whether the caller may know of the cluster: it has a certificate of it, where nodes have some.
+/// Authorizes a watch: a secure cluster requires the certificate of one of its current nodes.
 fn check_proof(front: &Front, caller: Option<Caller>) -> Result<(), Status> {
     if let Credentials::Insecure = front.network.identity().credentials() {
         return Ok(());
@@ -112,7 +112,7 @@ impl Page {
     }
 
     async fn ask(&self) -> Result<Response, Status> {
-        // It may have left since the last page.
+        // The caller may have been decommissioned since the last page.
         check_proof(&self.front, self.caller)?;
         let handler = &self.front.handler;
         let watched = handler.watch(self.topics.clone(), self.since, EVERY);
