@@ -14,7 +14,7 @@
 //!
 //! The start timestamp identifies the writer, which answers "did transaction T commit here?". Tombstone marks
 //! let garbage collection find tombstones without scanning `kv`: everything collectable has an entry in
-//! `history`. Reasons: `docs/design/0002-version-layout.md`.
+//! `history`. Reasons: `docs/internals/storage.md`.
 //!
 //! Replicas collect garbage independently. A leader that has collected a tombstone writes the key as new; a
 //! replica that still has the tombstone overwrites it and keeps only its mark. Readers of `history` therefore

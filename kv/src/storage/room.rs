@@ -17,7 +17,7 @@
 //! Commits that free space are admitted from the reserve ([`Relief`]).
 //!
 //! This module is synchronous and driven by disk samples, which `crate::db` takes. Rationale:
-//! `docs/design/0004-full-disk.md`.
+//! `docs/internals/full-disk.md`.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

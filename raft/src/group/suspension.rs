@@ -4,7 +4,7 @@
 //! leader. The boot-time clock keeps running, so a change in the offset between the two clocks reveals a
 //! suspension. Acknowledgements from before it do not count for a lease.
 //!
-//! In a virtual machine that its host pauses both clocks may stop: see "Time" in `docs/ARCHITECTURE.md`.
+//! In a virtual machine that its host pauses both clocks may stop: see "Time" in `docs/internals/architecture.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

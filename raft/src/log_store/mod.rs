@@ -10,7 +10,7 @@
 //! (per-group index), `store` (write path), `recover` (recovery), `record`, `frame` and `manifest` (formats),
 //! `disk` (file system trait, implemented by `file` and `sim_disk`).
 //!
-//! Why not a database: `docs/design/0001-raft-log.md`.
+//! Why not a database: `docs/internals/raft-log.md`.
 
 mod direct;
 mod disk;

@@ -9,7 +9,7 @@
 //! ```text
 //!  propose --queue, write, sync--> log --synced--> proposer, or task: applies, answers
 //! ```
-//! Why it is safe (`docs/design/0014-a-replica-alone.md` has the argument):
+//! Why it is safe (`docs/internals/single-replica.md` has the argument):
 //! * The mode is used only while the newest membership in the log contains just this replica. No other
 //!   replica can be elected without its vote, and it grants none.
 //! * The replica starts a term above every term it has seen and persists it, as a committed vote for itself,
