@@ -2,7 +2,7 @@
 //!
 //! Each session thread has its own reactor, with which a session's socket stays registered. A session runs
 //! short statements on that thread and migrates to a separate pool for long ones ([`pontoon_sql::place`],
-//! [`pontoon_sql::threads`]). `docs/internals/sessions.md` has the rationale and measurements.
+//! [`pontoon_sql::threads`]). `docs/internals/sessions.md` has the rationale.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,4 @@
-//! Watches of the cluster metadata, served by the coordinator (`docs/design/0021`).
+//! Watches of the cluster metadata, served by the coordinator (`docs/internals/watches.md`).
 //!
 //! The coordinator keeps no state per watcher: a request carries the last seen revision, and
 //! changes are read from MVCC history. So a slow watcher blocks nothing, a watch survives
