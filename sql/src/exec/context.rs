@@ -13,7 +13,7 @@ use pontoon_kv::{Db, Txn};
 
 use crate::bind::BindContext;
 use crate::bind::tree::Expr;
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, CheckDesc, ColumnDesc, TableDesc};
 use crate::error::SqlError;
 use crate::table::Layout;
 use crate::types::Datum;
@@ -92,7 +92,19 @@ struct Derived {
     version: u32,
     columns: Arc<[ColumnDesc]>,
     layout: Arc<Layout>,
+    /// The constraints that `checks` is bound from.
+    constraints: Arc<[CheckDesc]>,
     checks: Option<Arc<[BoundCheck]>>,
+}
+
+impl Derived {
+    /// A rolled-back and a committed `ALTER TABLE` make descriptors of the same version, so the contents
+    /// are compared too.
+    fn is_of(&self, table: &TableDesc) -> bool {
+        self.version == table.version
+            && *self.columns == *table.columns
+            && *self.constraints == *table.checks
+    }
 }
 
 /// Whether both column lists have the same row layout.
@@ -253,10 +265,8 @@ impl Runtime {
     }
 
     fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<Derived, SqlError> {
-        // Two transactions that alter the table produce descriptors with the same version, and one rolls
-        // back. The version alone does not distinguish them.
-        let fits = |d: &Derived| d.version == table.version && *d.columns == *table.columns;
-        if let Some(found) = self.tables.lock().get(&table.storage).filter(|d| fits(d)) {
+        let fits = |derived: &&Derived| derived.is_of(table);
+        if let Some(found) = self.tables.lock().get(&table.storage).filter(fits) {
             return Ok(found.clone());
         }
         // A new version with the same slots (say, after adding an index) reuses the layout, because the
@@ -270,6 +280,7 @@ impl Runtime {
             version: table.version,
             columns: table.columns.clone().into(),
             layout,
+            constraints: table.checks.clone().into(),
             checks: None,
         };
         let mut tables = self.tables.lock();
@@ -296,7 +307,7 @@ impl Runtime {
         }
         let checks: Arc<[BoundCheck]> = super::write::bind_checks(table, cx)?.into();
         if let Some(entry) = self.tables.lock().get_mut(&table.storage)
-            && entry.version == table.version
+            && entry.is_of(table)
         {
             entry.checks = Some(Arc::clone(&checks));
         }
