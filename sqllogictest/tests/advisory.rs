@@ -207,3 +207,12 @@ fn many_who_take_turns_lose_nothing() {
     });
     assert_eq!(value(&mut a, "SELECT v FROM t"), (4 * EACH).to_string());
 }
+
+#[test]
+fn a_session_at_its_limit_takes_a_held_lock_again() {
+    let server = start();
+    let [mut a] = connect(&server);
+    let all = "SELECT count(pg_try_advisory_lock(n)) FROM generate_series(1, 10000) n";
+    assert_eq!(value(&mut a, all), "10000");
+    assert_eq!(value(&mut a, "SELECT pg_try_advisory_lock(1)"), "t");
+}

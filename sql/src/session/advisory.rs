@@ -185,7 +185,7 @@ impl AdvisoryLocks {
     ) -> Result<Option<Arc<LastingLock>>, SqlError> {
         let known = {
             let state = self.state.lock();
-            if state.held.len() >= MOST {
+            if state.held.len() >= MOST && !state.held.contains_key(&lock) {
                 return Err(too_many("a session cannot have more advisory locks"));
             }
             state.held.get(&lock).map(|held| Arc::clone(&held.lock))
