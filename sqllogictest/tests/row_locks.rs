@@ -168,3 +168,28 @@ fn concurrent_workers_take_each_job_once() {
     taken.dedup();
     assert_eq!(taken.len(), TAKES.len() * JOBS_EACH);
 }
+
+#[test]
+fn a_rolled_back_upgrade_that_had_waited_keeps_the_earlier_lock() {
+    let server = with_jobs();
+    let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
+    let job = "SELECT id FROM jobs WHERE id = 1";
+    for client in [&mut holder, &mut other] {
+        client.simple(&format!("{BEGIN}; {job} FOR SHARE")).unwrap();
+    }
+    thread::scope(|scope| {
+        let upgrade = scope.spawn(|| {
+            let sql = format!("SAVEPOINT s; {job} FOR UPDATE; ROLLBACK TO s");
+            holder.simple(&sql).unwrap();
+        });
+        let waits = "SELECT 1 FROM pg_locks WHERE NOT granted";
+        while other.query(waits).unwrap().rows.is_empty() {
+            assert!(!upgrade.is_finished());
+        }
+        other.query("COMMIT").unwrap();
+    });
+    let error = other
+        .query(&format!("{job} FOR UPDATE NOWAIT"))
+        .unwrap_err();
+    assert_eq!(error.code(), Some("55P03"), "{error}");
+}

@@ -93,6 +93,11 @@ pub struct LockTicket {
 }
 
 impl LockTicket {
+    /// Whether the transaction already holds the row in a weaker strength.
+    pub fn upgrades(&self) -> bool {
+        self.upgrades
+    }
+
     /// Waits for the lock. Returns false if the range dropped its locks: the caller retries at the current
     /// leader. Cancellation: the queue position is kept.
     pub async fn granted(&mut self) -> bool {

@@ -319,7 +319,10 @@ impl Txn {
             let step = left.map_or(LOOK_EVERY, |left| left.min(LOOK_EVERY));
             match node.runtime.timeout(step, ticket.granted()).await {
                 Some(true) => {
-                    self.inner.state.lock().locks.push(key.clone());
+                    // A rollback to a savepoint must not release the earlier, weaker lock.
+                    if !ticket.upgrades() {
+                        self.inner.state.lock().locks.push(key.clone());
+                    }
                     self.note_granted(&timer);
                     return Ok(true);
                 }
