@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::tests::Model;
 use crate::cluster::{
-    Alteration, Constraint, NoConstraint, Overview, RangeReport, Rule, Rules, View, decode_row,
+    Alteration, Constraint, NoConstraint, Overview, RangeReport, Rule, Rules, View, Wanted,
+    decode_row,
 };
 use crate::keys;
-use crate::placement::{Wishes, plan, stuck, unmet};
+use crate::placement::{Wishes, objection, plan, stuck, unmet};
 use crate::txn::Span;
 
 /// The table that has a rule.
@@ -322,4 +323,21 @@ fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
     assert_eq!(model.next(), None, "they stay apart");
     model.set([]);
     assert!(matches!(model.next(), Some(Alteration::Absorb(_))));
+}
+
+#[test]
+fn an_operator_cannot_merge_ranges_of_different_retention() {
+    let mut model = Model::in_places(&[("eu", "a"), ("eu", "b"), ("eu", "c")]);
+    let rule = Rule {
+        retention_ms: Some(600_000),
+        ..Rule::default()
+    };
+    model.set([(TABLE, rule)]);
+    model.settle();
+    let (ranges, start) = (&model.picture.ranges, keys::table_span(TABLE).start);
+    let left = ranges.iter().find(|of| of.descriptor.span.end == start);
+    let right = ranges.iter().find(|of| of.descriptor.span.start == start);
+    let merge = Wanted::Absorb(right.unwrap().descriptor.range);
+    let why = objection(&model.picture, &Wishes::default(), left.unwrap(), &merge);
+    assert!(why.unwrap().contains("differ in retention"));
 }

@@ -129,8 +129,14 @@ fn against_absorb(picture: &Picture, range: &RangeReport, right: u64) -> Option<
     }
     if picture.wanted_splits.contains(&span.end) {
         return Some(format!(
-            "somebody wants range {right} to begin where it does (SPLIT AT); that is to be taken \
-             back first (UNSPLIT)"
+            "SPLIT AT has pinned the start of range {right}; run UNSPLIT first"
+        ));
+    }
+    // A merged range takes the higher safe point.
+    let retention = |span| picture.rules.of(span).and_then(|rule| rule.retention_ms);
+    if retention(span) != retention(&other.descriptor.span) {
+        return Some(format!(
+            "ranges {number} and {right} differ in retention, so a merge would lose history"
         ));
     }
     (merge::nodes(range) != merge::nodes(other)).then(|| {
