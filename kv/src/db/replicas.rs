@@ -391,8 +391,7 @@ impl Node {
                 let gone = unclaimed(&*engine, range, span)?;
                 gone.iter().try_for_each(|span| remove_span(&*engine, span))
             };
-            let removed = self.runtime.blocking(remove).await;
-            removed.unwrap_or(Ok(()))?;
+            self.runtime.try_blocking(remove).await?;
         }
         let mut batch = WriteBatch::default();
         for key in meta::of_replica(range) {
@@ -416,18 +415,13 @@ impl Node {
     /// Writes to the engine on a blocking thread, since the write may stall.
     pub(crate) async fn write_engine(&self, batch: WriteBatch) -> Result<(), Error> {
         let engine = Arc::clone(&self.engine);
-        let written = self.runtime.blocking(move || engine.write(batch)).await;
-        written.unwrap_or_else(|| {
-            let message = "the node shuts down".into();
-            Err(Error::Unavailable { message })
-        })
+        self.runtime.try_blocking(move || engine.write(batch)).await
     }
 
     /// Makes what was written to the engine survive a power failure.
     pub(crate) async fn sync_engine(&self) -> Result<(), Error> {
         let engine = Arc::clone(&self.engine);
-        let synced = self.runtime.blocking(move || engine.persist()).await;
-        synced.unwrap_or(Ok(()))
+        self.runtime.try_blocking(move || engine.persist()).await
     }
 }
 

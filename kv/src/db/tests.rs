@@ -456,3 +456,12 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     assert!(matches!(txn.commit().await, Err(Error::NoRoom { .. })));
     put(&db, "k", Some("4")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_interrupted_write_to_the_store_is_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let write = || -> Result<(), Error> { std::panic::resume_unwind(Box::new(())) };
+    let written = db.node().runtime.try_blocking(write).await;
+    assert!(matches!(written, Err(Error::Unavailable { .. })));
+}

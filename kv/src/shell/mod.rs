@@ -114,6 +114,17 @@ impl Runtime {
             _ => self.handle.spawn_blocking(body).await.ok(),
         }
     }
+
+    /// [`Self::blocking`] for work that the caller relies on: a cancelled or panicked task is an error.
+    pub(crate) async fn try_blocking<T: Send + 'static>(
+        &self,
+        body: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.blocking(body).await.unwrap_or_else(|| {
+            let message = "a write to the store was interrupted".to_owned();
+            Err(Error::Unavailable { message })
+        })
+    }
 }
 
 /// A runtime on a dedicated thread, for in-memory stores whose callers may use any executor.
