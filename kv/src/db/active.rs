@@ -9,7 +9,8 @@ use crate::timestamp::Timestamp;
 /// The timestamps that garbage collection must not pass.
 ///
 /// A transaction is registered in the same critical section in which it gets its timestamp, so that
-/// the safe point never overtakes one that is about to begin.
+/// the safe point never overtakes one that is about to begin. One that awaits a remote timestamp is
+/// protected by the retention period only.
 #[derive(Debug, Default)]
 pub struct ActiveTxns {
     open: Mutex<BTreeMap<Timestamp, u32>>,
@@ -35,10 +36,9 @@ impl ActiveTxns {
         }
     }
 
-    /// The oldest registered timestamp, or the result of `now` if there is none.
-    pub fn oldest(&self, now: impl FnOnce() -> Option<Timestamp>) -> Option<Timestamp> {
-        let open = self.open.lock();
-        open.keys().next().copied().or_else(now)
+    /// The oldest registered timestamp.
+    pub fn oldest(&self) -> Option<Timestamp> {
+        self.open.lock().keys().next().copied()
     }
 
     /// Whether an open transaction is registered with this timestamp.

@@ -124,12 +124,13 @@ impl Node {
         elsewhere: Timestamp,
     ) -> Result<usize, Error> {
         if replica.leads() && !replica.state().is_frozen() {
-            let oldest = self.oldest_active();
+            // In this order: a transaction that begins between the two reads above `now`.
             let now = self.timestamps.now().await?;
+            let oldest = self.active.oldest();
             let kept = self.retention_ms(&replica.state().descriptor().span);
             let kept = now.millis().saturating_sub(kept);
             // Invariant: the safe point never passes an active read timestamp.
-            let oldest = oldest.unwrap_or(Timestamp::ZERO).min(elsewhere);
+            let oldest = oldest.unwrap_or(now).min(elsewhere);
             let safe_point = Timestamp::from_millis(kept).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;

@@ -205,7 +205,7 @@ impl Node {
                 .persist()
                 .and_then(|()| finish_installing(&*engine, &*spool))
         };
-        runtime.blocking(settle).await.unwrap_or(Ok(()))?;
+        runtime.try_blocking(settle).await?;
         let reserve = parts.disk.as_ref().map(|(_, reserve)| *reserve);
         let room = Arc::new(Room::new(reserve.unwrap_or_default()));
         let ranges = HeldRanges::default();
@@ -429,11 +429,6 @@ impl Node {
     /// Whether a transaction is open on this node.
     pub(super) fn is_open(&self, txn: Timestamp) -> bool {
         self.active.has(txn) || self.holding.has(txn)
-    }
-
-    /// The oldest timestamp that a transaction of this node reads at, or now.
-    pub(crate) fn oldest_active(&self) -> Option<Timestamp> {
-        self.active.oldest(|| self.timestamps.try_now())
     }
 
     /// Stops the tasks and the Raft groups without syncing, as in a crash.

@@ -150,3 +150,23 @@ fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
         }
     });
 }
+
+#[test]
+fn a_leader_without_transactions_or_the_oracle_advances_its_safe_point() {
+    well(1, |cluster| async move {
+        let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
+        let then = dbs[0].now().await.unwrap();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let nodes = dbs.iter().map(Db::node);
+        let mut checked = 0;
+        for node in nodes.filter(|node| node.timestamps.try_now().is_none()) {
+            for replica in node.replicas().iter().filter(|replica| replica.leads()) {
+                node.collect(replica, Timestamp::MAX).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                assert!(replica.state().safe_point() > then);
+                checked += 1;
+            }
+        }
+        assert!(checked > 0);
+    });
+}

@@ -53,8 +53,8 @@ impl Txn {
                 let message = format!("timestamp {at} lies in the future");
                 return Err(Error::Unavailable { message });
             }
-            node.active.enter(|| Some(at));
             if options.as_of.is_some() {
+                node.active.enter(|| Some(at));
                 let long_ago = at.millis() + NEAR_AFTER_MS <= now.millis();
                 return Ok(Self::begun(node, options, Moment::alone(at), long_ago));
             }
@@ -75,6 +75,8 @@ impl Txn {
         };
         let txn = Self::begun(node, options, moment, false);
         if let Some(at) = txn.inner.options.snapshot {
+            // After the last await: only the transaction removes this registration.
+            node.active.enter(|| Some(at));
             let mut state = txn.inner.state.lock();
             (state.read, state.announced) = (at, Timestamp::MAX);
         }

@@ -101,7 +101,7 @@ impl Node {
                 let open = txns.into_iter().filter(|txn| self.is_open(*txn));
                 Ok(Answer::OpenTxns(open.collect()))
             }
-            Call::OldestRead => Ok(Answer::OldestRead(self.active.oldest(|| None))),
+            Call::OldestRead => Ok(Answer::OldestRead(self.active.oldest())),
             Call::BlockersOf(owner) => Ok(Answer::Blocked(self.blockers_of_own(&owner).await)),
             Call::SilenceOf(node) => {
                 let silence = self.silence_heard(node)?;
