@@ -68,6 +68,9 @@ pub struct Picture {
     pub lost: BTreeSet<(u64, ReplicaId)>,
     /// Nodes that have reported a full disk, and how long ago.
     pub were_full: BTreeMap<NodeId, Duration>,
+    /// The targets of leadership transfers that `ranges` does not show yet, by range. Balancing would
+    /// overshoot without them.
+    pub next_leaders: BTreeMap<u64, NodeId>,
     /// Pinned split keys, across which ranges are not merged.
     pub wanted_splits: BTreeSet<Bytes>,
     /// How long each range's bounds have been unchanged.
@@ -307,8 +310,14 @@ impl<'a> Plan<'a> {
                 }
             }
             if let Some(spot) = plan.spots.get_mut(&range.leader.place.node) {
-                spot.leaders += 1;
+                let moves = picture.next_leaders.contains_key(&range.descriptor.range);
+                spot.leaders += usize::from(!moves);
                 spot.requests += range.requests;
+            }
+        }
+        for (range, node) in &picture.next_leaders {
+            if let Some(spot) = plan.spots.get_mut(node) {
+                spot.leaders += usize::from(*range != SYSTEM_RANGE);
             }
         }
         plan
@@ -391,7 +400,8 @@ impl<'a> Plan<'a> {
                 [left, right].iter().any(|of| of.descriptor.range == number)
             });
             let comes = approach.is_some_and(|approach| approach.is_of(range));
-            picture.held.contains(&number) || merges || comes
+            let moves = picture.next_leaders.contains_key(&number);
+            picture.held.contains(&number) || merges || comes || moves
         };
         let calm = rest.iter().filter(|range| !stays(range)).copied();
         let mut calm: Vec<&RangeReport> = calm.collect();

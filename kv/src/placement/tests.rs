@@ -558,3 +558,16 @@ fn replicas_are_spread_over_places() {
         assert_eq!(zones.len(), 3, "{range:?}");
     }
 }
+
+#[test]
+fn leaders_in_transfer_count_for_their_targets() {
+    let mut model = Model::of(3, &vec![vec![1, 2, 3]; 6]);
+    let steps = |model: &Model| plan(&model.picture, &Wishes::default());
+    assert_eq!(steps(&model).len(), 2);
+    let targets = [2, 2, 3, 3].map(NodeId);
+    model.picture.next_leaders = (4..).zip(targets).collect();
+    // The old leader still reports the ranges, and then no node does.
+    assert_eq!(steps(&model), []);
+    model.picture.ranges.truncate(3);
+    assert_eq!(steps(&model), []);
+}

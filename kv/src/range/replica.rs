@@ -148,7 +148,7 @@ impl Replica {
             .await;
         waited.unwrap_or_else(|| {
             let message = match self.group.leader_hint() {
-                Some(peer) => format!("range {} is led by {peer}", self.state.range),
+                Some(peer) => format!("range {} is led by {}", self.state.range, peer.place.node),
                 None => format!("range {} has no leader", self.state.range),
             };
             Err(Error::Unavailable { message }.into())

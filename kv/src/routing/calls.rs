@@ -477,7 +477,7 @@ pub(crate) fn plain(refusal: Refusal) -> Error {
         },
         Refusal::Elsewhere(leader) => Error::Unavailable {
             message: match leader {
-                Some(leader) => format!("the range is led by {leader}"),
+                Some(leader) => format!("the range is led by {}", leader.place.node),
                 None => "the range is led elsewhere".into(),
             },
         },

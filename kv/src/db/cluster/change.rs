@@ -76,7 +76,10 @@ impl Node {
                 return Ok(Box::pin(Db::over(node).split_at(&key)).await?);
             }
         };
-        changed.map_err(|error| refuse(error.to_string()))?;
+        changed.map_err(|error| match error {
+            MembershipError::NotLeader { hint } => Refusal::Elsewhere(hint),
+            error => refuse(error.to_string()),
+        })?;
         self.close_those_who_left(&before, group);
         Ok(())
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Answer, Call, Change, Move, NodeRow, NodeState, Opening, Overview, RangeReport, Report, View,
+    Alteration, Answer, Call, Change, Move, NodeRow, NodeState, Opening, Overview, RangeReport,
+    Report, View,
 };
 use crate::db::node::Node;
 use crate::error::Error;
@@ -150,6 +151,9 @@ impl Node {
             if let Some(report) = reports.find(|of| of.descriptor.range == range) {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
+                if let Alteration::Lead(to) = change.what {
+                    self.roll.begin_transfer(report, to, now);
+                }
             }
             let begun = Move {
                 range,
@@ -258,7 +262,9 @@ impl Node {
         self.runtime.spawn(async move {
             let done = strong.have_done(node, call).await;
             let now = strong.runtime.monotonic();
-            let failing = range.map(|range| strong.roll.note_outcome(range, done.is_ok(), now));
+            // A change that was planned from an outdated report has not failed.
+            let is_over = matches!(done, Ok(_) | Err(Refusal::Elsewhere(_) | Refusal::Moved));
+            let failing = range.map(|range| strong.roll.note_outcome(range, is_over, now));
             match (done.map_err(plain), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {

@@ -13,6 +13,17 @@ use crate::placement;
 
 /// Failures that lie further apart belong to different changes.
 const FAILURES_APART: Duration = Duration::from_secs(120);
+/// A leadership transfer that no report confirms within this time has failed.
+const TRANSFER_MAX: Duration = Duration::from_secs(5);
+
+/// A leadership transfer that no report confirms yet.
+#[derive(Debug)]
+struct Transfer {
+    to: NodeId,
+    /// The term of the old leader.
+    term: u64,
+    began: Duration,
+}
 
 /// The node reports and range changes of one term of range 1.
 #[derive(Debug, Default)]
@@ -34,6 +45,8 @@ struct Heard {
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// Range changes in progress, with their start times.
     changing: BTreeMap<u64, (Move, Duration)>,
+    /// Leadership transfers, by range.
+    transfers: BTreeMap<u64, Transfer>,
     /// The first and the last of the consecutive failures to change a range.
     failures: BTreeMap<u64, (Duration, Duration)>,
     /// Orphaned replicas, which are not members of their range, and when each was first seen.
@@ -178,6 +191,7 @@ impl Roll {
             steady.insert(report.descriptor.range, now.saturating_sub(since.1));
         }
         placement::Picture {
+            next_leaders: heard.next_leaders(&ranges, now),
             steady,
             nodes: heard.statuses(now),
             ranges: ranges.into_values().collect(),
@@ -204,6 +218,19 @@ impl Roll {
         let mut heard = self.heard.lock();
         heard.news += 1;
         heard.changing.insert(change.range, (change, now));
+    }
+
+    /// Records the start of a leadership transfer, which reports show only a heartbeat after its end.
+    pub(super) fn begin_transfer(&self, range: &RangeReport, to: ReplicaId, now: Duration) {
+        if let Some(place) = range.membership.members.get(&to) {
+            let transfer = Transfer {
+                to: place.node,
+                term: range.term,
+                began: now,
+            };
+            let transfers = &mut self.heard.lock().transfers;
+            transfers.insert(range.descriptor.range, transfer);
+        }
     }
 
     /// The changes in progress, and the moves that operators have requested.
@@ -332,6 +359,20 @@ const STRAY: Duration = Duration::from_secs(70);
 const MISSING: Duration = Duration::from_secs(3);
 
 impl Heard {
+    /// Drops the transfers that are over, and returns the targets of the others.
+    fn next_leaders(
+        &mut self,
+        ranges: &BTreeMap<u64, RangeReport>,
+        now: Duration,
+    ) -> BTreeMap<u64, NodeId> {
+        self.transfers.retain(|range, transfer| {
+            let is_reported = ranges.get(range).is_some_and(|of| of.term > transfer.term);
+            !is_reported && now < transfer.began + TRANSFER_MAX
+        });
+        let transfers = self.transfers.iter();
+        transfers.map(|(range, of)| (*range, of.to)).collect()
+    }
+
     /// Each node's status and the time since its last heartbeat.
     fn statuses(&self, now: Duration) -> Vec<(NodeStatus, Duration)> {
         let status = |row: &NodeRow| {
