@@ -212,7 +212,11 @@ fn many_who_take_turns_lose_nothing() {
 fn a_session_at_its_limit_takes_a_held_lock_again() {
     let server = start();
     let [mut a] = connect(&server);
-    let all = "SELECT count(pg_try_advisory_lock(n)) FROM generate_series(1, 10000) n";
-    assert_eq!(value(&mut a, all), "10000");
+    for first in (0..10_000).step_by(500) {
+        let locks = format!(
+            "SELECT bool_and(pg_try_advisory_lock({first} + n)) FROM generate_series(1, 500) n"
+        );
+        assert_eq!(value(&mut a, &locks), "t");
+    }
     assert_eq!(value(&mut a, "SELECT pg_try_advisory_lock(1)"), "t");
 }

@@ -170,7 +170,7 @@ fn an_idle_node_frees_the_memory_of_a_large_transaction() {
 
 #[test]
 fn an_idle_node_frees_its_buffers_and_caches() {
-    /// The log's buffer, the block cache and the ranges' queues in huge pages would each take more.
+    /// A full block cache alone would take more.
     const KEPT_MIB: u64 = 110;
     let folder = tempfile::tempdir().unwrap();
     let node = PontoonNode::start_with(folder.path(), &["--column-cache-bytes", "0"]).unwrap();
