@@ -240,10 +240,7 @@ impl Node {
         if closed(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
             return Ok(None);
         }
-        if let Some(other) = self.ranges.overlapping(range, &descriptor.span) {
-            let message = format!("keys of range {range} are held for range {other} yet");
-            return Err(refuse(message));
-        }
+        self.check_unclaimed(descriptor)?;
         // Remove the leftovers of any earlier replica.
         self.clear_store(range).await?;
         self.remember_joined(*replica, descriptor).await?;
@@ -273,21 +270,35 @@ impl Node {
         self.write_engine(batch).await
     }
 
+    /// Fails if another local range holds or waits for some of the descriptor's keys.
+    fn check_unclaimed(&self, descriptor: &Descriptor) -> Result<(), Error> {
+        let Descriptor { range, span, .. } = descriptor;
+        let open = self.ranges.overlapping(*range, span);
+        // The child of an applied split is in the store before it is open.
+        let mut others = stored_except(&*self.engine, *range)?;
+        let stored = others.find(|other| other.span.common(span).is_some());
+        match open.or(stored.map(|other| other.range)) {
+            Some(other) => Err(Error::Unavailable {
+                message: format!("keys of range {range} are held for range {other} yet"),
+            }),
+            None => Ok(()),
+        }
+    }
+
     /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
+    ///
+    /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
     async fn claim_instead(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
         let known = held.state().awaited();
-        if known.is_none_or(|known| known.generation >= descriptor.generation) {
+        let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
             return Ok(());
-        }
-        if let Some(other) = self.ranges.overlapping(descriptor.range, &descriptor.span) {
-            let range = descriptor.range;
-            let message = format!("keys of range {range} are held for range {other} yet");
-            return Err(Refusal::Error(Error::Unavailable { message }));
-        }
-        self.remember_joined(held.group().replica(), descriptor)
-            .await?;
+        };
+        let mut claim = descriptor.clone();
+        claim.span.end = claim.span.end.max(known.span.end);
+        self.check_unclaimed(&claim)?;
+        self.remember_joined(held.group().replica(), &claim).await?;
         self.sync_engine().await?;
-        held.state().await_instead(descriptor.clone());
+        held.state().await_instead(claim);
         Ok(())
     }
 
@@ -425,12 +436,20 @@ impl Node {
     }
 }
 
-/// The parts of a span that no stored range other than `range` holds or waits for.
-fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, Error> {
+/// The bounds that the stored ranges other than `range` hold or wait for.
+fn stored_except(
+    engine: &dyn Engine,
+    range: u64,
+) -> Result<impl Iterator<Item = Descriptor>, Error> {
     let stored = stored(engine)?.into_iter().map(|stored| match stored {
         Stored::Placed(descriptor) | Stored::Waits(descriptor) => descriptor,
     });
-    let others = stored.filter(|descriptor| descriptor.range != range);
+    Ok(stored.filter(move |descriptor| descriptor.range != range))
+}
+
+/// The parts of a span that no stored range other than `range` holds or waits for.
+fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, Error> {
+    let others = stored_except(engine, range)?;
     Ok(others.fold(vec![span], |left, other| {
         let parts = left.iter().flat_map(|span| span.without(&other.span));
         parts.collect()

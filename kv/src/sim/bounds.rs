@@ -2,11 +2,16 @@
 
 use std::cell::Cell;
 
-use crate::range::Refusal;
+use pontoon_raft::ReplicaId;
+
+use crate::cluster::Opening;
+use crate::keys::meta;
 use crate::range::planted::Fault;
+use crate::range::{Descriptor, Refusal};
 use crate::sim::cluster::Bug;
-use crate::sim::locks::{among_three, rows};
-use crate::txn::Key;
+use crate::sim::locks::{among_three, rows, well};
+use crate::storage::{Space, WriteBatch};
+use crate::txn::{Key, Span};
 
 /// Asks a leader for two splits at one key at once. Returns whether the second one saw the first.
 fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
@@ -37,4 +42,47 @@ fn splits_of_a_range_take_turns() {
 fn overlapping_splits_are_found() {
     let bug = Bug::Protocol(Fault::OverlapsSplits);
     assert!((0..5).any(|seed| !second_split_sees_the_first(seed, bug)));
+}
+
+/// A request for a replica of keys that no range of the cluster has.
+fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> Opening {
+    let [start, end] = bounds.map(|bound| Key::from(vec![0xf0, bound]));
+    let descriptor = Descriptor {
+        frozen: None,
+        range,
+        generation,
+        span: Span { start, end },
+    };
+    Opening {
+        descriptor,
+        replica: ReplicaId(range),
+    }
+}
+
+#[test]
+fn keys_of_a_child_that_is_not_open_yet_are_claimed() {
+    well(1, |cluster| async move {
+        let db = cluster.db(0).unwrap();
+        let (mut batch, child) = (WriteBatch::default(), opening(900, 1, [0, 4]).descriptor);
+        batch.put(Space::Meta, meta::descriptor(900), child.encode());
+        db.node().write_engine(batch).await.unwrap();
+        for (bounds, opens) in [([2, 4], false), ([4, 6], true)] {
+            let opened = db.node().open_member(&opening(901, 2, bounds)).await;
+            assert_eq!(opened.is_ok(), opens, "{bounds:?}");
+        }
+    });
+}
+
+#[test]
+fn an_empty_replica_keeps_its_claim_when_its_range_splits() {
+    well(1, |cluster| async move {
+        let db = cluster.db(0).unwrap();
+        for (wanted, opens) in [
+            (opening(900, 1, [0, 4]), true),
+            (opening(900, 2, [0, 2]), true),
+            (opening(901, 2, [2, 4]), false),
+        ] {
+            assert_eq!(db.node().open_member(&wanted).await.is_ok(), opens);
+        }
+    });
 }
