@@ -356,5 +356,9 @@ pub(super) fn chain(error: &dyn Error) -> String {
         }
         source = error.source();
     }
-    text
+    // rustls explains the end of a killed node's connection to its own developers. h2 passes on only the text.
+    match text.contains("without sending TLS close_notify") {
+        true => "the connection was closed".to_owned(),
+        false => text,
+    }
 }

@@ -11,8 +11,8 @@ use crate::db::cluster::used::Used;
 use crate::db::cluster::wish::Wanting;
 use crate::placement;
 
-/// Failures that lie further apart belong to different changes.
-const FAILURES_APART: Duration = Duration::from_secs(120);
+/// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
+const FAILURES_APART: Duration = Duration::from_secs(45);
 /// A leadership transfer that no report confirms within this time has failed.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
@@ -407,11 +407,11 @@ mod tests {
         let roll = Roll::default();
         let note = |is_done, now| roll.note_outcome(7, is_done, Duration::from_secs(now));
         assert_eq!(note(false, 10), Duration::ZERO);
-        assert_eq!(note(false, 100).as_secs(), 90);
-        assert_eq!(note(false, 200).as_secs(), 190);
-        assert_eq!(note(false, 400), Duration::ZERO);
-        assert_eq!(note(true, 401), Duration::ZERO);
-        assert_eq!(note(false, 402), Duration::ZERO);
+        assert_eq!(note(false, 45).as_secs(), 35);
+        assert_eq!(note(false, 80).as_secs(), 70);
+        assert_eq!(note(false, 140), Duration::ZERO);
+        assert_eq!(note(true, 141), Duration::ZERO);
+        assert_eq!(note(false, 142), Duration::ZERO);
     }
 
     #[test]
