@@ -21,7 +21,7 @@
 //! * None of them takes a session: they use the thread-local that [`Bounds::watch`] or `Bounds::run` sets.
 //!   Without it, as in unit tests, they always succeed.
 //!
-//! A check does not stop the statement by itself: the caller must propagate its error.
+//! A check only returns an error; the caller must propagate it to stop the statement.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;

@@ -269,7 +269,7 @@ impl<'a> Plan<'a> {
     }
 
     /// A preparatory move: takes another replica off `node`, so that it can receive one of `range`.
-    /// By itself it leaves the counts as even as they are.
+    /// This move leaves the counts as even as they are.
     fn make_room<'r>(
         &mut self,
         range: &RangeReport,

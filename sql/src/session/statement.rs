@@ -68,7 +68,7 @@ pub(super) fn ddl_name(statement: &Statement) -> Option<&'static str> {
 }
 
 /// Whether a utility statement can start on the session thread: it is fast, or moves to the long-statement
-/// pool by itself.
+/// pool while it runs.
 fn is_short(statement: &Statement) -> bool {
     matches!(
         statement,
