@@ -300,6 +300,30 @@ fn what_was_acknowledged_survives_kills_and_losses_of_power() {
     }
 }
 
+fn run_with_torn_writes(seed: u64) -> Result<(), String> {
+    let mut run = Run::new(seed);
+    for _ in 0..12 {
+        let syncs = run.rng.random_range(0..12);
+        let end = run.disk.syncs() + syncs;
+        run.disk.kill_after_syncs(syncs);
+        while run.disk.syncs() <= end {
+            run.step();
+        }
+        if run.rng.random_bool(0.7) {
+            run.disk.crash();
+        }
+        run.reopen()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn what_was_acknowledged_survives_a_loss_of_power_during_any_write() {
+    let failure = |seed| Some((seed, run_with_torn_writes(seed).err()?));
+    let failures: Vec<_> = (0..500).filter_map(failure).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
 #[test]
 fn syncs_left_out_are_found() {
     let found = (0..200)

@@ -46,6 +46,8 @@ struct State {
     /// Failed retries on a full disk before the space limit is lifted; `None`: it is never lifted.
     room_after: Option<u32>,
     fail_writes: bool,
+    /// The number of the sync during which the process ends.
+    last_sync: u64,
 }
 
 #[derive(Default)]
@@ -69,6 +71,7 @@ impl SimDisk {
             space: u64::MAX,
             room_after: None,
             fail_writes: false,
+            last_sync: u64::MAX,
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -96,6 +99,12 @@ impl SimDisk {
     /// Simulates a process kill: all writes survive, and open handles become invalid.
     pub fn kill(&self) {
         self.state.lock().epoch += 1;
+    }
+
+    /// Kills the process during a later sync, after `syncs` others. A crash then tears that write.
+    pub fn kill_after_syncs(&self, syncs: u64) {
+        let mut state = self.state.lock();
+        state.last_sync = state.syncs + syncs + 1;
     }
 
     /// Syncs asked for so far.
@@ -291,6 +300,10 @@ impl SimFile {
     fn synced(&self, body: impl FnOnce(&mut FileState)) -> io::Result<()> {
         self.with(|state| {
             state.syncs += 1;
+            if state.syncs == state.last_sync {
+                state.epoch += 1;
+                return Err(io::Error::other("simulated kill"));
+            }
             if let PlantedBug::SkipSync(share) = state.bug
                 && state.rng.random_bool(share)
             {

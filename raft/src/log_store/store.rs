@@ -186,7 +186,9 @@ impl Store {
             Some(segment) => {
                 let error = failed("sync", &*store.disk, &slot_name(segment.slot));
                 segment.file.sync().map_err(error)?;
-                if block != options.block_bytes {
+                let error = failed("sync", &*store.disk, manifest::NAME);
+                store.manifest_file.sync().map_err(error)?;
+                if block != options.block_bytes || !store.lists_groups() {
                     store.begin_segment(0)?;
                 }
             }
@@ -422,6 +424,11 @@ impl Store {
         }
     }
 
+    /// Whether the current segment has its first frame, which a power failure may have torn.
+    fn lists_groups(&self) -> bool {
+        self.tail > HEAD
+    }
+
     fn fits(&self, bytes: usize) -> bool {
         let room = self
             .segments
@@ -502,7 +509,6 @@ impl Store {
             sequence,
         };
 
-        self.buffer.resize(HEAD, 0);
         let start = frame::begin(&mut self.buffer);
         let mut count = 0;
         for group in self.shared.groups.read().values() {
@@ -512,7 +518,7 @@ impl Store {
         }
         frame::finish(&mut self.buffer, start, seal, self.lsn, count);
         self.fill_block();
-        let needed = self.buffer.len() + self.in_blocks(bytes) + self.in_blocks(HEADER);
+        let needed = HEAD + self.buffer.len() + self.in_blocks(bytes) + self.in_blocks(HEADER);
         let length = (self.options.segment_bytes).max((needed as u64).next_multiple_of(4096));
         let taken = self.with_room(|| self.spares.take(&*self.disk, length));
         let Spare { slot, file, length } =
@@ -521,21 +527,11 @@ impl Store {
         if let Some(ended) = self.segments.get_mut(&self.current) {
             ended.frames = self.tail as u64;
         }
-        self.release();
+        if self.lists_groups() {
+            self.release();
+        }
         self.write_manifest(sequence, slot, length)?;
 
-        let mut head = Vec::with_capacity(HEAD);
-        Head {
-            store: self.options.store.0,
-            seal,
-            lsn: self.lsn,
-            length,
-            block: self.options.block_bytes,
-        }
-        .put(&mut head);
-        if let Some(target) = self.buffer.get_mut(..HEAD) {
-            target.copy_from_slice(&head);
-        }
         self.shared
             .files
             .write()
@@ -552,14 +548,33 @@ impl Store {
             },
         );
         self.current = sequence;
-        self.write_synced(0, Patience::Endless)?;
-        self.tail = self.buffer.len();
+        self.write_head(length)?;
+        self.write_synced(HEAD, Patience::Endless)?;
+        self.tail = HEAD + self.buffer.len();
         self.lsn += count;
         self.buffer = pending;
         self.marked = false;
         self.compaction_due = true;
         self.count_segments();
         self.spares.prepare(&self.disk, self.options.segment_bytes);
+        Ok(())
+    }
+
+    /// Writes and syncs the head of the current segment.
+    ///
+    /// Invariant: no frame is written before, so a frame behind a bad head proves corruption.
+    fn write_head(&mut self, length: u64) -> Result<(), StorageError> {
+        let head = Head {
+            store: self.options.store.0,
+            seal: self.seal(),
+            lsn: self.lsn,
+            length,
+            block: self.options.block_bytes,
+        };
+        let frame = std::mem::take(&mut self.buffer);
+        head.put(&mut self.buffer);
+        self.write_synced(0, Patience::Endless)?;
+        self.buffer = frame;
         Ok(())
     }
 
