@@ -66,7 +66,12 @@ impl From<Fatal<Types>> for CoreFailure {
     fn from(error: Fatal<Types>) -> Self {
         let reason = error.to_string();
         match error {
-            Fatal::StorageError(_) => Self::Storage(reason),
+            Fatal::StorageError(_) => {
+                // openraft offers the cause only as text, behind its own types.
+                let before = format!("{}: ", std::any::type_name::<std::io::Error>());
+                let cause = reason.split_once(&before).map(|(_, cause)| cause);
+                Self::Storage(cause.unwrap_or(&reason).to_owned())
+            }
             Fatal::Panicked => Self::Panic(reason),
             Fatal::Stopped => Self::Ended(reason),
         }
@@ -400,5 +405,23 @@ fn membership_error(error: RaftError<Types, ClientWriteError<Types>>) -> Members
                 reason: error.to_string(),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{ErrorSubject, ErrorVerb};
+
+    use super::*;
+
+    #[test]
+    fn a_storage_failure_is_reported_by_its_cause_alone() {
+        let cause = std::io::Error::other("could not write: bad sector");
+        let subject = ErrorSubject::Snapshot(None);
+        let error = openraft::StorageError::from_io_error(subject, ErrorVerb::Write, cause);
+        let CoreFailure::Storage(reason) = Fatal::<Types>::StorageError(error).into() else {
+            panic!("not a failure of storage");
+        };
+        assert_eq!(reason, "could not write: bad sector");
     }
 }

@@ -160,7 +160,7 @@ impl HostInner {
         if reopens {
             self.try_reopen(group).await;
         } else {
-            let message = format!("group {}: {reason}", group.id);
+            let message = format!("range {}: {reason}", group.id.0);
             self.events.fatal(StorageError::new(message));
         }
     }
