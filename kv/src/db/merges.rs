@@ -178,13 +178,21 @@ impl Node {
         left.absorb(right, position).await
     }
 
-    /// Waits until a range is frozen here with these bounds, and makes that durable.
+    /// Waits until a range is frozen here with these bounds and its left neighbour is initialized,
+    /// and makes that durable.
     pub(super) async fn settle_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
         let Some(replica) = self.ranges.of(wanted.range) else {
             return Err(refuse(format!("range {} is not here", wanted.range)));
         };
+        let has_left = || {
+            let left = wanted
+                .frozen
+                .as_ref()
+                .and_then(|of| self.ranges.of(of.into));
+            left.is_some_and(|left| left.state().is_placed())
+        };
         let frozen = async {
-            while replica.state().descriptor() != *wanted {
+            while replica.state().descriptor() != *wanted || !has_left() {
                 self.runtime.sleep(LOOK_AGAIN).await;
             }
         };

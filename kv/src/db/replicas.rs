@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::keys::{Malformed, meta};
 use crate::range::{
     Beginning, Descriptor, NONE_EVER, News, RangeMachine, RangeState, Refusal, Replica,
-    remove_rows, remove_with_files, snapshot_bounds,
+    awaits_local_merge, remove_rows, remove_with_files, snapshot_bounds,
 };
 use crate::shell::Runtime;
 use crate::storage::{Engine, Room, Space, WriteBatch};
@@ -319,9 +319,13 @@ impl Node {
         self.clear_store(range).await
     }
 
-    /// Closes a range that was merged into one without a replica on this node.
+    /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
+    /// apply that merge.
     pub(super) async fn close_absorbed_elsewhere(&self, range: u64) -> Result<(), Error> {
         let _one = self.changing.lock().await;
+        if awaits_local_merge(&*self.engine.snapshot(), range)? {
+            return Ok(());
+        }
         self.close(range, ReplicaId(NONE_EVER)).await
     }
 

@@ -44,6 +44,41 @@ pub(super) fn stage_absorbed(range: u64, batch: &mut WriteBatch) {
     batch.put(Space::Meta, meta::closed(range), none);
 }
 
+/// The descriptors of the initialized replicas in the store.
+fn descriptors(snapshot: &dyn EngineSnapshot) -> Result<Vec<Descriptor>, Error> {
+    let (from, to) = meta::ranges();
+    let mut rows = snapshot.scan(Space::Meta, from, to, false);
+    let mut found = Vec::new();
+    while let Some((key, stored)) = rows.next()? {
+        if matches!(meta::of_range(&key), Some((_, meta::DESCRIPTOR))) {
+            found.push(Descriptor::decode(&stored)?);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether `range` is frozen for a local replica that has not reached the outcome of the merge, by its log or
+/// by a complete snapshot. That replica takes the frozen rows from this store.
+pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> Result<bool, Error> {
+    let stored = descriptors(snapshot)?;
+    let right = stored.iter().find(|right| right.range == range);
+    let Some(Descriptor {
+        frozen: Some(frozen),
+        generation,
+        ..
+    }) = right
+    else {
+        return Ok(false);
+    };
+    // By key, since the left range may not be split from its parent here.
+    let Some(left) = stored.iter().find(|left| left.span.contains(&frozen.start)) else {
+        return Ok(false);
+    };
+    let outcome = snapshot.get(Space::Meta, &meta::fate(&frozen.start, range, *generation))?;
+    let installing = snapshot.get(Space::Meta, &meta::installing(left.range))?;
+    Ok(outcome.is_none() || installing.is_some())
+}
+
 /// The local ranges that a snapshot with descriptor `of` shows to be merged: they are frozen for a merge into
 /// that range and start within its bounds.
 ///
@@ -53,14 +88,9 @@ fn absorbed_by(
     snapshot: &dyn EngineSnapshot,
     of: &Descriptor,
 ) -> Result<Vec<Descriptor>, StorageError> {
-    let (from, to) = meta::ranges();
-    let mut rows = snapshot.scan(Space::Meta, from, to, false);
+    let stored = descriptors(snapshot).map_err(storage_error)?;
     let mut found = Vec::new();
-    while let Some((key, stored)) = rows.next().map_err(storage_error)? {
-        if !matches!(meta::of_range(&key), Some((range, meta::DESCRIPTOR)) if range != of.range) {
-            continue;
-        }
-        let other = Descriptor::decode(&stored).map_err(storage_error)?;
+    for other in stored.into_iter().filter(|other| other.range != of.range) {
         let frozen = other.frozen.as_ref();
         if frozen.is_some_and(|frozen| frozen.into == of.range)
             && of.span.contains(&other.span.start)
@@ -68,7 +98,7 @@ fn absorbed_by(
             found.push(other);
         } else if other.span.common(&of.span).is_some() {
             return Err(StorageError::new(format!(
-                "range {} was given keys that are held for range {} yet",
+                "a snapshot of range {} overlaps range {} on this node",
                 of.range, other.range
             )));
         }

@@ -12,8 +12,8 @@ use crate::mvcc::{self, Mark, Replaced, Write, encode_version};
 use crate::range::command::{Absorb, Body, Command, Outcome, Prewrite};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::tests::pieces;
-use crate::range::{Beginning, News, RangeMachine, RangeState};
-use crate::storage::{Engine, MemoryEngine, Space};
+use crate::range::{Beginning, News, RangeMachine, RangeState, awaits_local_merge};
+use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 use crate::txn::Span;
 
@@ -252,7 +252,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     let (mut left_behind, mut right_behind) = two(&behind);
     left.apply(vec![(1, absorb(&right, MEMBERS_AT))]);
     // Simulates a row that was deleted and garbage collected.
-    let mut batch = crate::storage::WriteBatch::default();
+    let mut batch = WriteBatch::default();
     batch.remove(Space::Kv, b"n".to_vec());
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
@@ -281,4 +281,28 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
     assert!(error.message.contains("range 3"), "{error}");
     assert_eq!(left_behind.state.descriptor().span.end, "m");
     assert_eq!(right_behind.get("n").unwrap(), "right");
+}
+
+#[test]
+fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
+    let engine = Arc::new(MemoryEngine::new());
+    let _held = two(&engine);
+    let awaits_after = |key: Vec<u8>, value: Option<&'static str>| {
+        let mut batch = WriteBatch::default();
+        match value {
+            Some(value) => batch.put(Space::Meta, key, Bytes::from(value)),
+            None => batch.remove(Space::Meta, key),
+        }
+        engine.write(batch).unwrap();
+        awaits_local_merge(&*engine.snapshot(), 3).unwrap()
+    };
+    assert!(awaits_local_merge(&*engine.snapshot(), 3).unwrap());
+    assert!(!awaits_local_merge(&*engine.snapshot(), 2).unwrap());
+    // The steps of a snapshot from after the merge and a new split at the same key.
+    assert!(awaits_after(meta::installing(2), Some("")));
+    assert!(awaits_after(meta::fate(b"a", 3, 2), Some("a")));
+    assert!(!awaits_after(meta::installing(2), None));
+    // The left range leaves the node: its rows first, then its descriptor.
+    assert!(awaits_after(meta::fate(b"a", 3, 2), None));
+    assert!(!awaits_after(meta::descriptor(2), None));
 }

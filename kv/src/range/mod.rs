@@ -54,7 +54,7 @@ pub(crate) use evaluate::commit_moment;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
 pub(crate) use heard::SAYS_SO;
 pub use held::HeldRanges;
-pub(crate) use install::{NONE_EVER, finish as finish_installing, remove_rows};
+pub(crate) use install::{NONE_EVER, awaits_local_merge, finish as finish_installing, remove_rows};
 pub use intents::Foreign;
 pub use load::User;
 pub use locking::{AheadLock, AheadRequest, LockRequest, Locked, RowAhead, RowWanted, Unlock};
