@@ -10,6 +10,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -21,12 +22,12 @@ use pontoon_kv::routing::Whom;
 use pontoon_raft::NodeId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::codegen::Service;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
 
 use super::class::{Class, Counters};
-use super::codec::{FRAME_BYTES_MAX, FrameCodec, PATH};
+use super::codec::{self, FrameReader};
 use super::exchange::{Broken, Exchange, NotTaken, Ticket};
 use super::handshake::{Hello, Identity};
 use super::obstacle::{NotConnected, Obstacle};
@@ -251,7 +252,7 @@ impl Link {
         let mut idle_check = tokio::time::interval(self.here.idle_after / IDLE_CHECKS);
         loop {
             let answer = tokio::select! {
-                answer = answers.message() => answer,
+                answer = answers.next() => answer,
                 _ = idle_check.tick() => {
                     if self.end_unused(exchange) {
                         return End::Idle;
@@ -288,10 +289,7 @@ impl Link {
 
     /// Opens the stream. After a recent failure the attempt gets the full timeout, but calls stop waiting for
     /// it early.
-    async fn open_or_doubt(
-        &self,
-        exchange: &Arc<Exchange>,
-    ) -> Result<Streaming<Bytes>, NotConnected> {
+    async fn open_or_doubt(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
         let mut opening = Box::pin(self.open(exchange));
         if self.failures.load(Ordering::Relaxed) > 0 {
             match tokio::time::timeout(DOUBT_AFTER, &mut opening).await {
@@ -302,28 +300,30 @@ impl Link {
         opening.await
     }
 
-    async fn open(&self, exchange: &Arc<Exchange>) -> Result<Streaming<Bytes>, NotConnected> {
+    async fn open(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
         let (node, address) = match &self.target {
             Target::Node(node) => (*node, self.here.book.address(*node)),
             Target::Address(address) => (NodeId(0), Some(address.clone())),
         };
         let address = address.ok_or("its address is not known")?;
         let credentials = self.here.identity.credentials();
-        let channel = socket::connect(&address, node, credentials).await?;
-        let mut client = Grpc::new(channel).max_decoding_message_size(FRAME_BYTES_MAX);
-        let mut request = Request::new(exchange.frames());
-        Hello::new(&self.here.identity, node, self.class).write(request.metadata_mut());
+        let mut channel = socket::connect(&address, node, credentials).await?;
+        let mut metadata = MetadataMap::new();
+        Hello::new(&self.here.identity, node, self.class).write(&mut metadata);
+        let request = codec::request(metadata, exchange.frames());
         let opening = async {
-            client.ready().await.map_err(|error| chain(&error))?;
-            let path = PathAndQuery::from_static(PATH);
-            let opened = client.streaming(request, path, FrameCodec).await;
+            let ready = poll_fn(|cx| channel.poll_ready(cx)).await;
+            ready.map_err(|error| chain(&error))?;
+            let response = channel.call(request).await;
+            let response = response.map_err(|error| Status::from_error(error.into()));
+            let opened = response.and_then(FrameReader::of_response);
             opened.map_err(|status| NotConnected {
                 reason: explain(&status),
                 obstacle: Obstacle::of(&status),
             })
         };
         match tokio::time::timeout(ACCEPT_TIME_MAX, opening).await {
-            Ok(opened) => Ok(opened?.into_inner()),
+            Ok(opened) => opened,
             Err(_) => Err("it does not answer".into()),
         }
     }

@@ -14,20 +14,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::StreamExt;
 use pontoon_kv::cluster::{Answer as CallAnswer, Call, Topic, Watched};
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataMap;
-use tonic::server::{Grpc, StreamingService};
-use tonic::{Request, Response, Status, Streaming};
 
-use super::codec::{FRAME_BYTES_MAX, Frame, FrameCodec, PATH};
+use super::codec::{self, FRAME_BYTES_MAX, Frame, FrameReader, PATH};
 use super::handshake::{self, Hello, Standing};
 use super::message::{self, Answer, Operated, Operation, Question};
 use super::network::Network;
@@ -143,26 +142,20 @@ impl Service<http::Request<Body>> for NodeService {
             let status = Status::unimplemented(format!("this node serves {served} only"));
             return future::ready(Ok(status.into_http())).boxed();
         }
-        let accept = Accept(Arc::clone(&self.0));
-        let caller = request.extensions().get::<Caller>();
-        let proven = caller.is_some_and(|caller| matches!(caller.proof, Proof::Node(_)));
-        let bytes_max = match self.0.network.identity().credentials() {
-            Credentials::Insecure => FRAME_BYTES_MAX,
-            _ if proven => FRAME_BYTES_MAX,
-            _ => STRANGERS_FRAME_BYTES_MAX,
-        };
-        async move {
-            let mut grpc = Grpc::new(FrameCodec).max_decoding_message_size(bytes_max);
-            Ok(grpc.streaming(accept, request).await)
-        }
-        .boxed()
+        future::ready(Ok(self.accept(request))).boxed()
     }
 }
 
-/// Accepts or rejects an incoming stream.
-struct Accept(Arc<Front>);
+impl NodeService {
+    fn frame_bytes_max(&self, caller: Option<Caller>) -> usize {
+        let proven = caller.is_some_and(|caller| matches!(caller.proof, Proof::Node(_)));
+        match self.0.network.identity().credentials() {
+            Credentials::Insecure => FRAME_BYTES_MAX,
+            _ if proven => FRAME_BYTES_MAX,
+            _ => STRANGERS_FRAME_BYTES_MAX,
+        }
+    }
 
-impl Accept {
     /// Validates the handshake and returns the caller's access level.
     fn check(
         &self,
@@ -177,22 +170,19 @@ impl Accept {
         hello.check(identity)?;
         Ok((hello, standing))
     }
-}
 
-impl StreamingService<Bytes> for Accept {
-    type Response = Frame;
-    type ResponseStream = BoxStream<'static, Result<Frame, Status>>;
-    type Future = future::Ready<Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        let caller = request.extensions().get::<Caller>().copied();
-        let (hello, standing) = match self.check(request.metadata(), caller) {
+    /// Accepts or rejects an incoming stream.
+    fn accept(&self, request: http::Request<Body>) -> http::Response<Body> {
+        let (head, body) = request.into_parts();
+        let caller = head.extensions.get::<Caller>().copied();
+        let metadata = MetadataMap::from_headers(head.headers);
+        let (hello, standing) = match self.check(&metadata, caller) {
             Ok(checked) => checked,
             Err(status) => {
                 let from = caller.and_then(|caller| caller.address);
                 let from = from.map(|address| tracing::field::display(address.ip()));
                 tracing::warn!(from, "a caller is refused: {}", status.message());
-                return future::ready(Err(status));
+                return status.into_http();
             }
         };
         // Record addresses only for this cluster: node ids are per cluster.
@@ -215,8 +205,9 @@ impl StreamingService<Bytes> for Accept {
             bytes_in_work: Arc::new(Semaphore::new(IN_WORK_BYTES_MAX as usize)),
             ended: watch::Sender::new(false),
         };
-        tokio::spawn(conversation.run(request.into_inner()));
-        future::ready(Ok(Response::new(answers.boxed())))
+        let questions = FrameReader::new(body, self.frame_bytes_max(caller));
+        tokio::spawn(conversation.run(questions));
+        codec::response(answers)
     }
 }
 
@@ -241,7 +232,7 @@ struct Conversation {
 }
 
 impl Conversation {
-    async fn run(self, mut questions: Streaming<Bytes>) {
+    async fn run(self, mut questions: FrameReader) {
         let status = tokio::select! {
             status = self.listen(&mut questions) => status,
             () = self.left() => Some(handshake::gone(self.hello.from)),
@@ -264,9 +255,9 @@ impl Conversation {
     }
 
     /// Reads and dispatches requests until the stream ends.
-    async fn listen(&self, questions: &mut Streaming<Bytes>) -> Option<Status> {
+    async fn listen(&self, questions: &mut FrameReader) -> Option<Status> {
         loop {
-            let mut frame = match questions.message().await {
+            let mut frame = match questions.next().await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return None,
                 Err(status) => {

@@ -31,7 +31,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Request, Status};
 
 use super::class::{Class, Counters};
-use super::codec::{FRAME_BYTES_MAX, Frame, FrameCodec, PATH};
+use super::codec::tests::FrameCodec;
+use super::codec::{FRAME_BYTES_MAX, Frame, PATH};
 use super::exchange::{Broken, Exchange, NotTaken};
 use super::handshake::{Hello, Identity, PROTOCOL};
 use super::message::{self, Answer, Malformed, Question};
