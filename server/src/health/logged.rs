@@ -1,8 +1,8 @@
 //! [`Logged`]: decides which changes of the diagnosis are logged.
 //!
 //! Unresponsive nodes, lost quorums and the first full disk are logged at once. Under-replication and disk
-//! state flap during rebalancing and compaction, so other changes must persist for several rounds. The same
-//! disk-full state is logged at most once a minute.
+//! state flap during rebalancing and compaction, so other changes must persist for several rounds. Full
+//! disks with the same effect on writes are logged at most once a minute: equal disks take turns at being full.
 
 use std::collections::BTreeSet;
 
@@ -30,11 +30,16 @@ pub(super) struct Logged {
     said: Kind,
     /// The latest state and the number of consecutive rounds that found it.
     found: (Kind, u32),
-    /// Recently logged disk-full states, with their ages in rounds.
-    recent: Vec<(Kind, u32)>,
+    /// Of each recent line about full disks: whether writes were refused, and its age in rounds.
+    recent: Vec<(bool, u32)>,
 }
 
 impl Logged {
+    /// Whether the last line names a full disk.
+    pub(super) fn names_full_disk(&self) -> bool {
+        !self.said.full.is_empty()
+    }
+
     /// Takes the diagnosis of a round; true if it is to be logged.
     pub(super) fn is_news(&mut self, diagnosis: &Diagnosis) -> bool {
         let kind = Kind {
@@ -56,12 +61,16 @@ impl Logged {
         let said = &self.said;
         let is_urgent = kind.silent != said.silent || kind.lacks_majority != said.lacks_majority;
         let is_due = rounds >= ROUNDS_MIN || (said.full.is_empty() && !kind.full.is_empty());
-        let repeats = self.recent.iter().any(|(recent, _)| *recent == kind);
+        let repeats = !kind.full.is_empty()
+            && self
+                .recent
+                .iter()
+                .any(|(refused, _)| *refused == kind.refuses_writes);
         let is_news = is_urgent || (kind != *said && is_due && !repeats);
         if is_news {
             self.said = kind.clone();
             if !kind.full.is_empty() {
-                self.recent.push((kind.clone(), 0));
+                self.recent.push((kind.refuses_writes, 0));
             }
         }
         self.found = (kind, rounds);
@@ -73,12 +82,13 @@ impl Logged {
 mod tests {
     use super::*;
 
-    /// A letter for each round: `f` a full disk, `s` a silent node. Returns `!` for each line.
+    /// A letter for each round: `f` and `g` a full disk, `s` a silent node. Returns `!` for each line.
     fn lines(rounds: &str) -> String {
         let mut logged = Logged::default();
         let round = |state: char| {
             let mut diagnosis = Diagnosis::default();
             diagnosis.full.extend((state == 'f').then_some(NodeId(1)));
+            diagnosis.full.extend((state == 'g').then_some(NodeId(3)));
             diagnosis
                 .silent
                 .extend((state == 's').then_some((NodeId(2), 0)));
@@ -90,6 +100,7 @@ mod tests {
     #[test]
     fn a_disk_that_is_full_now_and_then_is_logged_once() {
         assert_eq!(lines(".f..ff.f......s."), " !          ! !!");
+        assert_eq!(lines("fgggggg.....g"), "!          ! ");
     }
 
     #[test]

@@ -193,9 +193,11 @@ impl Rounds {
     }
 
     fn log_changes(&mut self, found: &Diagnosis) {
+        let was_full = self.logged.names_full_disk();
         if self.logged.is_news(found) {
             match found.advice() {
                 Some(advice) => tracing::warn!("{}. {advice}", found.sentence()),
+                None if was_full => tracing::info!("no disk is full now; {}", found.sentence()),
                 None => tracing::info!("{}", found.sentence()),
             }
         }
