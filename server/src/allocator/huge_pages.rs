@@ -12,10 +12,12 @@ use parking_lot::Mutex;
 const HOLES_BYTES_MAX: usize = 512 << 20;
 /// A process below this size is small. It holds the caches and memtables of a busy node.
 const SMALL_BYTES: usize = 768 << 20;
-/// Processor time between two samples from which on the process works.
-const BUSY: Duration = Duration::from_millis(20);
-/// It counts as working for so many samples after that: 15 seconds.
-const BUSY_SAMPLES: u32 = 75;
+/// Processor time between two samples above which the process works: 5 % of a core.
+const BUSY: Duration = Duration::from_millis(10);
+/// Work beyond that adds up, and counts from this sum on. The periodic jobs of an idle node stay below.
+const WORK_MIN: Duration = Duration::from_millis(100);
+/// The largest sum, which lasts for 15 idle seconds.
+const WORK_MAX: Duration = Duration::from_millis(850);
 /// The first replicas open beside the most used memory of a new node, which needs huge pages most.
 const FIRST_REPLICAS: u64 = 4;
 /// Samples without huge pages after a later replica opens.
@@ -62,8 +64,8 @@ struct Policy {
     peak: usize,
     has_holes: bool,
     processor_time: Duration,
-    /// Samples for which the process still counts as working.
-    busy_for: u32,
+    /// Recent processor time beyond [`BUSY`].
+    work: Duration,
     /// Replicas opened since the start.
     replicas: u64,
     /// Samples for which the last of them still counts as opening.
@@ -77,7 +79,7 @@ impl Policy {
         peak: 0,
         has_holes: false,
         processor_time: Duration::ZERO,
-        busy_for: BUSY_SAMPLES,
+        work: WORK_MAX,
         replicas: 0,
         opening_for: 0,
     };
@@ -86,10 +88,8 @@ impl Policy {
         self.used = used;
         self.peak = used.max(self.peak);
         self.has_holes |= self.peak - used > HOLES_BYTES_MAX;
-        self.busy_for = match processor_time.saturating_sub(self.processor_time) >= BUSY {
-            true => BUSY_SAMPLES,
-            false => self.busy_for.saturating_sub(1),
-        };
+        let work = self.work + processor_time.saturating_sub(self.processor_time);
+        self.work = work.saturating_sub(BUSY).min(WORK_MAX);
         self.processor_time = processor_time;
         self.opening_for = self.opening_for.saturating_sub(1);
     }
@@ -103,7 +103,7 @@ impl Policy {
 
     fn allows(&self) -> bool {
         let may_grow = !self.has_holes || self.used < self.small_bytes;
-        self.busy_for > 0 && self.opening_for == 0 && may_grow
+        self.work >= WORK_MIN && self.opening_for == 0 && may_grow
     }
 }
 
@@ -123,7 +123,12 @@ mod tests {
             .map(|mib| allows_after(&mut policy, mib, BUSY));
         assert_eq!(allowed, [true, true, true, false, true, false, false, true]);
         let idle = (0..1_000).take_while(|_| allows_after(&mut policy, 50, Duration::ZERO));
-        assert_eq!(idle.count(), BUSY_SAMPLES as usize - 1);
+        assert_eq!(idle.count(), 75);
+        for sample in 1..1_000 {
+            let job = Duration::from_millis(if sample % 25 == 0 { 50 } else { 2 });
+            assert!(!allows_after(&mut policy, 50, job));
+        }
+        assert!(allows_after(&mut policy, 50, Duration::from_millis(200)));
     }
 
     #[test]
