@@ -93,7 +93,7 @@ pub(super) async fn while_short(node: Weak<Node>) {
         let began = runtime.monotonic();
         // Another process that has used up the reserve would use the ballast's space too.
         let room = node.room.stats();
-        if room.is_short && !room.is_exhausted {
+        if room.is_short && !(room.is_exhausted && node.room.is_tight()) {
             match node.with_room(node.free_expired()).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}

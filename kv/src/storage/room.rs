@@ -164,7 +164,8 @@ pub struct Room {
     /// Bytes admitted since the last sample, after amplification.
     admitted: AtomicU64,
     closed: AtomicBool,
-    /// Another process has filled the disk since admission closed.
+    /// Another process has filled the disk, and space has been low since. What the node frees itself
+    /// does not end that: its ranges would then refuse writes for its sake.
     overrun: AtomicBool,
     /// Remaining samples for which that process is assumed to keep writing.
     contested_for: AtomicU64,
@@ -328,7 +329,7 @@ impl Room {
     fn note_exhaustion(&self, sample: &Sample, closed: bool) {
         let order = Ordering::Relaxed;
         let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
-        self.overrun.store(closed && overrun, order);
+        self.overrun.store(overrun && self.is_low(), order);
         let contested_for = match closed {
             true if sample.free < LAST_BYTES => CONTESTED_SAMPLES,
             true => self.contested_for.load(order).saturating_sub(1),
@@ -410,14 +411,15 @@ impl Room {
     pub fn stats(&self) -> RoomStats {
         let free = self.free.load(Ordering::Relaxed);
         let refuses = self.closed.load(Ordering::Relaxed);
+        let is_short = refuses || self.wanted.load(Ordering::Relaxed) > 0;
         RoomStats {
             free_bytes: (free != u64::MAX).then_some(free),
             floor_bytes: self.floor.load(Ordering::Relaxed),
             ballast_bytes: self.ballast.load(Ordering::Relaxed),
             refuses,
-            is_exhausted: self.overrun.load(Ordering::Relaxed)
+            is_exhausted: (is_short && self.overrun.load(Ordering::Relaxed))
                 || self.used_up_for.load(Ordering::Relaxed) >= USED_UP_SAMPLES,
-            is_short: refuses || self.wanted.load(Ordering::Relaxed) > 0,
+            is_short,
         }
     }
 }
@@ -515,7 +517,9 @@ mod tests {
         assert!(after(1, 20, 60, false) && after(99, 50, 60, false));
         assert!(!after(1, 60, 60, false), "the soft reserve is back");
         assert!(after(1, 0, 0, true) && after(99, 33, 0, false));
-        assert!(!after(1, 200, 0, false));
+        assert!(!after(99, 50, 0, false), "the node has freed its logs");
+        assert!(after(1, 30, 0, false), "the other program's files remain");
+        assert!(!after(1, 200, 0, false) && !after(1, 30, 0, false));
     }
 
     #[test]
