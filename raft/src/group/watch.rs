@@ -161,7 +161,8 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
         let Self { channel, seen } = self;
         let channel = &**channel;
         let mut place = Place { channel, id: None };
-        poll_fn(move |context| {
+        // Not `move`: that would copy `place.id`, and `place` would leave the waker on the list.
+        poll_fn(|context| {
             // The sender increments the version before it takes this lock, so no change is missed.
             let mut waiting = channel.waiting.lock();
             let version = channel.version.load(Ordering::Acquire);
@@ -190,5 +191,21 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
         let value = self.channel.value.read();
         self.seen = self.channel.version.load(Ordering::Acquire);
         value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_cancelled_wait_leaves_no_waker_behind() {
+        let (sender, mut receiver) = OrderedWatch::channel(0);
+        for _ in 0..3 {
+            assert!(receiver.changed().now_or_never().is_none());
+        }
+        assert_eq!(sender.channel.waiting.lock().wakers.len(), 0);
     }
 }
