@@ -73,12 +73,11 @@ impl RecentWrites {
         if keys.len() <= SMALL_KEYS_MAX && keys.peek().and_then(|key| key.first()) == Some(&TABLE) {
             self.last_small = self.last_small.max(commit);
         }
-        let Some(since) = self.since else { return };
+        if self.since.is_none() {
+            return;
+        }
         if keys.len() > COMMIT_KEYS_MAX {
-            self.newest.clear();
-            self.order.clear();
-            (self.sorted, self.bytes) = (0, 0);
-            self.since = Some(since.max(commit));
+            self.clear();
             return;
         }
         self.budget = STEPS_MAX.min(self.budget + keys.len() * STEPS_PER_KEY);
@@ -105,6 +104,18 @@ impl RecentWrites {
             }
             self.since = self.since.max(Some(commit));
         }
+    }
+
+    /// Frees the cached keys. The cache then covers the commits after the newest one so far, which need not
+    /// be the last in the log.
+    pub(crate) fn clear(&mut self) {
+        *self = Self {
+            since: self.since.map(|since| since.max(self.last)),
+            last: self.last,
+            last_small: self.last_small,
+            before: self.before,
+            ..Self::default()
+        };
     }
 
     /// Whether a write after `at` matches; `None` when the budget ends first.
@@ -237,6 +248,19 @@ mod tests {
             let point = ReadSpan::Point(long(1));
             assert_eq!(recent.written_after(&point, Timestamp(1)), Some(true));
         }
+    }
+
+    #[test]
+    fn a_large_commit_hides_no_later_commit_that_was_applied_before_it() {
+        let mut recent = RecentWrites::default();
+        recent.begin(Timestamp(1));
+        note(&mut recent, 9, &[1]);
+        note(&mut recent, 5, &[2; COMMIT_KEYS_MAX + 1]);
+        note(&mut recent, 12, &[3]);
+        let mut written = |n, at| recent.written_after(&ReadSpan::Point(key(n)), Timestamp(at));
+        assert_eq!(written(1, 7), None);
+        assert_eq!(written(1, 9), Some(false));
+        assert_eq!(written(3, 9), Some(true));
     }
 
     #[test]
