@@ -17,10 +17,14 @@ const STALE_BYTES_MIN: u64 = 8 << 20;
 const STEADY_BYTES_MAX: u64 = 1 << 20;
 
 impl Node {
-    /// Frees the engine's memtables and caches, for a node that has become idle.
+    /// Frees the memtables and the caches of the engine and the replicas, for a node that has become idle.
     pub async fn release_memory(&self) {
         let (engine, has_room) = (Arc::clone(&self.engine), !self.room.is_low());
+        let replicas = self.ranges.all();
         let release = move || {
+            for replica in replicas {
+                replica.state().recent.lock().clear();
+            }
             engine.clear_caches();
             if has_room {
                 engine.release_memtables()?;

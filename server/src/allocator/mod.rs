@@ -48,10 +48,16 @@ fn restart_with_options() {
     use std::env;
     use std::os::unix::process::CommandExt;
 
-    /// Milliseconds for which freed memory is kept for reuse; 1,000 by default.
-    const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "200");
-    let (name, value) = PURGE_DELAY;
-    let (Ok(program), None) = (env::current_exe(), env::var_os(name)) else {
+    const OPTIONS: [(&str, &str); 2] = [
+        // Milliseconds for which freed memory is kept for reuse; 1,000 by default.
+        ("MIMALLOC_PURGE_DELAY", "200"),
+        // Pages of a size class that a thread takes back by freeing in them; unlimited by default. An idle
+        // thread keeps them even when other threads have freed the rest. This is mimalloc's limit for pools.
+        ("MIMALLOC_PAGE_MAX_RECLAIM", "32"),
+    ];
+    let mut unset = OPTIONS.to_vec();
+    unset.retain(|(name, _)| env::var_os(name).is_none());
+    let (Ok(program), false) = (env::current_exe(), unset.is_empty()) else {
         return;
     };
     let mut arguments = env::args_os();
@@ -60,7 +66,7 @@ fn restart_with_options() {
     let _ = std::process::Command::new(program)
         .arg0(itself)
         .args(arguments)
-        .env(name, value)
+        .envs(unset)
         .exec();
 }
 
