@@ -14,9 +14,9 @@
 //! being decommissioned.
 //!
 //! Repairs come first. Then the planner moves leaders to their request sources (`home`), equalizes
-//! replica and leader counts (`balance`), spreads load (`load`), merges small neighbours (`merge`),
-//! and colocates neighbours for a merge (`together`). Each of these runs only if the earlier ones
-//! have nothing to do.
+//! replica and leader counts (`balance`), spreads load (`load`), and colocates small neighbours
+//! (`together`). Each of these runs only if the earlier ones have nothing to do. Beside them, one
+//! colocated pair is merged per round (`merge`).
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
 //! replacements. Only range 1 shrinks from five voters to three.

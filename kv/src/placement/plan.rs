@@ -417,12 +417,14 @@ impl<'a> Plan<'a> {
         if planned.is_empty() {
             planned = self.spread_replicas(picture, &calm);
         }
-        if !planned.is_empty() {
-            return planned;
-        }
+        // A merge must not wait for rebalancing. Colocation takes over a learner that brings neighbours
+        // closer, which may leave the counts uneven; only the merge keeps that from repeating.
         if let Some((left, right)) = merge {
             let what = Alteration::Absorb(right.descriptor.range);
-            return vec![(left, what, "two small ranges are to be one")];
+            planned.insert(0, (left, what, "two small ranges are to be one"));
+        }
+        if !planned.is_empty() {
+            return planned;
         }
         let step = approach.and_then(|approach| {
             let range = approach.ready(rest)?;

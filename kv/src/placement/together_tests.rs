@@ -202,6 +202,22 @@ fn ranges_of_one_table_with_a_rule_come_together() {
     assert_eq!(model.picture.ranges[1].leader.place.node.0, 4);
 }
 
+/// Here colocation takes over each learner that rebalancing adds, so rebalancing alone never ends.
+#[test]
+fn rebalancing_does_not_starve_merges() {
+    let shapes = [
+        (vec![2, 4, 1], 9, 0),
+        (vec![2, 3, 1], 55, 1),
+        (vec![1, 4, 2], 84, 1),
+        (vec![2, 4, 1], 10, 2),
+        (vec![2, 1, 3], 63, 0),
+        (vec![4, 2, 1], 59, 1),
+    ];
+    let mut model = Model::small(4, &shapes);
+    model.settle();
+    assert_eq!(model.nodes_of_all().len(), 1);
+}
+
 fn shape(nodes: u64) -> impl Strategy<Value = Shape> {
     let all: Vec<u64> = (1..=nodes).collect();
     let on = prop::sample::subsequence(all, 3).prop_shuffle();
