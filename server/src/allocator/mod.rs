@@ -80,6 +80,24 @@ fn purge() {
     }
 }
 
+/// Has the thread that polls this give up its empty pages, periodically and for ever.
+///
+/// A page stays with its thread when other threads free its blocks. mimalloc looks for such pages once in
+/// `SLOW_ALLOCATIONS` allocations on its slow path, which an idle thread never reaches.
+pub(crate) async fn collect_thread_heap() {
+    const COLLECT_EVERY: Duration = Duration::from_secs(15);
+    /// The default of mimalloc's option `generic_collect`.
+    const SLOW_ALLOCATIONS: usize = 10_000;
+    /// Blocks above 1 KiB always take the slow path.
+    const SLOW_BYTES: usize = 2 << 10;
+    loop {
+        tokio::time::sleep(COLLECT_EVERY).await;
+        for _ in 0..SLOW_ALLOCATIONS {
+            drop(std::hint::black_box(Vec::<u8>::with_capacity(SLOW_BYTES)));
+        }
+    }
+}
+
 /// The processor time of this process, where the system tells it.
 #[cfg(unix)]
 pub(crate) fn processor_time() -> Option<Duration> {

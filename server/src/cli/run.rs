@@ -60,6 +60,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         .thread_name("pontoon")
         .build()
         .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
+    runtime.spawn(crate::allocator::collect_thread_heap());
     let done = runtime.block_on(serve(config, &data_dir, demo_nodes));
     // Durability does not depend on the remaining tasks.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

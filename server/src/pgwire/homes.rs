@@ -47,6 +47,7 @@ impl Homes {
                 .thread_stack_size(STACK_BYTES)
                 .enable_all()
                 .build()?;
+            runtime.spawn(crate::allocator::collect_thread_heap());
             Ok(Home {
                 handle: runtime.handle().clone(),
                 runtime: Some(runtime),
