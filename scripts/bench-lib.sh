@@ -173,7 +173,7 @@ failed_of() { awk '{done += $3; bad += $4} END{printf "%.3f", done + bad ? bad *
 # stat FILE COLUMN min|median|max
 stat_of() {
   awk -v c="$2" '{print $c}' "$1" | sort -n | awk -v w="$3" \
-    '{a[NR]=$1} END{if (w=="min") print a[1]; else if (w=="max") print a[NR]; else print a[int((NR+1)/2)]}'
+    '{a[NR]=$1} END{if (w=="min") print a[1]; else if (w=="max") print a[NR]; else print (a[int((NR+1)/2)] + a[int(NR/2)+1]) / 2}'
 }
 
 # report NAME TARGET
