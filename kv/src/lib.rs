@@ -6,6 +6,7 @@
 
 pub mod cluster;
 pub mod concurrency;
+mod config;
 pub mod counter;
 pub mod db;
 pub mod error;
@@ -22,16 +23,19 @@ pub mod storage;
 pub mod timestamp;
 pub mod txn;
 
-pub use db::{DataStats, DbConfig};
+pub use concurrency::{LockStrength, LockWait};
+pub use config::DbConfig;
+pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
+pub use keys::{Key, Span, Value};
 pub use pontoon_raft::NodeId;
 pub use range::{AheadLock, RowWanted, StoredBytes, Watch};
 pub use storage::RoomStats;
 pub use timestamp::Timestamp;
 pub use txn::{
-    Asked, CommitInfo, Db, IsolationLevel, Key, KvBatch, LastingLock, Led, LockStrength, LockWait,
-    LongWait, PRIVATE_TABLES, PrivateRows, Referred, Relationship, Remembered, RowNumbers,
-    Savepoint, Scan, ScanOptions, Span, SpanGuard, Txn, TxnOptions, Value, WaitObserver,
+    Asked, CommitInfo, IsolationLevel, KvBatch, LastingLock, Led, LongWait, PRIVATE_TABLES,
+    PrivateRows, Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan, ScanOptions,
+    SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

@@ -23,11 +23,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::{SystemClock, entropy_seed};
-use pontoon_raft::transport::MemoryNetwork;
 use pontoon_raft::{
     AppliedState, Entry, EntryPayload, Group, GroupId, Host, HostConfig, HostEvents, LogEngine,
-    LogPosition, MemorySpool, Peer, Place, ReplicaId, SpooledSnapshot, StateMachine, StorageError,
-    StoreId,
+    LogPosition, MemoryNetwork, MemorySpool, Peer, Place, ReplicaId, SpooledSnapshot, StateMachine,
+    StorageError, StoreId,
 };
 
 #[derive(Default)]

@@ -21,12 +21,15 @@ extern crate self as pontoon_raft;
 
 mod clock;
 mod codec;
+mod config;
+mod counts;
 mod error;
 mod group;
 mod host;
 pub mod ids;
 pub mod log_store;
 mod membership;
+mod memory_network;
 pub mod shell;
 mod snapshot;
 pub mod state_machine;
@@ -37,14 +40,17 @@ pub mod transport;
 
 pub use clock::{Clock, SimClock};
 pub use codec::Malformed;
+pub use config::{HostConfig, Timing};
+pub use counts::HostCounts;
 pub use error::{BarrierError, LogOpenError, MembershipError, OpenError, ProposeError};
 pub use group::{Committed, Group, GroupStatus, Leadership, MemberChange, Proposed};
-pub use host::{Host, HostConfig, HostCounts, HostEvents, Timing};
+pub use host::{Host, HostEvents};
 pub use ids::{GroupId, LogPosition, NodeId, ReplicaId, StoreId};
 pub use log_store::LogEngine;
 pub use membership::{Membership, Peer, Place};
-pub use snapshot::{MemorySpool, SnapshotSpool, SpooledSnapshot};
+pub use memory_network::{Link, MemoryNetwork};
+pub use snapshot::{MemorySpool, SnapshotSpool};
 pub use state_machine::{
-    AppliedState, Entry, EntryPayload, SnapshotSource, StateMachine, StorageError,
+    AppliedState, Entry, EntryPayload, SnapshotSource, SpooledSnapshot, StateMachine, StorageError,
 };
 pub use transport::{Transport, TransportError};

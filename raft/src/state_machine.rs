@@ -4,7 +4,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::LogPosition;
-use crate::snapshot::SpooledSnapshot;
 
 /// A disk failure in a state machine or a log. It stops the replica and is not retried, since a failed write
 /// leaves the on-disk state unknown.
@@ -149,4 +148,19 @@ impl SnapshotSource for CopiedSnapshot {
     ) -> Result<(), StorageError> {
         self.chunks.into_iter().try_for_each(sink)
     }
+}
+
+/// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
+pub trait SpooledSnapshot: Send + 'static {
+    /// Appends a chunk. May block on the disk.
+    fn append(&mut self, piece: Bytes) -> Result<(), StorageError>;
+
+    /// Makes the snapshot durable and returns the non-zero number that identifies it.
+    fn seal(&mut self) -> Result<u64, StorageError>;
+
+    /// The next chunk of a sealed snapshot, in append order.
+    fn next(&mut self) -> Result<Option<Bytes>, StorageError>;
+
+    /// Removes a sealed snapshot that is no longer needed.
+    fn discard(&mut self);
 }

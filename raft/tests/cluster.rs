@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::log_store::PlantedBug;
-use pontoon_raft::transport::Link;
-use pontoon_raft::{BarrierError, GroupId, MemberChange, MembershipError, ProposeError, ReplicaId};
+use pontoon_raft::{
+    BarrierError, GroupId, Link, MemberChange, MembershipError, ProposeError, ReplicaId,
+};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use support::{Cluster, peer, simulate};

@@ -5,8 +5,7 @@ mod support;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pontoon_raft::transport::Link;
-use pontoon_raft::{GroupId, NodeId, Timing};
+use pontoon_raft::{GroupId, Link, NodeId, Timing};
 use support::{Cluster, simulate};
 use tokio::time::{sleep, timeout};
 

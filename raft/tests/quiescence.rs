@@ -5,8 +5,7 @@ mod support;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pontoon_raft::transport::Link;
-use pontoon_raft::{BarrierError, GroupId, ProposeError};
+use pontoon_raft::{BarrierError, GroupId, Link, ProposeError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use support::{Cluster, peer, simulate};

@@ -5,8 +5,7 @@ mod support;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pontoon_raft::transport::Link;
-use pontoon_raft::{GroupId, MemberChange, ReplicaId, Timing};
+use pontoon_raft::{GroupId, Link, MemberChange, ReplicaId, Timing};
 use support::{Cluster, peer, simulate};
 
 const GROUP: GroupId = GroupId(1);

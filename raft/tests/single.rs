@@ -7,10 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::SystemClock;
-use pontoon_raft::transport::MemoryNetwork;
 use pontoon_raft::{
-    Committed, GroupId, Host, HostConfig, LogEngine, MemorySpool, OpenError, ProposeError,
-    ReplicaId, StoreId,
+    Committed, GroupId, Host, HostConfig, LogEngine, MemoryNetwork, MemorySpool, OpenError,
+    ProposeError, ReplicaId, StoreId,
 };
 use support::{Cluster, Data, Events, peer, simulate};
 

@@ -8,10 +8,15 @@ mod admin;
 mod allocator;
 mod certs;
 mod cli;
+mod diagnosis;
 mod health;
+pub(crate) mod metrics;
 mod node;
 mod pgwire;
 mod rpc;
+
+/// The version of this binary.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 fn main() -> std::process::ExitCode {
     cli::run()

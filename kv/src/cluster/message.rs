@@ -8,14 +8,12 @@ use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{NodeRow, NodeState, Report, View, Watched, Watching};
+use crate::cluster::{NodeRow, NodeState, Report, Request, Response, View, Watched, Watching};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::oracle::Moment;
 use crate::range::{Absorbable, Descriptor, User};
-use crate::routing::{Request, Response};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// A request to a node. Append new variants at the end: the variant index is part of the encoding.
 #[derive(Clone, Debug, Serialize, Deserialize)]

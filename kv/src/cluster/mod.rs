@@ -13,6 +13,7 @@
 
 mod book;
 mod message;
+mod request;
 mod row;
 mod rule;
 mod search;
@@ -23,10 +24,11 @@ pub use message::{
     Alteration, Answer, Blocked, Call, Candidate, Change, Denial, Joined, Joining, Move, NotJoined,
     Opening, Overview, RangeReport, RangeWish, Secret, TokenHash, Wanted,
 };
-pub use row::{NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
+pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, NoConstraint, RETENTION_MIN_MS, Rule, Rules};
 pub(crate) use search::Search;
 pub use watch::{Metadata, Topic, WatchEvent, Watched, WatchedKind, Watching};
 // Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};
+pub use request::{PeerError, Peers, Request, Response, Whom};

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::RangeReport;
 use crate::error::Error;
 use crate::keys::Malformed;
+use crate::range::Descriptor;
 
 /// The roles of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -185,6 +186,24 @@ pub struct View {
     pub system: Vec<Peer>,
     /// The log position of range 1's membership entry.
     pub system_position: Option<LogPosition>,
+}
+
+/// The location of a range, stored in the system range under its start key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Address {
+    /// Its bounds.
+    pub descriptor: Descriptor,
+    /// Its members.
+    pub members: Vec<Peer>,
+    /// Log position of that membership.
+    pub position: Option<LogPosition>,
+}
+
+impl Address {
+    /// Whether it is newer than another address of the same range.
+    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
+        (self.descriptor.generation, self.position) > (other.descriptor.generation, other.position)
+    }
 }
 
 #[cfg(test)]

@@ -15,8 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::row::decode_row_of;
 use crate::cluster::{NodeRow, NodeState, NodeStatus, encode_row};
 use crate::error::Error;
-use crate::keys::{self, Malformed};
-use crate::txn::Span;
+use crate::keys::{self, Malformed, Span};
 
 /// Locality tiers, all of which a node must match.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -3,8 +3,7 @@
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 
-use crate::cluster::Book;
-use crate::routing::Whom;
+use crate::cluster::{Book, Whom};
 
 /// Chooses the node to try as the coordinator; shared by all callers on this node.
 ///

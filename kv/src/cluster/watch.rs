@@ -13,12 +13,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::row::decode_row;
-use crate::cluster::{Constraint, NodeRow, NodeState, Rule};
+use crate::cluster::{Address, Constraint, NodeRow, NodeState, Rule};
 use crate::error::Error;
-use crate::keys;
-use crate::routing::Address;
+use crate::keys::{self, Span};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// A kind of watchable metadata. Join tokens and the certificate authority are secret and have no
 /// topic.

@@ -11,9 +11,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::concurrency::LockStrength;
 use crate::concurrency::locks::Owner;
 use crate::timestamp::Timestamp;
-use crate::txn::LockStrength;
 
 /// Minimum number of rows in a compressed batch.
 pub(crate) const CROWD_MIN: usize = if cfg!(test) { 2 } else { 1_024 };

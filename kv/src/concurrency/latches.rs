@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
+use crate::keys::Span;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// A key or span that a request reads.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -23,7 +23,6 @@ use tokio::sync::oneshot;
 use crate::concurrency::crowds::{CROWD_MIN, Crowds};
 use crate::error::Error;
 use crate::timestamp::Timestamp;
-use crate::txn::LockStrength;
 
 /// A transaction, named by its start timestamp.
 type TxnId = Timestamp;
@@ -617,4 +616,28 @@ impl LockTable {
     pub fn is_empty(&self) -> bool {
         self.len() == 0 && self.rows.lock().crowds.is_empty()
     }
+}
+
+/// Strength of a row lock, as in `SELECT ... FOR`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum LockStrength {
+    /// FOR KEY SHARE.
+    KeyShare,
+    /// FOR SHARE.
+    Share,
+    /// FOR NO KEY UPDATE, and writes that remove no key.
+    NoKeyUpdate,
+    /// FOR UPDATE, and writes that remove a key.
+    Update,
+}
+
+/// The policy on a lock conflict.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LockWait {
+    /// Wait in the queue, with a timeout in milliseconds (`None`: until cancelled).
+    Wait(Option<u64>),
+    /// Fail with [`crate::Error::LockNotAvailable`].
+    NoWait,
+    /// Leave the key out.
+    SkipLocked,
 }

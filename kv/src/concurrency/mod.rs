@@ -17,7 +17,8 @@ mod waits;
 pub(crate) use crowds::CROWD_MIN;
 pub use latches::{LatchGuard, LatchRequest, Latches, ReadSpan};
 pub use locks::{
-    LockInfo, LockOutcome, LockTable, LockTicket, MovedLocks, Owner, blocking_sessions,
+    LockInfo, LockOutcome, LockStrength, LockTable, LockTicket, LockWait, MovedLocks, Owner,
+    blocking_sessions,
 };
 pub use waits::{Waiting, Waits, WaitsFor};
 

@@ -11,8 +11,9 @@ use super::latches::have_common;
 use super::*;
 use pontoon_raft::NodeId;
 
+use crate::concurrency::LockStrength;
+use crate::keys::Span;
 use crate::timestamp::Timestamp;
-use crate::txn::{LockStrength, Span};
 
 fn keys(keys: &[&'static str]) -> Arc<[Bytes]> {
     keys.iter().map(|key| Bytes::from(*key)).collect()

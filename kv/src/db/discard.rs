@@ -19,11 +19,9 @@ use crate::cluster::{Answer, Call, NodeState};
 use crate::db::Db;
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys;
-use crate::range::{Body, Replica, holds_bytes};
-use crate::routing::plain;
+use crate::keys::{self, Span};
+use crate::range::{Body, Replica, holds_bytes, plain};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// How long a node may take to answer. It may have to wake the ranges that it leads.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -141,7 +139,8 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::txn::{Key, TxnOptions};
+    use crate::keys::Key;
+    use crate::txn::TxnOptions;
 
     #[test]
     fn a_range_that_has_not_answered_leaves_a_gap() {

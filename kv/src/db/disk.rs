@@ -4,7 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::db::node::Node;
-use crate::storage::{BallastMove, Room, Sample, Volume};
+use crate::shell::Volume;
+use crate::storage::{BallastMove, Room, Sample};
 
 /// The sampling interval.
 const EVERY: Duration = Duration::from_millis(100);

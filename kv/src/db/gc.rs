@@ -16,8 +16,7 @@ use crate::cluster::{Answer, Call};
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::mvcc;
-use crate::range::{Body, RangeState, Replica};
-use crate::routing::plain;
+use crate::range::{Body, RangeState, Replica, plain};
 use crate::timestamp::Timestamp;
 
 /// Entries scanned per step, during which applies may be blocked.

@@ -11,13 +11,13 @@ use pontoon_raft::{
 };
 
 use crate::cluster::NodeRow;
-use crate::db::config::DbConfig;
+use crate::config::DbConfig;
 use crate::db::node::{DataStats, Founding, Node, NodeParts};
 use crate::db::open::{self, Belonging, NoTransport};
 use crate::error::Error;
-use crate::routing::plain;
-use crate::shell::OwnRuntime;
-use crate::storage::{MemoryEngine, MemoryScratch, Reserve, RoomStats, Scratch, Volume};
+use crate::range::plain;
+use crate::shell::{OwnRuntime, Scratch, Volume};
+use crate::storage::{MemoryEngine, MemoryScratch, Reserve, RoomStats};
 use crate::timestamp::Timestamp;
 use crate::txn::{Txn, TxnOptions};
 

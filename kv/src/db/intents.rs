@@ -10,13 +10,12 @@ use bytes::Bytes;
 
 use crate::db::node::Node;
 use crate::error::Error;
+use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
 #[cfg(test)]
 use crate::range::planted::Fault;
-use crate::range::{Foreign, Push, ReadEntry, Refusal, Replica, Status, Trace};
-use crate::routing::plain;
+use crate::range::{Foreign, Push, ReadEntry, Refusal, Replica, Status, Trace, plain};
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// The maximum backoff between status checks of a blocking intent's transaction.
 const ASK_AGAIN: Duration = Duration::from_millis(50);

@@ -22,12 +22,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Blocked, Call};
+use crate::cluster::{Answer, Blocked, Call, Request, Response, Whom};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::keys::lasting_lock_name;
-use crate::routing::{Request, Response, Whom};
 use crate::timestamp::Timestamp;
 
 /// Timeout for a request to another node.

@@ -11,14 +11,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use pontoon_raft::{LogPosition, Membership, NodeId};
 
-use crate::cluster::{Alteration, Answer, Call, Change};
+use crate::cluster::{Alteration, Answer, Call, Change, Whom};
 use crate::db::Db;
-use crate::db::node::{Node, SYSTEM_RANGE};
+use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys;
-use crate::range::{Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Replica};
-use crate::routing::{Route, Whom, plain};
-use crate::txn::Span;
+use crate::keys::{self, Span};
+use crate::range::{
+    Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Replica, SYSTEM_RANGE, plain,
+};
+use crate::routing::Route;
 
 /// Timeout for each member to freeze its replica durably.
 const SETTLING: Duration = Duration::from_secs(2);

@@ -16,7 +16,6 @@
 
 mod active;
 mod cluster;
-mod config;
 mod discard;
 mod disk;
 mod figures;
@@ -37,13 +36,11 @@ mod splits;
 mod voters;
 
 pub use active::ActiveTxns;
-pub use config::DbConfig;
 pub use figures::RangeFigures;
 pub use handle::Db;
 #[cfg(test)]
 pub(crate) use handle::start_in_memory;
 pub(crate) use intents::{Wish, certain};
-pub(crate) use node::SYSTEM_RANGE;
 pub use node::{DataStats, Founding, Node, NodeParts};
 pub use open::Belonging;
 pub use oracle_service::OracleService;

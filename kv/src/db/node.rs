@@ -12,27 +12,26 @@ use pontoon_raft::{
 };
 use tokio::task::JoinHandle;
 
-use crate::cluster::{Book, NodeRow, Roles, Search, View};
+use crate::cluster::{Book, NodeRow, Peers, Roles, Search, View};
 use crate::concurrency::Waits;
+use crate::config::DbConfig;
 use crate::counter::Histogram;
 use crate::db::active::ActiveTxns;
 use crate::db::cluster::{self, FullNodes, Known, Roll, Touch};
-use crate::db::config::DbConfig;
 use crate::db::oracle_service::{ClusterTimestamps, OracleService};
 use crate::db::reclaim::{self, Reclaim};
 use crate::db::replicas::{self, Opening, Stored};
 use crate::db::{disk, gc, intents, locks, memory, merges, sizes, splits};
 use crate::error::Error;
 use crate::oracle::TimestampSource;
-use crate::range::{Beginning, COMMAND_BYTES_MAX, HeldRanges, Replica, finish_installing};
-use crate::routing::{AwayRanges, Peers};
-use crate::shell::Runtime;
-use crate::storage::{Engine, Reserve, Room, RowCache, Scratch, Volume};
+use crate::range::{
+    Beginning, COMMAND_BYTES_MAX, HeldRanges, Replica, SYSTEM_RANGE, finish_installing,
+};
+use crate::routing::AwayRanges;
+use crate::shell::{Runtime, Scratch, Volume};
+use crate::storage::{Engine, Reserve, Room, RowCache};
 use crate::timestamp::Timestamp;
 use crate::txn::{Entry, TxnOptions};
-
-/// The range of cluster metadata.
-pub(crate) const SYSTEM_RANGE: u64 = 1;
 
 /// A node's role in bootstrapping the cluster's initial ranges.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -28,18 +28,17 @@ use pontoon_raft::{
 };
 
 use crate::cluster::{
-    Book, Candidate, Joined, Joining, NodeRow, NotJoined, decode_row, encode_row,
+    Book, Candidate, Joined, Joining, NodeRow, NotJoined, Peers, decode_row, encode_row,
 };
-use crate::db::config::DbConfig;
+use crate::config::DbConfig;
 use crate::db::node::{Founding, Node, NodeParts};
 use crate::error::Error;
 use crate::keys::meta;
-use crate::routing::Peers;
 use crate::shell::disk::DirectoryVolume;
 use crate::shell::scratch::ScratchDirectory;
 use crate::shell::spool::FileSpool;
-use crate::shell::{DataDirectory, Runtime, abort, random_id};
-use crate::storage::{Engine, FjallEngine, Reserve, Space, Volume, WriteBatch};
+use crate::shell::{DataDirectory, Runtime, Volume, abort, random_id};
+use crate::storage::{Engine, FjallEngine, Reserve, Space, WriteBatch};
 
 /// The transport of a node without peers.
 pub(crate) struct NoTransport;

@@ -11,11 +11,10 @@ use parking_lot::RwLock;
 use pontoon_raft::{Clock, NodeId};
 use tokio::sync::{Mutex, Notify, oneshot};
 
-use crate::cluster::{Answer, Book, Call, Search};
+use crate::cluster::{Answer, Book, Call, PeerError, Peers, Search, Whom};
 use crate::error::Error;
 use crate::oracle::{Moment, TimestampSource, Window};
-use crate::range::{Body, Refusal, Replica};
-use crate::routing::{PeerError, Peers, Whom, plain};
+use crate::range::{Body, Refusal, Replica, plain};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 

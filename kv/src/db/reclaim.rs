@@ -11,9 +11,9 @@ use tokio::sync::Notify;
 
 use crate::db::node::Node;
 use crate::error::Error;
+use crate::keys::Span;
 use crate::range::erase;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The interval between garbage collections while space is short.
 const COLLECT_EVERY: Duration = Duration::from_secs(10);

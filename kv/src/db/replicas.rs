@@ -17,16 +17,15 @@ use pontoon_raft::{
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::cluster::Opening as Wanted;
-use crate::db::node::{Node, SYSTEM_RANGE, open_error};
+use crate::db::node::{Node, open_error};
 use crate::error::Error;
-use crate::keys::{Malformed, meta};
+use crate::keys::{Malformed, Span, meta};
 use crate::range::{
     Beginning, Descriptor, NONE_EVER, News, RangeMachine, RangeState, Refusal, Replica,
-    awaits_local_merge, remove_rows, remove_with_files, snapshot_bounds,
+    SYSTEM_RANGE, awaits_local_merge, remove_rows, remove_with_files, snapshot_bounds,
 };
 use crate::shell::Runtime;
 use crate::storage::{Engine, Room, Space, WriteBatch};
-use crate::txn::Span;
 
 /// The dependencies for opening a replica.
 #[derive(Clone)]

@@ -9,10 +9,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::db::Db;
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys;
-use crate::range::{Descriptor, News, Replica};
-use crate::routing::plain;
-use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
+use crate::keys::{self, Span};
+use crate::range::{Descriptor, News, Replica, plain};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The retry delay after a failure to open or close a range.
 const AGAIN: Duration = Duration::from_millis(200);

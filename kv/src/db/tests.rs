@@ -11,11 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::*;
+use crate::config::DbConfig;
 use crate::error::Error;
-use crate::keys;
-use crate::storage::{Reserve, Volume};
+use crate::keys::{self, Key};
+use crate::shell::Volume;
+use crate::storage::Reserve;
 use crate::timestamp::Timestamp;
-use crate::txn::{IsolationLevel, Key, ScanOptions, TxnOptions};
+use crate::txn::{IsolationLevel, ScanOptions, TxnOptions};
 
 fn key(name: &str) -> Key {
     let mut key = keys::table_prefix(7, 1);
@@ -298,7 +300,7 @@ async fn ranges_are_described_in_the_system_range() {
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     };
-    let address: crate::routing::Address = crate::cluster::decode_row(&stored).unwrap();
+    let address: crate::cluster::Address = crate::cluster::decode_row(&stored).unwrap();
     let descriptor = address.descriptor;
     assert_eq!((descriptor.range, descriptor.span), (2, keys::user_span()));
     assert_eq!(address.members.len(), 1);

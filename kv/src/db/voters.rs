@@ -3,8 +3,8 @@
 use pontoon_raft::NodeId;
 
 use crate::db::node::Node;
+use crate::keys::Span;
 use crate::range::Replica;
-use crate::txn::Span;
 
 /// The voters of one range.
 #[derive(Clone, PartialEq, Eq, Debug)]

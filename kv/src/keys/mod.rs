@@ -35,6 +35,7 @@ mod encode;
 mod length;
 pub mod meta;
 mod space;
+mod span;
 
 pub use decode::{
     Malformed, decode_bool, decode_bytes, decode_f32, decode_f64, decode_fixed16, decode_i16,
@@ -57,6 +58,8 @@ pub use space::{
     probe_key, setting_key, setting_span, sql_state_prefix, system_span, table_prefix, table_span,
     user_span, wanted_split_key, wanted_split_span,
 };
+pub(crate) use span::after;
+pub use span::{Key, Span, Value};
 
 #[cfg(test)]
 mod tests;

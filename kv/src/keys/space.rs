@@ -1,7 +1,6 @@
 //! Prefixes of the keyspace and the functions that write them.
 
-use crate::keys::Malformed;
-use crate::txn::Span;
+use crate::keys::{Malformed, Span};
 
 /// Id counters.
 pub const COUNTER: u8 = 0x01;

@@ -17,8 +17,8 @@ use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::keys::Span;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 const VERSION: u8 = 1;
 const TOMBSTONE: u8 = 1;

@@ -4,7 +4,8 @@
 //! the other.
 
 use crate::cluster::{Alteration, NodeStatus, RangeReport};
-use crate::placement::plan::{Plan, Planned, SYSTEM_RANGE, shared};
+use crate::placement::plan::{Plan, Planned, shared};
+use crate::range::SYSTEM_RANGE;
 
 /// The maximum number of rebalancing moves per round.
 pub(super) const BALANCING_MAX: usize = 2;

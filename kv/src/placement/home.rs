@@ -8,8 +8,9 @@
 //! keeps it while it sends at least half.
 
 use crate::cluster::{Alteration, RangeReport};
-use crate::placement::plan::{Plan, SYSTEM_RANGE};
+use crate::placement::plan::Plan;
 use crate::placement::supposed::voter;
+use crate::range::SYSTEM_RANGE;
 
 /// The count of recent requests needed to move a leader; it corresponds to 35 per second.
 const MOVED_FOR: u64 = 500;

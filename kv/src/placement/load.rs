@@ -21,8 +21,9 @@ use pontoon_raft::{NodeId, ReplicaId};
 use crate::cluster::{Alteration, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADERS_APART};
 use crate::placement::home::is_home;
-use crate::placement::plan::{Picture, Plan, Planned, SYSTEM_RANGE, Spot};
+use crate::placement::plan::{Picture, Plan, Planned, Spot};
 use crate::placement::supposed::{joined, moved, stays, voter};
+use crate::range::SYSTEM_RANGE;
 
 /// The minimum load difference that moves a leader, in requests per second.
 const LOAD_MIN: u64 = 1_000;

@@ -6,7 +6,8 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::RangeReport;
 use crate::keys;
-use crate::placement::plan::{Picture, Plan, SYSTEM_RANGE};
+use crate::placement::plan::{Picture, Plan};
+use crate::range::SYSTEM_RANGE;
 
 /// Two neighbours, in the order of their keys.
 pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);

@@ -12,6 +12,7 @@ use crate::placement::full::{FULL_FOR, SPARED_FOR};
 use crate::placement::merge::{self, Pair};
 use crate::placement::together::{self, Approach};
 use crate::placement::wish;
+use crate::range::SYSTEM_RANGE;
 
 /// The maximum lag, in log entries, of a member that counts as caught up.
 const CAUGHT_UP: u64 = 1_000;
@@ -20,8 +21,6 @@ const FREE_MIN: u64 = 20;
 /// A node without a heartbeat for this long is not made a leader: it may be down, though it has not
 /// timed out yet. Nodes send two heartbeats per second.
 const SILENT: Duration = Duration::from_millis(1_500);
-/// The range of the cluster's metadata.
-pub(super) const SYSTEM_RANGE: u64 = 1;
 
 /// Cluster-wide placement settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,9 +9,8 @@ use crate::cluster::{
     Alteration, Constraint, NoConstraint, Overview, RangeReport, Rule, Rules, View, Wanted,
     decode_row,
 };
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::placement::{Wishes, objection, plan, stuck, unmet};
-use crate::txn::Span;
 
 /// The table that has a rule.
 const TABLE: u32 = 100;

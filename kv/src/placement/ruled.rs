@@ -7,7 +7,8 @@ use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{NodeStatus, RangeReport, Rule};
 use crate::placement::home::is_home;
-use crate::placement::plan::{Members, Plan, SYSTEM_RANGE, Spot};
+use crate::placement::plan::{Members, Plan, Spot};
+use crate::range::SYSTEM_RANGE;
 
 impl<'a> Plan<'a> {
     /// The rule for a range.

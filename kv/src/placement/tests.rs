@@ -7,9 +7,9 @@ use bytes::Bytes;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, Place, ReplicaId, StoreId};
 
 use crate::cluster::{Alteration, NodeRow, NodeState, NodeStatus, RangeReport};
+use crate::keys::Span;
 use crate::placement::{Picture, Step, Wishes, plan, stuck};
 use crate::range::Descriptor;
-use crate::txn::Span;
 
 pub(super) struct Model {
     pub(super) picture: Picture,

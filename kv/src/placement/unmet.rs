@@ -3,8 +3,8 @@
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Constraint, NodeStatus, Overview, RangeReport, Rule};
+use crate::keys::Span;
 use crate::placement::Wishes;
-use crate::txn::Span;
 
 /// Explains how the ranges that overlap `span` violate a rule; `None` if they satisfy it.
 pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {

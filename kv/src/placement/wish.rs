@@ -10,8 +10,9 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{Alteration, NodeState, RangeReport, Wanted};
 use crate::placement::merge;
-use crate::placement::plan::{Picture, Plan, SYSTEM_RANGE, Wishes, has_caught_up};
+use crate::placement::plan::{Picture, Plan, Wishes, has_caught_up};
 use crate::placement::supposed::{member, moved, peer, place, voter, without};
+use crate::range::SYSTEM_RANGE;
 
 const WHY: &str = "an operator wants it";
 

@@ -1,10 +1,10 @@
 //! Change feed: the writes to a range after a timestamp.
 
 use crate::concurrency::ReadSpan;
+use crate::keys::Span;
 use crate::mvcc::{Change, Changes, rows_at};
 use crate::range::replica::{NOBODY, Refusal, Replica};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The response to a request for changes.
 #[derive(Debug)]

@@ -14,13 +14,13 @@ use pontoon_raft::LogPosition;
 
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
+use crate::keys::Span;
 use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
 #[cfg(test)]
 use crate::range::planted::Fault;
 use crate::range::replica::{NOBODY, Refusal, Replica};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// Polling interval while waiting for an entry to be applied.
 const LOOK_EVERY: Duration = Duration::from_millis(5);

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::keys::Malformed;
-use crate::txn::Span;
+use crate::keys::{Malformed, Span};
 
 /// The bounds of a range. Stored beside the applied position on every replica, and as a row of the system
 /// range for routing.
@@ -111,3 +110,6 @@ fn take_key(from: &mut &[u8]) -> Result<Bytes, Malformed> {
     crate::keys::decode_bytes(from, false, &mut bytes)?;
     Ok(bytes.into())
 }
+
+/// The range of cluster metadata.
+pub(crate) const SYSTEM_RANGE: u64 = 1;

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use crate::error::Error;
+use crate::keys::Span;
 use crate::range::install::{remove_keys, remove_rows};
 use crate::range::snapshot::spaces;
 use crate::range::state::RangeState;
 use crate::storage::{Engine, Space};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The engine spans that hold the versions of `span`. Transactions clean up their own intents and records.
 pub(super) fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {

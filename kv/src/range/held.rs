@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use crate::keys::Span;
 use crate::range::descriptor::Descriptor;
 use crate::range::replica::Replica;
-use crate::txn::Span;
 
 /// Replicas that a lookup examines, to skip merged ranges that are not closed yet. If there are more, the
 /// lookup misses and the caller retries.

@@ -20,13 +20,12 @@ use bytes::{Buf, BufMut, Bytes};
 use pontoon_raft::{AppliedState, GroupId, SnapshotSpool, SpooledSnapshot, StorageError};
 
 use crate::error::Error;
-use crate::keys::meta;
+use crate::keys::{Span, meta};
 use crate::range::descriptor::Descriptor;
 use crate::range::machine::storage_error;
 use crate::range::snapshot::{self, spaces};
 use crate::range::state::{News, RangeState, count_records, decode_applied, encode_applied};
 use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
-use crate::txn::Span;
 
 /// Rows that are removed in one batch.
 const REMOVED_AT_ONCE: usize = 4_096;

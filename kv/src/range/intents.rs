@@ -22,11 +22,10 @@ use tokio::sync::Notify;
 
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
-use crate::keys::meta;
+use crate::keys::{Span, after, meta};
 use crate::mvcc::Intent;
 use crate::storage::{Engine, Lookup, Space};
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// Minimum number of intents in a compressed run; lower in tests.
 const CROWD_MIN: usize = if cfg!(test) { 2 } else { 1_024 };

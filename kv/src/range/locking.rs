@@ -9,11 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::concurrency::{LockOutcome, LockTable, Owner};
+use crate::concurrency::{LockOutcome, LockStrength, LockTable, LockWait, Owner};
 use crate::error::Error;
 use crate::range::replica::{Refusal, Replica};
 use crate::timestamp::Timestamp;
-use crate::txn::{LockStrength, LockWait};
 
 /// Maximum bytes of rows that one request prefetches.
 const AHEAD_BYTES_MAX: usize = 1 << 20;

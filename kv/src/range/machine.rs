@@ -15,7 +15,7 @@ use pontoon_raft::{
 };
 
 use crate::error::Error;
-use crate::keys::{self, meta};
+use crate::keys::{self, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::command::{Absorb, Body, Command, Outcome, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
@@ -23,7 +23,6 @@ use crate::range::state::{News, RangeState, encode_applied, read_applied};
 use crate::range::{install, snapshot};
 use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// Values of a merge record: merged or aborted.
 pub(super) const ABSORBED: Bytes = Bytes::from_static(b"a");

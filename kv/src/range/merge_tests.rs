@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pontoon_raft::{Entry, EntryPayload, LogPosition, Membership, Place, ReplicaId, StateMachine};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::keys::meta;
+use crate::keys::{Span, meta};
 use crate::mvcc::{self, Mark, Replaced, Write, encode_version};
 use crate::range::command::{Absorb, Body, Command, Outcome, Prewrite};
 use crate::range::descriptor::{Descriptor, Frozen};
@@ -15,7 +15,6 @@ use crate::range::tests::pieces;
 use crate::range::{Beginning, News, RangeMachine, RangeState, awaits_local_merge};
 use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// A replica and the events it reports to its node.
 pub(super) struct Held {

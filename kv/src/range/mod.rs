@@ -48,6 +48,7 @@ mod watch;
 
 pub(crate) use changes::Told;
 pub use command::{Body, COMMAND_BYTES_MAX, Command, Outcome, Renounce, VALUE_BYTES_MAX};
+pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_moment;
@@ -60,6 +61,7 @@ pub use load::User;
 pub use locking::{AheadLock, AheadRequest, LockRequest, Locked, RowAhead, RowWanted, Unlock};
 pub use machine::RangeMachine;
 pub use push::{Push, Status, Trace};
+pub(crate) use replica::plain;
 pub use replica::{Refusal, Replica};
 pub use reshape::{Absorbable, Fate};
 pub use several::{DecidedBy, PrewriteRequest, Prewritten};

@@ -200,7 +200,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::txn::Span;
+    use crate::keys::Span;
 
     fn key(n: u8) -> Bytes {
         Bytes::copy_from_slice(&[n])

@@ -10,8 +10,8 @@ use pontoon_raft::{BarrierError, Committed, Group, Leadership, Peer, ProposeErro
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
-use crate::error::Error;
-use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
+use crate::error::{ConflictReason, Error};
+use crate::keys::{self, ENGINE_KEY_BYTES_MAX, Span, after};
 use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
 use crate::range::command::{Body, Command, Outcome};
@@ -24,7 +24,6 @@ use crate::range::watch::Watch;
 use crate::shell::Runtime;
 use crate::storage::{Lookup, Room, Space};
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// Delay between retries while waiting for a leader.
 pub(super) const RETRY: Duration = Duration::from_millis(20);
@@ -751,5 +750,27 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
             guard.not_proposed();
             Err(Error::TooLarge { bytes, limit })
         }
+    }
+}
+
+/// Converts a refusal into an error, for operations that intents do not block.
+pub(crate) fn plain(refusal: Refusal) -> Error {
+    match refusal {
+        Refusal::Error(error) => error,
+        Refusal::Intent(foreign) => Error::Unavailable {
+            message: format!("an intent of {} is in the way", foreign.start),
+        },
+        Refusal::Announced => Error::Conflict {
+            reason: ConflictReason::ReadWrite,
+        },
+        Refusal::Moved => Error::Unavailable {
+            message: "the range does not hold the key any more".into(),
+        },
+        Refusal::Elsewhere(leader) => Error::Unavailable {
+            message: match leader {
+                Some(leader) => format!("the range is led by {}", leader.place.node),
+                None => "the range is led elsewhere".into(),
+            },
+        },
     }
 }

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
-use crate::keys::meta;
+use crate::keys::{Span, after, meta};
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
 use crate::oracle::{Moment, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
@@ -33,7 +33,6 @@ use crate::range::planted::Fault;
 use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica, Sent};
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// Intents resolved by one entry, at most.
 const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };

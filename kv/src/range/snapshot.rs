@@ -9,13 +9,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use pontoon_raft::{AppliedState, SnapshotSource, StorageError};
 
 use crate::error::Error;
-use crate::keys::meta;
+use crate::keys::{Span, meta};
 use crate::mvcc::history_bound;
 use crate::range::descriptor::Descriptor;
 use crate::range::machine::storage_error;
 use crate::range::state::{RangeState, decode_applied};
 use crate::storage::{EngineSnapshot, Space, WriteBatch};
-use crate::txn::Span;
 
 /// Size of a chunk.
 const CHUNK_BYTES: usize = 1 << 20;

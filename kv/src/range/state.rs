@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::concurrency::{Latches, LockTable, MovedLocks, ReadSpan};
 use crate::error::Error;
-use crate::keys::meta;
+use crate::keys::{Span, meta};
 use crate::range::descriptor::Descriptor;
 use crate::range::heard::Heard;
 use crate::range::intents::Intents;
@@ -20,7 +20,6 @@ use crate::range::stirs::Stirs;
 use crate::range::watch::Watches;
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The in-memory state of one replica, shared by the Raft state machine and the tasks that read and evaluate.
 pub struct RangeState {

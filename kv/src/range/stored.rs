@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
+use crate::keys::Span;
 use crate::range::erase::versions;
 use crate::range::replica::{Refusal, Replica};
 use crate::storage::Space;
-use crate::txn::Span;
 
 /// The storage size of some keys in one replica; see [`crate::storage::Engine::span_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

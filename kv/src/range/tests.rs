@@ -12,10 +12,10 @@ use proptest::prelude::*;
 
 use super::command::{Absorb, Close, Prewrite, RecordChange, Resolve, Split};
 use super::*;
+use crate::keys::Span;
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
 use crate::storage::{Engine, MemoryEngine, Space};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 fn span() -> Span {
     Span {

@@ -17,8 +17,8 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use crate::keys::{Span, after};
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// Maximum keys recorded per watch; more invalidate it.
 const KEYS_MAX: usize = 8_192;

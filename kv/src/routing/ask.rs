@@ -8,16 +8,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Call, decode_row};
-use crate::db::{Node, SYSTEM_RANGE};
+use crate::cluster::{Address, Answer, Call, PeerError, Request, Response, Whom, decode_row};
+use crate::db::Node;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Span, after};
 use crate::oracle::TimestampSource;
-use crate::range::{Descriptor, Refusal, Replica};
-use crate::routing::away::{Address, AwayRange, Route};
-use crate::routing::calls::{mismatch, plain};
-use crate::routing::request::{PeerError, Request, Response, Whom};
-use crate::txn::{Span, after};
+use crate::range::{Descriptor, Refusal, Replica, SYSTEM_RANGE, plain};
+use crate::routing::away::{AwayRange, Route};
+use crate::routing::calls::mismatch;
 
 /// Time without a known leader after which a range's address is looked up again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(300);

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Address, Route};
-use crate::db::{DbConfig, start_in_memory};
+use super::Route;
+use crate::cluster::Address;
+use crate::config::DbConfig;
+use crate::db::start_in_memory;
 use crate::keys;
 
 #[tokio::test(start_paused = true)]

@@ -7,29 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use pontoon_raft::{LogPosition, NodeId, Peer};
-use serde::{Deserialize, Serialize};
+use pontoon_raft::NodeId;
 
-use crate::range::{Descriptor, Replica};
-use crate::txn::Span;
-
-/// The location of a range, stored in the system range under its start key.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Address {
-    /// Its bounds.
-    pub descriptor: Descriptor,
-    /// Its members.
-    pub members: Vec<Peer>,
-    /// Log position of that membership.
-    pub position: Option<LogPosition>,
-}
-
-impl Address {
-    /// Whether it is newer than another address of the same range.
-    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
-        (self.descriptor.generation, self.position) > (other.descriptor.generation, other.position)
-    }
-}
+use crate::cluster::Address;
+use crate::keys::Span;
+use crate::range::Replica;
 
 /// A range without a replica on this node.
 #[derive(Debug)]

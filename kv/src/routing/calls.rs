@@ -5,19 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 
+use crate::cluster::{Request, Response};
 use crate::db::Node;
-use crate::error::{ConflictReason, Error};
+use crate::error::Error;
+use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
     Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, StoredBytes, Trace,
+    plain,
 };
 use crate::routing::ask::is_lasting;
 use crate::routing::away::Route;
-use crate::routing::request::{Request, Response};
 use crate::routing::rows::Rows;
 use crate::timestamp::Timestamp;
-use crate::txn::{Span, after};
 
 /// Rows in a page that another node sends.
 const PAGE_ROWS: u64 = 4_096;
@@ -459,27 +460,5 @@ impl Node {
             self.ask(&route, request.clone()).await
         };
         self.while_ranges_move(asked).await.map_err(plain)
-    }
-}
-
-/// Converts a refusal into an error, for operations that intents do not block.
-pub(crate) fn plain(refusal: Refusal) -> Error {
-    match refusal {
-        Refusal::Error(error) => error,
-        Refusal::Intent(foreign) => Error::Unavailable {
-            message: format!("an intent of {} is in the way", foreign.start),
-        },
-        Refusal::Announced => Error::Conflict {
-            reason: ConflictReason::ReadWrite,
-        },
-        Refusal::Moved => Error::Unavailable {
-            message: "the range does not hold the key any more".into(),
-        },
-        Refusal::Elsewhere(leader) => Error::Unavailable {
-            message: match leader {
-                Some(leader) => format!("the range is led by {}", leader.place.node),
-                None => "the range is led elsewhere".into(),
-            },
-        },
     }
 }

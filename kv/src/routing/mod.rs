@@ -21,11 +21,8 @@ mod ask;
 mod ask_tests;
 mod away;
 mod calls;
-mod request;
 mod rows;
 
-pub use away::Address;
 pub(crate) use away::{AwayRanges, Route};
-pub(crate) use calls::{mismatch, plain};
-pub use request::{PeerError, Peers, Request, Response, Whom};
+pub(crate) use calls::mismatch;
 pub(crate) use rows::Rows;

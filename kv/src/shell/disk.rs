@@ -12,8 +12,6 @@ use parking_lot::Mutex;
 use pontoon_raft::log_store::forget_cached;
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::storage::Volume;
-
 /// The file system on which a directory lies, with a ballast file in that directory.
 #[derive(Debug)]
 pub(crate) struct DirectoryVolume {
@@ -261,6 +259,23 @@ impl JournalRoom {
         }
         true
     }
+}
+
+/// The file system on which a store lies.
+pub trait Volume: Send + Sync + 'static {
+    /// Bytes available to this process; `None` if unknown.
+    fn free_bytes(&self) -> Option<u64>;
+
+    /// Size of the file system; `None` if unknown.
+    fn total_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// The current size of the ballast file.
+    fn ballast_bytes(&self) -> u64;
+
+    /// Resizes the ballast file; zero releases it. After an error there is no ballast.
+    fn set_ballast(&self, bytes: u64) -> io::Result<()>;
 }
 
 #[cfg(test)]

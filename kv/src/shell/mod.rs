@@ -15,6 +15,9 @@ pub(crate) mod scratch;
 pub(crate) mod spool;
 mod through;
 
+pub use disk::Volume;
+pub use scratch::{Scratch, ScratchFile};
+
 use std::fs::{self, File, OpenOptions};
 use std::future::Future;
 use std::io::{self, Read, Seek, Write};

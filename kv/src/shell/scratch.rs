@@ -8,8 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use crate::storage::{Scratch, ScratchFile};
-
 /// A directory of anonymous files: each is unlinked right after creation, so a killed process
 /// leaves nothing behind.
 #[derive(Debug)]
@@ -80,6 +78,24 @@ impl ScratchFile for Nameless {
         self.file.read_exact_at(&mut bytes, at)?;
         Ok(bytes.into())
     }
+}
+
+/// Creates anonymous temporary files.
+pub trait Scratch: Send + Sync + 'static {
+    /// An empty file. May block on the disk.
+    fn create(&self) -> io::Result<Box<dyn ScratchFile>>;
+}
+
+/// A temporary file, deleted when it is dropped or the process exits.
+pub trait ScratchFile: Send + Sync + 'static {
+    /// Appends bytes. May block on the disk.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::StorageFull`], also if the write would use the disk reserve.
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+
+    /// Reads `length` bytes at offset `at`.
+    fn read(&self, at: u64, length: usize) -> io::Result<Bytes>;
 }
 
 #[cfg(test)]

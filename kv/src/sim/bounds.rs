@@ -5,13 +5,12 @@ use std::cell::Cell;
 use pontoon_raft::ReplicaId;
 
 use crate::cluster::Opening;
-use crate::keys::meta;
+use crate::keys::{Key, Span, meta};
 use crate::range::planted::Fault;
 use crate::range::{Descriptor, Refusal};
 use crate::sim::cluster::Bug;
 use crate::sim::locks::{among_three, rows, well};
 use crate::storage::{Space, WriteBatch};
-use crate::txn::{Key, Span};
 
 /// Asks a leader for two splits at one key at once. Returns whether the second one saw the first.
 fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {

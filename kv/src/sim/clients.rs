@@ -9,15 +9,15 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use crate::concurrency::{LockStrength, LockWait};
+use crate::db::Db;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Key, Span};
 use crate::range::{AheadLock, RowWanted};
 use crate::sim::cluster::{Cluster, Stress};
 use crate::sim::kept::{self, Kept};
 use crate::timestamp::Timestamp;
-use crate::txn::{
-    Db, IsolationLevel, Key, LockStrength, LockWait, Remembered, ScanOptions, Span, Txn, TxnOptions,
-};
+use crate::txn::{IsolationLevel, Remembered, ScanOptions, Txn, TxnOptions};
 
 /// The number of registers; the last one is the catalog version.
 pub(super) const REGISTERS: u64 = 4;

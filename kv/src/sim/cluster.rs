@@ -9,25 +9,25 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_raft::log_store::{LogOptions, PlantedBug, RaftLog, SimDisk};
-use pontoon_raft::transport::{Link, MemoryNetwork};
 use pontoon_raft::{
-    Group, GroupId, HostEvents, MemorySpool, NodeId, Peer, Place, ReplicaId, SimClock,
-    StorageError, StoreId, Timing,
+    Group, GroupId, HostEvents, Link, MemoryNetwork, MemorySpool, NodeId, Peer, Place, ReplicaId,
+    SimClock, StorageError, StoreId, Timing,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::cluster::{
-    Alteration, Answer, Book, Call, Change, NodeRow, NodeStatus, RangeReport, View,
+    Alteration, Answer, Book, Call, Change, NodeRow, NodeStatus, PeerError, Peers, RangeReport,
+    View, Whom,
 };
-use crate::db::{Db, DbConfig, Founding, Node, NodeParts};
+use crate::config::DbConfig;
+use crate::db::{Db, Founding, Node, NodeParts};
 use crate::error::Error;
+use crate::keys::Key;
 use crate::placement::Wishes;
 use crate::range::planted::Fault;
-use crate::routing::{PeerError, Peers, Whom};
 use crate::sim::clients::splits;
 use crate::storage::{MemoryEngine, MemoryScratch};
-use crate::txn::Key;
 
 /// Long enough for readers to meet the intents of a commit that has its timestamp.
 const DECIDES_LATE_MS: u64 = 80;

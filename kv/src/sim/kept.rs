@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use crate::error::Error;
+use crate::keys::{Key, Span, Value};
 use crate::range::Watch;
 use crate::timestamp::Timestamp;
-use crate::txn::{Key, ScanOptions, Span, Txn, Value};
+use crate::txn::{ScanOptions, Txn};
 
 /// The rows of a span as of the beginning of a watch.
 pub(super) struct Kept {

@@ -7,10 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
+use crate::concurrency::LockWait;
+use crate::db::Db;
 use crate::range::planted::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::locks::among_three;
-use crate::txn::{Db, LastingLock, LockWait};
+use crate::txn::LastingLock;
 
 const NAME: &[u8] = b"the only one";
 /// How long the clients work under faults, in simulated time.

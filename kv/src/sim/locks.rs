@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::concurrency::{LockOutcome, Owner};
+use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner};
+use crate::db::Db;
 use crate::error::Error;
+use crate::keys::Key;
 use crate::range::RowWanted;
 use crate::sim::THREE_SPLIT;
 use crate::sim::clients::{Client, History, ask_ahead, splits};
 use crate::sim::cluster::{Bug, Cluster};
-use crate::txn::{Db, Key, LockStrength, LockWait, Txn, TxnOptions};
+use crate::txn::{Txn, TxnOptions};
 
 /// A timeout that no operation should reach, in simulated time.
 const PATIENCE: Duration = Duration::from_secs(30);

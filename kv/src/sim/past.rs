@@ -4,12 +4,14 @@ use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::db::Db;
 use crate::error::Error;
+use crate::keys::{Span, Value};
 use crate::range::planted::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::locks::{among_three, begin, rows, well};
 use crate::timestamp::Timestamp;
-use crate::txn::{Db, IsolationLevel, ScanOptions, Span, Txn, TxnOptions, Value};
+use crate::txn::{IsolationLevel, ScanOptions, Txn, TxnOptions};
 
 async fn write(db: &Db, value: &'static str) {
     let txn = begin(db, 1).await;

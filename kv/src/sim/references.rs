@@ -10,16 +10,14 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::concurrency::{LockStrength, LockWait};
 use crate::error::Error;
-use crate::keys::table_prefix;
+use crate::keys::{Key, Span, table_prefix};
 use crate::range::planted::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, started};
 use crate::sim::{THREE_BOUNCES, seeds};
-use crate::txn::{
-    IsolationLevel, Key, LockStrength, LockWait, Referred, Relationship, ScanOptions, Span, Txn,
-    TxnOptions,
-};
+use crate::txn::{IsolationLevel, Referred, Relationship, ScanOptions, Txn, TxnOptions};
 
 const PARENT_TABLE: u32 = 2;
 const CHILD_TABLE: u32 = 6;

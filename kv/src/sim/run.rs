@@ -10,14 +10,13 @@ use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use crate::db::Db;
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::sim::check::check;
 use crate::sim::clients::{Client, End, History, REGISTERS, What, later_splits, splits};
 use crate::sim::cluster::{Bug, Cluster, Shape, Stress};
 use crate::sim::panics::Panics;
 use crate::sim::watcher::{Watcher, tinker};
 use crate::storage::Space;
-use crate::txn::Span;
 
 /// The statistics of a successful run.
 #[derive(Clone, PartialEq, Eq, Debug)]

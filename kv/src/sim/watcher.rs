@@ -10,11 +10,12 @@ use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use crate::cluster::{Topic, Watched, WatchedKind};
+use crate::db::Db;
 use crate::error::Error;
 use crate::keys;
 use crate::sim::cluster::Cluster;
 use crate::timestamp::Timestamp;
-use crate::txn::{Db, ScanOptions, TxnOptions};
+use crate::txn::{ScanOptions, TxnOptions};
 
 /// Timeout for a request.
 const PATIENCE: Duration = Duration::from_millis(4_000);

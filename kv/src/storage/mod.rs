@@ -26,11 +26,9 @@ pub use engine::{Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 pub use fjall_engine::{FjallConfig, FjallEngine};
 pub use lookup::Lookup;
 pub use memory_engine::MemoryEngine;
-pub use room::{
-    BallastMove, COMMIT_AMPLIFICATION, Relief, Reserve, Room, RoomStats, Sample, Volume,
-};
+pub use room::{BallastMove, COMMIT_AMPLIFICATION, Relief, Reserve, Room, RoomStats, Sample};
 pub use row_cache::RowCache;
-pub use scratch::{MemoryScratch, Scratch, ScratchFile};
+pub use scratch::MemoryScratch;
 
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,6 @@
 //! This module is synchronous and driven by disk samples, which `crate::db` takes. Rationale:
 //! `docs/internals/full-disk.md`.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::error::Error;
@@ -64,23 +63,6 @@ pub enum Relief {
     Metadata,
     /// It deletes rows of this total size in bytes.
     Deletes(u64),
-}
-
-/// The file system on which a store lies.
-pub trait Volume: Send + Sync + 'static {
-    /// Bytes available to this process; `None` if unknown.
-    fn free_bytes(&self) -> Option<u64>;
-
-    /// Size of the file system; `None` if unknown.
-    fn total_bytes(&self) -> Option<u64> {
-        None
-    }
-
-    /// The current size of the ballast file.
-    fn ballast_bytes(&self) -> u64;
-
-    /// Resizes the ballast file; zero releases it. After an error there is no ballast.
-    fn set_ballast(&self, bytes: u64) -> io::Result<()>;
 }
 
 /// The disk space that commits leave free.

@@ -4,23 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 
-/// Creates anonymous temporary files.
-pub trait Scratch: Send + Sync + 'static {
-    /// An empty file. May block on the disk.
-    fn create(&self) -> io::Result<Box<dyn ScratchFile>>;
-}
-
-/// A temporary file, deleted when it is dropped or the process exits.
-pub trait ScratchFile: Send + Sync + 'static {
-    /// Appends bytes. May block on the disk.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::StorageFull`], also if the write would use the disk reserve.
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
-
-    /// Reads `length` bytes at offset `at`.
-    fn read(&self, at: u64, length: usize) -> io::Result<Bytes>;
-}
+use crate::shell::{Scratch, ScratchFile};
 
 /// Files in memory, for tests and simulations.
 #[derive(Debug, Default)]

@@ -12,10 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use crate::concurrency::LockStrength;
+use crate::keys::{Key, Span, Value};
 use crate::range::{AheadRequest, RowAhead, RowWanted};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{IsolationLevel, Key, LockStrength, Span, Value};
+use crate::txn::api::IsolationLevel;
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
 

@@ -1,91 +1,9 @@
 //! The types of the transaction API: spans, options, batches of rows.
 
-use bytes::Bytes;
 use pontoon_raft::NodeId;
-use serde::{Deserialize, Serialize};
 
+use crate::keys::Span;
 use crate::timestamp::Timestamp;
-
-/// A user key.
-pub type Key = Bytes;
-/// A user value.
-pub type Value = Bytes;
-
-/// Keys from `start` (inclusive) to `end` (exclusive).
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Span {
-    /// First key.
-    pub start: Key,
-    /// First key after the span.
-    pub end: Key,
-}
-
-impl Span {
-    /// The span of all keys that begin with `prefix`.
-    pub fn prefix(prefix: &[u8]) -> Self {
-        let mut end = prefix.to_vec();
-        while let Some(last) = end.last_mut() {
-            if *last == 0xff {
-                end.pop();
-            } else {
-                *last += 1;
-                break;
-            }
-        }
-        Self {
-            start: Bytes::copy_from_slice(prefix),
-            end: end.into(),
-        }
-    }
-
-    /// The span of exactly one key.
-    pub fn point(key: &[u8]) -> Self {
-        let mut end = Vec::with_capacity(key.len() + 1);
-        end.extend_from_slice(key);
-        end.push(0);
-        Self {
-            start: Bytes::copy_from_slice(key),
-            end: end.into(),
-        }
-    }
-
-    /// The intersection with `other`; `None` if it is empty.
-    pub fn common(&self, other: &Span) -> Option<Span> {
-        let start = (&self.start).max(&other.start);
-        let end = (&self.end).min(&other.end);
-        (start < end).then(|| Span {
-            start: start.clone(),
-            end: end.clone(),
-        })
-    }
-
-    /// The parts of it that do not lie in another.
-    pub fn without(&self, other: &Self) -> Vec<Self> {
-        if self.common(other).is_none() {
-            return vec![self.clone()];
-        }
-        let before = Self {
-            start: self.start.clone(),
-            end: other.start.clone().min(self.end.clone()),
-        };
-        let behind = Self {
-            start: other.end.clone().max(self.start.clone()),
-            end: self.end.clone(),
-        };
-        let parts = [before, behind].into_iter();
-        parts.filter(|part| part.start < part.end).collect()
-    }
-
-    /// Whether `key` lies in the span.
-    pub fn contains(&self, key: &[u8]) -> bool {
-        self.start.as_ref() <= key && key < self.end.as_ref()
-    }
-
-    /// Whether all keys of `other` lie in it.
-    pub fn covers(&self, other: &Self) -> bool {
-        self.start <= other.start && other.end <= self.end
-    }
-}
 
 /// A part of a span that lies in one range.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,30 +44,6 @@ pub struct TxnOptions {
     /// The transaction only takes locks. It does not hold back garbage collection, so it may stay open
     /// indefinitely.
     pub holds_only: bool,
-}
-
-/// Strength of a row lock, as in `SELECT ... FOR`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum LockStrength {
-    /// FOR KEY SHARE.
-    KeyShare,
-    /// FOR SHARE.
-    Share,
-    /// FOR NO KEY UPDATE, and writes that remove no key.
-    NoKeyUpdate,
-    /// FOR UPDATE, and writes that remove a key.
-    Update,
-}
-
-/// The policy on a lock conflict.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum LockWait {
-    /// Wait in the queue, with a timeout in milliseconds (`None`: until cancelled).
-    Wait(Option<u64>),
-    /// Fail with [`crate::Error::LockNotAvailable`].
-    NoWait,
-    /// Leave the key out.
-    SkipLocked,
 }
 
 /// How a span is read.

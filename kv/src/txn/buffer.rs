@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::keys::Span;
 use crate::range::{WriteEntry, Writes};
-use crate::txn::Span;
 use crate::txn::newest::Newest;
 use crate::txn::run::{Entries, Run};
 

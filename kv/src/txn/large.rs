@@ -11,8 +11,7 @@ use futures::stream::{self, TryStreamExt};
 
 use crate::db::certain;
 use crate::error::Error;
-use crate::range::{DecidedBy, WriteEntry, Writes};
-use crate::routing::plain;
+use crate::range::{DecidedBy, WriteEntry, Writes, plain};
 use crate::txn::buffer::WriteView;
 use crate::txn::several::{Commit, parts};
 

@@ -22,15 +22,14 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{decode_row, encode_row};
-use crate::concurrency::{LockInfo, Owner};
+use crate::cluster::{Request, decode_row, encode_row};
+use crate::concurrency::{LockInfo, LockStrength, LockWait, Owner};
 use crate::db::Node;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Key};
 use crate::range::Unlock;
-use crate::routing::Request;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{Key, LockStrength, LockWait, ScanOptions, TxnOptions};
+use crate::txn::api::{ScanOptions, TxnOptions};
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::transaction::Txn;
 
@@ -78,7 +77,7 @@ pub struct LastingLock {
 
 impl LastingLock {
     /// Creates an unacquired lock for a session (see [`TxnOptions::session`]).
-    pub async fn new(db: &super::Db, name: &[u8], session: i32) -> Result<Self, Error> {
+    pub async fn new(db: &crate::Db, name: &[u8], session: i32) -> Result<Self, Error> {
         let options = TxnOptions {
             isolation: super::IsolationLevel::ReadCommitted,
             session,

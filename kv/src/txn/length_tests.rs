@@ -7,8 +7,11 @@ use bytes::Bytes;
 
 use super::tests::{begin, get, key, put};
 use super::*;
-use crate::db::DbConfig;
+use crate::concurrency::{LockStrength, LockWait};
+use crate::config::DbConfig;
+use crate::db::Db;
 use crate::error::Error;
+use crate::keys::Span;
 use crate::mvcc::{Replaced, Write, encode_version};
 use crate::range::{Body, Command, Outcome, VALUE_BYTES_MAX};
 use crate::timestamp::Timestamp;

@@ -9,15 +9,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 
-use crate::concurrency::{CROWD_MIN, LockOutcome, Owner};
+use crate::cluster::Request;
+use crate::concurrency::{CROWD_MIN, LockOutcome, LockStrength, LockWait, Owner};
 use crate::error::{ConflictReason, Error};
+use crate::keys::Key;
 use crate::oracle::Moment;
 #[cfg(test)]
 use crate::range::planted::Fault;
-use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock};
-use crate::routing::{Request, Route, plain};
+use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, plain};
+use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{IsolationLevel, Key, LockStrength, LockWait};
+use crate::txn::api::IsolationLevel;
 use crate::txn::private::private_index;
 use crate::txn::rests::RestsOn;
 use crate::txn::state::Inner;

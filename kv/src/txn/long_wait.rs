@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use crate::concurrency::Owner;
-use crate::txn::api::{Key, LockStrength};
+use crate::concurrency::{LockStrength, Owner};
+use crate::keys::Key;
 use crate::txn::transaction::Txn;
 
 /// A wait for a lock that has lasted longer than [`WaitObserver::threshold`].

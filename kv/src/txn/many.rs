@@ -5,10 +5,10 @@ use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::error::Error;
+use crate::keys::{Key, Value};
 use crate::range::Refusal;
 use crate::routing::{Route, mismatch};
 use crate::timestamp::Timestamp;
-use crate::txn::api::{Key, Value};
 use crate::txn::transaction::Txn;
 
 /// Maximum keys per request.
@@ -158,7 +158,7 @@ impl Txn {
             };
             let answers = self.settling(upto, asked).await?;
             if answers.is_empty() || answers.len() > left.len() {
-                return Err(crate::routing::plain(mismatch()));
+                return Err(crate::range::plain(mismatch()));
             }
             answered.extend(left.iter().copied().zip(answers));
         }

@@ -35,18 +35,13 @@ mod several;
 mod state;
 mod transaction;
 
-pub use crate::db::Db;
-pub use api::{
-    CommitInfo, IsolationLevel, Key, KvBatch, Led, LockStrength, LockWait, Savepoint, ScanOptions,
-    Span, TxnOptions, Value,
-};
+pub use api::{CommitInfo, IsolationLevel, KvBatch, Led, Savepoint, ScanOptions, TxnOptions};
 pub use asked::Asked;
 pub(crate) use lasting::Entry;
 pub use lasting::LastingLock;
 pub use long_wait::{LongWait, WaitObserver};
 pub use numbers::RowNumbers;
 pub use private::{PRIVATE_TABLES, PrivateRows};
-pub(crate) use reads::after;
 pub use references::{Referred, Relationship, SpanGuard};
 pub use remembered::Remembered;
 pub use scan::Scan;

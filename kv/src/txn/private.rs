@@ -10,10 +10,9 @@
 use std::collections::BTreeMap;
 
 use crate::error::Error;
-use crate::keys::decode_table_prefix;
+use crate::keys::{Key, Value, decode_table_prefix};
 use crate::range::WriteEntry;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{Key, Value};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::transaction::Txn;
 
@@ -120,9 +119,10 @@ impl Txn {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::db::Db;
     use crate::keys::{index_span, table_prefix};
+    use crate::txn::ScanOptions;
     use crate::txn::tests::begin;
-    use crate::txn::{Db, ScanOptions};
 
     fn key(n: u8) -> Key {
         [table_prefix(PRIVATE_TABLES, 1), vec![n]].concat().into()

@@ -5,10 +5,11 @@ use futures::FutureExt;
 use pontoon_raft::NodeId;
 
 use crate::error::Error;
+use crate::keys::{Key, Span, Value};
 use crate::range::{ReadEntry, Refusal, Watch};
 use crate::routing::{Route, Rows};
 use crate::timestamp::Timestamp;
-use crate::txn::api::{Key, Led, ScanOptions, Span, Value};
+use crate::txn::api::{Led, ScanOptions};
 use crate::txn::asked::Asked;
 use crate::txn::private::private_index;
 use crate::txn::scan::Scan;

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 
 use crate::concurrency::ReadSpan;
-use crate::keys::decode_table_prefix;
+use crate::keys::{Span, after, decode_table_prefix};
 use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// Number of entries at which neighbours are coalesced. That validates more than was read, never less.
 const ENTRIES_MAX: usize = 8_192;
@@ -35,14 +34,6 @@ fn end(entry: &ReadEntry) -> Bytes {
         ReadSpan::Point(key) => after(key),
         ReadSpan::Range(span) => span.end.clone(),
     }
-}
-
-/// The first key after `key`.
-pub(crate) fn after(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into()
 }
 
 impl ReadSet {

@@ -23,11 +23,12 @@ use std::sync::Arc;
 use futures::FutureExt;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::concurrency::{LockStrength, LockWait};
 use crate::error::Error;
+use crate::keys::{Key, Span};
 use crate::range::ReadEntry;
 #[cfg(test)]
 use crate::range::planted::Fault;
-use crate::txn::api::{Key, LockStrength, LockWait, Span};
 use crate::txn::private::private_index;
 use crate::txn::reads::ReadSet;
 use crate::txn::transaction::Txn;

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::concurrency::ReadSpan;
-use crate::keys;
+use crate::keys::{self, Key};
 use crate::range::ReadEntry;
 use crate::timestamp::Timestamp;
-use crate::txn::api::Key;
 
 /// Maximum rows tracked individually; with more, the transaction depends on the whole catalog.
 const ROWS_MAX: usize = 64;

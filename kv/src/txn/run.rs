@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::range::{WriteEntry, Writes};
-use crate::storage::{Scratch, ScratchFile};
+use crate::shell::{Scratch, ScratchFile};
 use crate::timestamp::Timestamp;
 use crate::txn::newest::Newest;
 

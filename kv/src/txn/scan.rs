@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::error::Error;
+use crate::keys::{Span, after};
 use crate::routing::Rows;
 use crate::timestamp::Timestamp;
-use crate::txn::api::{KvBatch, ScanOptions, Span};
+use crate::txn::api::{KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
 use crate::txn::private::private_index;
-use crate::txn::reads::after;
 use crate::txn::transaction::Txn;
 
 /// Bytes after which a batch ends whatever number of rows it has.

@@ -31,19 +31,17 @@ use parking_lot::Mutex;
 
 use crate::db::{Node, Wish, certain};
 use crate::error::{ConflictReason, Error};
-use crate::keys;
+use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
 #[cfg(test)]
 use crate::range::planted::Fault;
 use crate::range::{
     DecidedBy, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, SAYS_SO, Status, Writes,
-    commit_moment,
+    commit_moment, plain,
 };
-use crate::routing::{Route, plain};
+use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 use crate::txn::buffer::WriteView;
-use crate::txn::reads::after;
 use crate::txn::rests::RestsOn;
 
 /// Keys that an async commit writes, at most: the intent at its primary key names them all.

@@ -11,16 +11,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::tests::{begin, change_catalog, get, key, put};
-use super::*;
-use crate::db::{DbConfig, start_in_memory};
+use crate::config::DbConfig;
+use crate::db::{Db, start_in_memory};
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Value};
 use crate::mvcc::Outcome as Ending;
 use crate::range::planted::Fault;
 use crate::range::{
-    Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes,
+    Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, plain,
 };
-use crate::routing::plain;
 use crate::timestamp::Timestamp;
 use crate::txn::several::{self, Written};
 

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::db::Node;
+use crate::keys::{Key, Value};
 use crate::oracle::Moment;
 use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::ahead::Ahead;
-use crate::txn::api::{Key, TxnOptions, Value};
+use crate::txn::api::TxnOptions;
 use crate::txn::asked::AskedRanges;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::long_wait::WaitObserver;

@@ -9,9 +9,11 @@ use futures::FutureExt;
 use proptest::prelude::*;
 
 use super::*;
-use crate::db::DbConfig;
+use crate::concurrency::{LockStrength, LockWait};
+use crate::config::DbConfig;
+use crate::db::Db;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Key, Span};
 
 pub(super) fn key(name: &str) -> Key {
     let mut key = keys::table_prefix(7, 1);

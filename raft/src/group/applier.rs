@@ -16,8 +16,9 @@ use parking_lot::{Mutex, MutexGuard};
 use super::leadership::LeaderCell;
 use crate::ids::LogPosition;
 use crate::membership::Membership;
-use crate::snapshot::SpooledSnapshot;
-use crate::state_machine::{AppliedState, Entry, EntryPayload, StateMachine, StorageError};
+use crate::state_machine::{
+    AppliedState, Entry, EntryPayload, SpooledSnapshot, StateMachine, StorageError,
+};
 
 /// Opens the state machine of a replica, initially and after each failure of its group.
 pub(crate) type MachineFactory =

@@ -17,7 +17,7 @@ use super::pace::Pace;
 use super::types::{LogId, RaftEntry, RaftVote, Types};
 use super::unsynced::Unsynced;
 use crate::codec::Malformed;
-use crate::host::Counters;
+use crate::counts::Counters;
 use crate::log_store::GroupLog;
 use crate::membership::Membership;
 use crate::state_machine::{EntryPayload, StorageError};

@@ -29,7 +29,7 @@ use super::pace::{Pace, paced};
 use super::types::{RaftVote, Types};
 use super::unanswered::Unanswered;
 use crate::clock::sim_now;
-use crate::host::Counters;
+use crate::counts::Counters;
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::membership::{Peer, Place};
 use crate::snapshot::SnapshotData;

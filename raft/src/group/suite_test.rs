@@ -15,8 +15,9 @@ use super::machine::Machine;
 use super::types::{Types, seeded};
 use crate::ids::{GroupId, LogPosition, ReplicaId, StoreId};
 use crate::log_store::{LogEngine, LogOptions, RaftLog, SimDisk};
-use crate::snapshot::SpooledSnapshot;
-use crate::state_machine::{AppliedState, Entry, EntryPayload, StateMachine, StorageError};
+use crate::state_machine::{
+    AppliedState, Entry, EntryPayload, SpooledSnapshot, StateMachine, StorageError,
+};
 
 #[derive(Default)]
 struct Nothing {

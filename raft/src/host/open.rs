@@ -10,10 +10,10 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use super::config::HostConfig;
-use super::counts::HostCounts;
 use super::supervise::{HostEvents, supervise};
 use crate::clock::Clock;
+use crate::config::HostConfig;
+use crate::counts::HostCounts;
 use crate::error::OpenError;
 use crate::group::{Admits, Group, GroupInner, MachineFactory, Suspensions, Wiring};
 use crate::ids::{GroupId, LogPosition, ReplicaId};

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::spool::SpooledSnapshot;
-use crate::state_machine::SnapshotSource;
+use crate::state_machine::{SnapshotSource, SpooledSnapshot};
 
 /// The snapshot data that is passed through openraft.
 pub(crate) enum SnapshotData {

@@ -6,4 +6,4 @@ mod spool;
 
 pub(crate) use data::SnapshotData;
 pub(crate) use receive::{Install, Received, Slot, Staging};
-pub use spool::{MemorySpool, SnapshotSpool, SpooledSnapshot};
+pub use spool::{MemorySpool, SnapshotSpool};

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use crate::membership::Peer;
 use crate::transport::{SnapshotChunk, Vote};
 
-use super::spool::SpooledSnapshot;
+use crate::state_machine::SpooledSnapshot;
 
 /// The spooled chunks of a transfer; empty until the first arrives.
 pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Box<dyn SpooledSnapshot>>>>;

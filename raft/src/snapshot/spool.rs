@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::ids::GroupId;
-use crate::state_machine::StorageError;
+use crate::state_machine::{SpooledSnapshot, StorageError};
 
 /// A store's staging area for incoming snapshots.
 pub trait SnapshotSpool: Send + Sync + 'static {
@@ -26,21 +26,6 @@ pub trait SnapshotSpool: Send + Sync + 'static {
 
     /// Removes all snapshots except `wanted`.
     fn keep_only(&self, wanted: &[(GroupId, u64)]);
-}
-
-/// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
-pub trait SpooledSnapshot: Send + 'static {
-    /// Appends a chunk. May block on the disk.
-    fn append(&mut self, piece: Bytes) -> Result<(), StorageError>;
-
-    /// Makes the snapshot durable and returns the non-zero number that identifies it.
-    fn seal(&mut self) -> Result<u64, StorageError>;
-
-    /// The next chunk of a sealed snapshot, in append order.
-    fn next(&mut self) -> Result<Option<Bytes>, StorageError>;
-
-    /// Removes a sealed snapshot that is no longer needed.
-    fn discard(&mut self);
 }
 
 type Sealed = Arc<Mutex<BTreeMap<(GroupId, u64), VecDeque<Bytes>>>>;

@@ -8,14 +8,12 @@
 //! A message is addressed to (node, store, group, replica); the receiver checks all four, so that
 //! a message to a replica that is gone never reaches its successor.
 
-mod memory;
 mod message;
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-pub use memory::{Link, MemoryNetwork};
 pub use message::{
     AppendReply, AppendRequest, Envelope, LogLost, Quiesce, Refusal, Reply, Request, SnapshotChunk,
     SnapshotReply, Vote, VoteReply, VoteRequest,

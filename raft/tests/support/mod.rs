@@ -14,11 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::log_store::{LogOptions, RaftLog, SimDisk};
-use pontoon_raft::transport::MemoryNetwork;
 use pontoon_raft::{
     AppliedState, Entry, EntryPayload, Group, GroupId, Host, HostConfig, HostEvents, LogEngine,
-    LogPosition, MemorySpool, NodeId, Peer, Place, ReplicaId, SimClock, SpooledSnapshot,
-    StateMachine, StorageError, StoreId, Timing,
+    LogPosition, MemoryNetwork, MemorySpool, NodeId, Peer, Place, ReplicaId, SimClock,
+    SpooledSnapshot, StateMachine, StorageError, StoreId, Timing,
 };
 
 /// The contents of a state machine.

@@ -7,9 +7,10 @@ use pontoon_kv::db::Node;
 use pontoon_kv::{StoredBytes, keys};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::metrics::histogram;
 use super::ranges::shortened;
-use crate::health::{Diagnosis, Monitor};
+use crate::diagnosis::Diagnosis;
+use crate::health::Monitor;
+use crate::metrics::histogram;
 use crate::rpc::{ClassStats, Network};
 
 /// This node's view of the cluster, and the ranges that it leads.

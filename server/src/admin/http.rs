@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::pages::{self, Page};
-use crate::node::Phase;
+use crate::admin::Phase;
 
 /// Longest request head.
 const REQUEST_BYTES_MAX: usize = 8 << 10;

@@ -2,6 +2,8 @@
 
 pub(crate) mod cluster;
 pub(crate) mod http;
-pub(crate) mod metrics;
 pub(crate) mod pages;
+mod phase;
 pub(crate) mod ranges;
+
+pub(crate) use phase::Phase;

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
 use pontoon_kv::db::Node;
+use pontoon_sql::engine::Engine;
 use pontoon_sql::room::used_bytes;
-use pontoon_sql::session::Engine;
 
 use super::cluster;
-use super::metrics::{Figures, Metrics};
+use crate::admin::Phase;
 use crate::health::Monitor;
-use crate::node::Phase;
+use crate::metrics::{Figures, Metrics};
 use crate::rpc::Network;
 
 /// Timeout of a read or write health probe.
@@ -150,7 +150,7 @@ fn status_page(facts: &NodeFacts) -> String {
     let sql_address = facts.sql_address;
     let sql_address = sql_address.map_or_else(|| "none".to_owned(), |sql| sql.to_string());
     let rows = [
-        ("Version", crate::cli::VERSION.to_owned()),
+        ("Version", crate::VERSION.to_owned()),
         ("SQL address", sql_address),
         ("Roles", db.node().roles().to_string()),
         ("Data directory", facts.data_dir.clone()),

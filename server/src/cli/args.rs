@@ -9,6 +9,7 @@ use pontoon_kv::cluster::Topic;
 use super::range_args::RangeCommand;
 use super::units::{bytes, duration};
 use super::verify::VerifyCommand;
+use crate::node::LogFormat;
 
 /// A PostgreSQL-compatible distributed SQL database.
 #[derive(Parser, Debug)]
@@ -145,17 +146,6 @@ fn ttl(text: &str) -> Result<Duration, String> {
 
 /// The longest time that a token may be used.
 const TTL_SECS_MAX: u64 = 30 * 24 * 3_600;
-
-/// How log lines look.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum LogFormat {
-    /// For people.
-    #[default]
-    Text,
-    /// One JSON object a line.
-    Json,
-}
 
 /// A part that a node takes in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, serde::Deserialize)]

@@ -1,81 +1,12 @@
 //! Resolves a node's configuration: flags override the configuration file, which overrides defaults.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
 
-use super::args::{LogFormat, NodeArguments, Role};
+use super::args::{NodeArguments, Role};
 use super::config_file::File;
-use crate::certs::JoinToken;
-use crate::node::{FileShares, share_open_files};
-
-/// How a node communicates with other nodes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PeerMode {
-    /// Standalone: no RPC listener.
-    Alone,
-    /// Mutual TLS.
-    Secure,
-    /// No authentication and no encryption.
-    Insecure,
-}
-
-/// The resolved configuration of a node.
-#[derive(Clone, Debug)]
-pub(crate) struct NodeConfig {
-    /// The data directory.
-    pub(crate) data_dir: Option<PathBuf>,
-    /// The node's roles.
-    pub(crate) roles: Roles,
-    /// Address for SQL clients, and whether the user chose it; `None` if the node serves no SQL.
-    pub(crate) listen_sql: Option<(String, bool)>,
-    /// Address for other nodes, and whether the user chose it.
-    pub(crate) listen_rpc: (String, bool),
-    /// The RPC address advertised to other nodes, if it differs from the listen address.
-    pub(crate) advertise_rpc: Option<String>,
-    /// Nodes of the cluster that a new node joins.
-    pub(crate) join: Vec<String>,
-    /// The node's locality tiers, widest first; `None` keeps those of the last start.
-    pub(crate) locality: Option<Vec<(String, String)>>,
-    /// Address of the admin pages, and whether the user chose it.
-    pub(crate) listen_admin: (String, bool),
-    /// Other machines may connect without a password.
-    pub(crate) insecure: bool,
-    /// How the node communicates with other nodes.
-    pub(crate) peers: PeerMode,
-    /// The token with which a new node joins.
-    pub(crate) join_token: Option<JoinToken>,
-    /// Certificate and key.
-    pub(crate) tls: Option<(PathBuf, PathBuf)>,
-    /// The requested limit on concurrent sessions.
-    pub(crate) sessions_wanted: Sessions,
-    /// The node's file descriptor budget.
-    pub(crate) files: FileShares,
-    /// Bytes of the disk that writes leave free; `None`: by the size of the file system.
-    pub(crate) disk_reserve_bytes: Option<u64>,
-    /// The size of the column cache; `None`: the default.
-    pub(crate) column_cache_bytes: Option<usize>,
-    /// Memory for queries; `None`: the default.
-    pub(crate) query_memory_bytes: Option<usize>,
-    /// The node's memory limit, above which large allocations are refused; `None`: the default.
-    pub(crate) memory_bytes: Option<usize>,
-    /// Disk for queries; `None`: the default.
-    pub(crate) query_disk_bytes: Option<u64>,
-    /// The coordinator removes a node that has been unresponsive for this long.
-    pub(crate) forget_dead_after: Duration,
-    /// The log format.
-    pub(crate) log_format: LogFormat,
-}
-
-/// How many sessions a node is to serve at one time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Sessions {
-    /// By `--max-connections`.
-    Chosen(usize),
-    /// As many as the limit of open files allows, up to a default.
-    Default,
-}
+use crate::node::{NodeConfig, PeerMode, Sessions, share_open_files};
 
 const SESSIONS_MAX_DEFAULT: usize = 20_000;
 const FORGET_DEAD_AFTER_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);

@@ -7,8 +7,9 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use toml::Value;
 
-use super::args::{LogFormat, Role};
+use super::args::Role;
 use super::units;
+use crate::node::LogFormat;
 
 /// The file's settings. Unknown keys are an error, to catch typos.
 #[derive(Deserialize, Debug, Default)]

@@ -5,15 +5,14 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Book, Call, Overview};
+use pontoon_kv::cluster::{Answer, Book, Call, Overview, PeerError, Peers, Whom};
 use pontoon_kv::range::Refusal;
-use pontoon_kv::routing::{PeerError, Peers, Whom};
 use pontoon_kv::{Error, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::args::ContactArguments;
 use crate::certs::{CertDir, Credentials, Held, Keyring};
-use crate::health::Diagnosis;
+use crate::diagnosis::Diagnosis;
 use crate::node::Failure;
 use crate::rpc::{Identity, Network, Operated, Operation, wrong_address};
 

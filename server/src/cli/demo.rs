@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use pontoon_sql::session::api::Outcome;
-use pontoon_sql::session::{Engine, Session, SessionStart};
+use pontoon_sql::engine::{Engine, SessionStart};
+use pontoon_sql::result::Outcome;
+use pontoon_sql::session::Session;
 use pontoon_sql::{SqlError, SqlState};
 
-use super::config::NodeConfig;
-use crate::node::Node;
+use crate::node::{Node, NodeConfig};
 
 const INVENTORY: &str = "
 CREATE TABLE inventory (

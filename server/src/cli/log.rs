@@ -7,7 +7,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use pontoon_sql::session::STATEMENT_LOG;
+use pontoon_sql::engine::STATEMENT_LOG;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -18,7 +18,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use super::args::LogFormat;
+use crate::node::LogFormat;
 
 /// A line is suppressed if an identical one was written within this time.
 const REPEATED_AFTER: Duration = Duration::from_secs(60);

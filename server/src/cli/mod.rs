@@ -15,8 +15,4 @@ mod units;
 mod verify;
 mod watch;
 
-pub(crate) use config::{NodeConfig, PeerMode, Sessions};
 pub(crate) use run::run;
-
-/// The version of this binary.
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");

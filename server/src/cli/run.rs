@@ -8,10 +8,9 @@ use futures::future::try_join_all;
 use pontoon_kv::cluster::Roles;
 
 use super::args::{Arguments, Command};
-use super::config::{NodeConfig, PeerMode};
 use super::{demo, log, nodes, ranges, verify, watch};
 use crate::allocator;
-use crate::node::{Bound, Failure, Node};
+use crate::node::{Bound, Failure, Node, NodeConfig, PeerMode};
 
 /// Runs the command of the process.
 pub(crate) fn run() -> ExitCode {
@@ -60,7 +59,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         .thread_name("pontoon")
         .build()
         .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
-    runtime.spawn(crate::allocator::collect_thread_heap());
+    runtime.spawn(allocator::collect_thread_heap());
     let done = runtime.block_on(serve(config, &data_dir, demo_nodes));
     // Durability does not depend on the remaining tasks.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
@@ -101,7 +100,7 @@ async fn serve(
         sql = node.sql_address().map(tracing::field::display),
         admin = %node.admin_address(),
         data_dir = %data_dir.display(),
-        version = super::VERSION,
+        version = crate::VERSION,
         "ready"
     );
     node.run_until_signal(others).await

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use pontoon_kv::NodeId;
 
-use super::diagnosis::Diagnosis;
+use crate::diagnosis::Diagnosis;
 
 /// Rounds for which a change that is not urgent must last.
 const ROUNDS_MIN: u32 = 5;

@@ -4,10 +4,8 @@
 //! [`monitor`] runs both once a second. The CLI, the admin pages, the metrics and the log all show the
 //! monitor's diagnosis. It has no influence on leases or replica placement.
 
-mod diagnosis;
 mod logged;
 mod monitor;
 mod silence;
 
-pub(crate) use diagnosis::Diagnosis;
 pub(crate) use monitor::{EngineSlot, Monitor};

@@ -9,17 +9,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use pontoon_kv::cluster::{Answer, Call, NodeState};
-use pontoon_kv::routing::Whom;
+use pontoon_kv::cluster::{Answer, Call, NodeState, Whom};
 use pontoon_kv::{Db, NodeId};
-use pontoon_sql::session::Engine;
+use pontoon_sql::engine::Engine;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::diagnosis::Diagnosis;
 use super::logged::Logged;
 use super::silence::Silences;
+use crate::diagnosis::Diagnosis;
 use crate::rpc::{Network, Obstacle};
 
 /// How often the diagnosis is renewed.

@@ -84,32 +84,12 @@ impl Silences {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use pontoon_kv::cluster::{NodeRow, NodeStatus};
+mod tests {
 
     use super::*;
+    use crate::diagnosis::tests::view;
 
     const ME: NodeId = NodeId(1);
-
-    pub(in crate::health) fn view(revision: (u64, u64), alive: &[bool]) -> View {
-        let status = |(number, alive): (u64, &bool)| {
-            let mut row = NodeRow::default();
-            row.place.node = NodeId(number);
-            NodeStatus {
-                row,
-                alive: *alive,
-                stopping: false,
-                usage: Default::default(),
-                replicas: 0,
-                leads: 0,
-            }
-        };
-        View {
-            revision,
-            nodes: (1..).zip(alive).map(status).collect(),
-            ..View::default()
-        }
-    }
 
     fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)

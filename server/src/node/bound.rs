@@ -10,7 +10,8 @@ use tokio::net::TcpListener;
 use super::Failure;
 use super::data_dir::DataDir;
 use super::peers::Peers;
-use crate::cli::{NodeConfig, PeerMode, VERSION};
+use crate::VERSION;
+use crate::node::{NodeConfig, PeerMode};
 
 /// A node that has locked its directory and bound its ports.
 pub(crate) struct Bound {

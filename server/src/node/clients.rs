@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_sql::session::Engine;
+use pontoon_sql::engine::Engine;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
 
 use super::Failure;
 use super::bound::address;
-use crate::admin::metrics::Metrics;
-use crate::cli::NodeConfig;
+use crate::metrics::Metrics;
+use crate::node::NodeConfig;
 use crate::pgwire::admission::Admission;
 use crate::pgwire::cancel::{CancelRegistry, PIDS_A_NODE};
 use crate::pgwire::homes::Homes;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use pontoon_kv::NodeId;
 use pontoon_sql::SqlError;
 
-use crate::health::Diagnosis;
+use crate::diagnosis::Diagnosis;
 
 /// A reason to end the process with an error.
 #[derive(Debug, thiserror::Error)]

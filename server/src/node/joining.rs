@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pontoon_kv::cluster::{Answer, Call, Candidate, Denial, Joined, Joining, NotJoined, Secret};
-use pontoon_kv::routing::{PeerError, Peers, Whom};
+use pontoon_kv::cluster::{
+    Answer, Call, Candidate, Denial, Joined, Joining, NotJoined, PeerError, Peers, Secret, Whom,
+};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::certs::{CertDir, Credentials, Held, JoinToken, Keyring, Pin, SigningRequest};

@@ -5,7 +5,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use pontoon_kv::db::Node;
-use pontoon_sql::session::EngineConfig;
+use pontoon_sql::engine::EngineConfig;
 
 use crate::allocator;
 

@@ -2,17 +2,17 @@
 
 mod bound;
 mod clients;
+mod config;
 mod data_dir;
 mod failure;
 mod joining;
 mod limits;
 mod memory;
 mod peers;
-mod phase;
 mod start;
 
 pub(crate) use bound::Bound;
+pub(crate) use config::{LogFormat, NodeConfig, PeerMode, Sessions};
 pub(crate) use failure::Failure;
 pub(crate) use limits::{FileShares, share_open_files};
-pub(crate) use phase::Phase;
 pub(crate) use start::Node;

@@ -9,10 +9,10 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use pontoon_kv::cluster::{
     Answer, Book, Call, Candidate, Denial, Joined, Joining, NodeRow, NotJoined, Topic, Watched,
+    Whom,
 };
 use pontoon_kv::db::Belonging;
 use pontoon_kv::range::Refusal as CallRefusal;
-use pontoon_kv::routing::Whom;
 use pontoon_kv::{Db, Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
 use tokio::net::TcpListener;
@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use super::Failure;
 use super::joining::{ByToken, Insecurely};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
-use crate::cli::{NodeConfig, PeerMode};
 use crate::health::{EngineSlot, Monitor};
+use crate::node::{NodeConfig, PeerMode};
 use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operated, Operation};
 
 /// How long a node at `--join` may take to show which cluster it belongs to.

@@ -14,17 +14,16 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use pontoon_sql::error::Severity;
-use pontoon_sql::place;
-use pontoon_sql::session::api::{Format, RowBatch, RowSource, RowsTag, TransactionStatus};
+use pontoon_sql::result::{Format, RowBatch, RowSource, RowsTag, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
-use pontoon_sql::{SqlError, SqlState};
+use pontoon_sql::{SqlError, SqlState, place};
 
 use super::admission::SessionPlace;
 use super::frames::{self, Frame, Frontend};
 use super::io::{Io, Stream, Woken};
 use super::out;
 use super::rows::RowEncoder;
-use crate::admin::metrics::Metrics;
+use crate::metrics::Metrics;
 
 /// How often an idle session checks that it still holds its advisory locks.
 const LOCKS_EVERY: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! COPY FROM STDIN and COPY TO STDOUT, streamed in both directions.
 
-use pontoon_sql::session::api::{CopySink, CopySource};
+use pontoon_sql::result::{CopySink, CopySource};
 use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::Connection;

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use pontoon_sql::session::api::{Format, Outcome, RowsTag, WireValue};
+use pontoon_sql::result::{Format, Outcome, RowsTag, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 

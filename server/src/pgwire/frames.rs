@@ -4,7 +4,7 @@
 //! follow the bytes received, not the lengths that a frame declares.
 
 use bytes::{Buf, Bytes, BytesMut};
-use pontoon_sql::session::api::{Format, WireValue};
+use pontoon_sql::result::{Format, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 

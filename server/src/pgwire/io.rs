@@ -7,7 +7,8 @@ use std::future::Future;
 use std::pin::pin;
 
 use bytes::BytesMut;
-use pontoon_sql::session::{CancelHandle, Termination};
+use pontoon_sql::engine::Termination;
+use pontoon_sql::session::CancelHandle;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 

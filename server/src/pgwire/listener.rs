@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_sql::session::Engine;
+use pontoon_sql::engine::Engine;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
@@ -14,7 +14,7 @@ use super::cancel::CancelRegistry;
 use super::homes::Homes;
 use super::socket::Socket;
 use super::startup;
-use crate::admin::metrics::Metrics;
+use crate::metrics::Metrics;
 
 /// A client that has not started a session by then is dropped.
 pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);

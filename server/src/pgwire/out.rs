@@ -5,7 +5,7 @@
 use pontoon_sql::SqlError;
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::error::Severity;
-use pontoon_sql::session::api::{Format, SideMessage, TransactionStatus};
+use pontoon_sql::result::{Format, SideMessage, TransactionStatus};
 use pontoon_sql::types::Oid;
 use pontoon_sql::types::registry::registry;
 

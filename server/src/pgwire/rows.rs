@@ -12,10 +12,9 @@ use arrow::array::{
     StringArray, UInt32Array,
 };
 use pontoon_sql::bind::tree::OutputColumn;
-use pontoon_sql::session::api::{Format, RowBatch};
-use pontoon_sql::types::io;
+use pontoon_sql::result::{Format, RowBatch};
 use pontoon_sql::types::registry::EvalContext;
-use pontoon_sql::types::{Datum, Oid, PgType};
+use pontoon_sql::types::{Datum, Oid, PgType, io};
 use pontoon_sql::{SqlError, SqlState, room};
 
 use super::out;

@@ -6,8 +6,8 @@
 use std::time::Instant;
 
 use pontoon_sql::SqlError;
+use pontoon_sql::result::{Outcome, RowsTag};
 use pontoon_sql::session::Parsed;
-use pontoon_sql::session::api::{Outcome, RowsTag};
 
 use super::connection::{Connection, Running};
 use super::io::{FLUSH_BYTES, Stream};

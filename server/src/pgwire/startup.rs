@@ -7,10 +7,10 @@ use std::future::Future;
 use std::net::SocketAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
+use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
-use pontoon_sql::place;
-use pontoon_sql::session::{Session, SessionStart};
-use pontoon_sql::{SqlError, SqlState};
+use pontoon_sql::session::Session;
+use pontoon_sql::{SqlError, SqlState, place};
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;

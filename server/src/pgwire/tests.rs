@@ -6,7 +6,7 @@ use pgwire::messages::extendedquery::{Bind, Close, Describe, Execute, Parse};
 use pgwire::messages::response::{CommandComplete, ErrorResponse, ReadyForQuery};
 use pgwire::messages::{DecodeContext, Message};
 use pontoon_sql::bind::tree::OutputColumn;
-use pontoon_sql::session::api::{Format, TransactionStatus};
+use pontoon_sql::result::{Format, TransactionStatus};
 use pontoon_sql::types::{Oid, PgType};
 use pontoon_sql::{SqlError, SqlState};
 

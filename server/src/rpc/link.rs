@@ -17,8 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pontoon_kv::cluster::Book;
-use pontoon_kv::routing::Whom;
+use pontoon_kv::cluster::{Book, Whom};
 use pontoon_raft::NodeId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::codec::FRAME_BYTES_MAX;
-use crate::health::Diagnosis;
+use crate::diagnosis::Diagnosis;
 
 /// Bytes of the length before a message.
 const LENGTH_BYTES: usize = size_of::<u32>();

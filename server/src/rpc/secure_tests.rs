@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Call, Candidate, NodeRow, NodeState, NodeStatus, Secret, View,
+    Answer as CallAnswer, Call, Candidate, NodeRow, NodeState, NodeStatus, PeerError, Peers,
+    Secret, View, Whom,
 };
-use pontoon_kv::routing::{PeerError, Peers, Whom};
 use pontoon_raft::{NodeId, Place, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -7,12 +7,11 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Book, Call, Candidate, NodeRow, NodeStatus, Report, Topic, Usage, View,
-    WatchEvent, Watched, WatchedKind,
+    Answer as CallAnswer, Book, Call, Candidate, NodeRow, NodeStatus, PeerError, Peers, Report,
+    Topic, Usage, View, WatchEvent, Watched, WatchedKind, Whom,
 };
 use pontoon_kv::oracle::Moment;
 use pontoon_kv::range::Refusal as CallRefusal;
-use pontoon_kv::routing::{PeerError, Peers, Whom};
 use pontoon_kv::{Error, Timestamp};
 use pontoon_raft::transport::{
     AppendReply, AppendRequest, Envelope, Refusal, Reply, Request as RaftRequest, Vote,

@@ -13,9 +13,9 @@ use super::position_of;
 use super::table_oid::TABLEOID;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::catalog::desc::{RelationKind, TableDesc};
-use crate::catalog::temporary::TEMPORARY_ALIAS;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
+use crate::parse::TEMPORARY_ALIAS;
 use crate::types::{OWN_BLANKS, Oid, PgType};
 
 /// Maximum nesting depth of views.

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::database::{Databases, POSTGRES_DATABASE};
-use super::foreign_key::{Deferral, ForeignKeyDesc};
-use super::temporary::{OnCommit, TEMPORARY, is_temporary};
+use super::foreign_key::ForeignKeyDesc;
+use super::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
+use crate::parse::statement::Deferral;
+use crate::parse::{OnCommit, is_temporary};
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS};
 
 /// OID of the schema pg_catalog.

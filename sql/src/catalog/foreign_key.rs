@@ -9,60 +9,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::desc::{CatalogSnapshot, TableDesc};
+use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::types::Oid;
-
-/// When a constraint is checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Deferral {
-    /// NOT DEFERRABLE.
-    #[default]
-    Never,
-    /// DEFERRABLE INITIALLY IMMEDIATE.
-    InitiallyImmediate,
-    /// DEFERRABLE INITIALLY DEFERRED.
-    InitiallyDeferred,
-}
-
-impl Deferral {
-    /// Whether SET CONSTRAINTS applies.
-    pub fn is_deferrable(self) -> bool {
-        self != Self::Never
-    }
-}
-
-/// The action on child rows when the parent row is deleted or its key is updated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReferentialAction {
-    /// Fails, unless another parent row has the key when the constraint is checked.
-    #[default]
-    NoAction,
-    /// Fails at the end of the statement.
-    Restrict,
-    /// Deletes the child rows or updates their key.
-    Cascade,
-    /// Sets the referencing columns to NULL.
-    SetNull,
-    /// Sets the referencing columns to their defaults.
-    SetDefault,
-}
-
-impl ReferentialAction {
-    /// Whether it writes the child table.
-    pub fn writes(self) -> bool {
-        !matches!(self, Self::NoAction | Self::Restrict)
-    }
-
-    /// As SQL spells it.
-    pub fn words(self) -> &'static str {
-        match self {
-            Self::NoAction => "NO ACTION",
-            Self::Restrict => "RESTRICT",
-            Self::Cascade => "CASCADE",
-            Self::SetNull => "SET NULL",
-            Self::SetDefault => "SET DEFAULT",
-        }
-    }
-}
+use crate::types::registry::{CastContext, registry};
 
 /// A FOREIGN KEY constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -123,4 +72,36 @@ impl CatalogSnapshot {
         }
         tied
     }
+}
+
+pub(crate) const INTEGERS: &[Oid] = &[Oid::INT2, Oid::INT4, Oid::INT8];
+/// The b-tree operator families that compare different types.
+const FAMILIES: [&[Oid]; 4] = [
+    INTEGERS,
+    &[Oid::FLOAT4, Oid::FLOAT8],
+    &[Oid::DATE, Oid::TIMESTAMP, Oid::TIMESTAMPTZ],
+    &[Oid::TEXT, Oid::NAME],
+];
+
+/// The type whose operators an index on `ty` uses.
+pub(crate) fn indexed_as(ty: Oid) -> Oid {
+    if ty == Oid::VARCHAR { Oid::TEXT } else { ty }
+}
+
+pub(crate) fn is_implicit(from: Oid, to: Oid) -> bool {
+    let cast = registry().cast(from, to);
+    from == to || cast.is_some_and(|cast| cast.context == CastContext::Implicit)
+}
+
+/// The argument types of the equality between a parent's column and a child's; `None` if a foreign key
+/// cannot compare them.
+pub(crate) fn compared_types(parent: Oid, child: Oid) -> Option<(Oid, Oid)> {
+    let parent = indexed_as(parent);
+    if FAMILIES
+        .iter()
+        .any(|family| family.contains(&parent) && family.contains(&child))
+    {
+        return Some((parent, child));
+    }
+    is_implicit(child, parent).then_some((parent, parent))
 }

@@ -1,10 +1,13 @@
 //! The catalog: descriptors of schemas, tables, indexes, sequences and views, stored as rows in the
 //! transactional store, and the snapshot of them that a transaction sees.
 
+pub(crate) mod advisory;
 pub mod cache;
 pub mod database;
 pub mod desc;
 pub mod foreign_key;
+pub(crate) mod named_relations;
+pub(crate) mod names;
 pub(crate) mod oids;
 pub(crate) mod placement;
 pub(crate) mod rows;

@@ -7,36 +7,16 @@
 use std::sync::Arc;
 
 use pontoon_kv::{Key, PRIVATE_TABLES, Span, Txn, keys};
-use serde::{Deserialize, Serialize};
 
 use super::cache::{POSTGRES_ROLE, scan_into};
 use super::desc::{CatalogSnapshot, SchemaDesc};
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
+use crate::parse::TEMPORARY_NAME;
 use crate::types::Oid;
 
 /// OID of the temporary schema, the same in every session.
 pub const TEMPORARY: Oid = Oid(15_998);
-/// Its name.
-pub const TEMPORARY_NAME: &str = "pg_temp_1";
-/// Its alias in statements.
-pub const TEMPORARY_ALIAS: &str = "pg_temp";
-
-/// The ON COMMIT action of a temporary table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OnCommit {
-    /// Nothing.
-    PreserveRows,
-    /// It is emptied.
-    DeleteRows,
-    /// It is dropped.
-    Drop,
-}
-
-/// Whether a schema's name is that of the temporary one.
-pub fn is_temporary(schema: &str) -> bool {
-    matches!(schema, TEMPORARY_ALIAS | TEMPORARY_NAME)
-}
 
 /// The storage id for a new object in this schema.
 pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {

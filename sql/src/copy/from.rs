@@ -1,4 +1,4 @@
-//! COPY ... FROM STDIN, and the statement COPY itself.
+//! COPY ... FROM STDIN.
 
 use std::sync::Arc;
 
@@ -6,24 +6,22 @@ use futures::future::BoxFuture;
 
 use super::decode::{BinaryDecoder, Decoder, Record, Tuple};
 use super::options::{CopyFormat, CopyOptions, Header};
-use super::to::CopyOut;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::names;
 use crate::catalog::rows::RowKind;
-use crate::ddl::{column_default, names};
+use crate::ddl::column_default;
+use crate::engine::cancel::Bounds;
+use crate::engine::node::virtual_table;
+use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
+use crate::eval;
 use crate::exec::vector::batch_size::BATCH_BYTES;
 use crate::exec::write::ByPosition;
-use crate::exec::{self, ExecContext, interp};
-use crate::parse::Statement;
-use crate::parse::statement::{Copy, CopySubject, Name};
-use crate::session::Session;
-use crate::session::api::{CopySink, Outcome};
-use crate::session::cancel::Bounds;
-use crate::session::engine::virtual_table;
-use crate::session::run::Runner;
-use crate::session::{Work, read_only};
+use crate::exec::{self, ExecContext};
+use crate::parse::statement::Name;
+use crate::result::{CopySink, Outcome};
 use crate::types::{Datum, io, typmod};
 
 /// Rows inserted at once.
@@ -213,19 +211,19 @@ impl CopyIn {
             eval.check_cancelled()?;
         }
         for (position, expr) in &self.defaults {
-            let value = interp::eval(expr, &interp::NoRow, eval, &[])?;
+            let value = eval::eval(expr, &eval::NoRow, eval, &[])?;
             if let Some(place) = row.get_mut(*position) {
                 *place = value;
             }
         }
         for (position, expr) in &self.generated {
-            let value = interp::eval(expr, &ByPosition(&row), eval, &[])?;
+            let value = eval::eval(expr, &ByPosition(&row), eval, &[])?;
             if let Some(place) = row.get_mut(*position) {
                 *place = value;
             }
         }
         if let Some(filter) = &self.filter
-            && !interp::holds(filter, &ByPosition(&row), eval, &[])?
+            && !eval::holds(filter, &ByPosition(&row), eval, &[])?
         {
             return Ok(());
         }
@@ -356,7 +354,7 @@ impl CopySink for CopyIn {
 }
 
 /// Positions of the columns that a COPY names.
-fn copy_columns(
+pub(crate) fn copy_columns(
     table: &TableDesc,
     names: &[sqlparser::ast::Ident],
 ) -> Result<Vec<usize>, SqlError> {
@@ -394,156 +392,7 @@ fn copy_columns(
     Ok(positions)
 }
 
-impl Session {
-    /// COPY.
-    pub(crate) async fn copy(&mut self, copy: &Copy, alone: bool) -> Result<Outcome, SqlError> {
-        if copy.file.is_some() {
-            return Err(
-                SqlError::unsupported("COPY with a file of the server").with_hint(
-                    "Use COPY FROM STDIN or COPY TO STDOUT; psql's \\copy does it for you.",
-                ),
-            );
-        }
-        let options = CopyOptions::read(&copy.options, copy.from)?;
-        match &copy.subject {
-            CopySubject::Query(statement) => self.copy_out(statement, options, alone).await,
-            CopySubject::Table(name, columns) if copy.from => {
-                self.copy_in(name, columns, options, copy.filter.as_ref())
-                    .await
-            }
-            CopySubject::Table(name, columns) => {
-                let (runner, catalog) = self.catalog_now().await?;
-                let table = copied_table(&catalog, &runner, name, "from")?;
-                let positions = copy_columns(&table, columns)?;
-                let list: Vec<String> = positions
-                    .iter()
-                    .filter_map(|p| table.columns.get(*p))
-                    .map(|c| names::quote(&c.name))
-                    .collect();
-                let sql = format!(
-                    "SELECT {} FROM {}",
-                    list.join(", "),
-                    names::quoted(&table.schema_name, &table.name)
-                );
-                let mut parsed = crate::parse::split(&sql)?;
-                let Some(parsed) = parsed.pop() else {
-                    return Err(SqlError::internal("empty internal statement"));
-                };
-                self.copy_out(&parsed.statement, options, alone).await
-            }
-        }
-    }
-
-    async fn copy_out(
-        &mut self,
-        statement: &Statement,
-        options: CopyOptions,
-        alone: bool,
-    ) -> Result<Outcome, SqlError> {
-        let outcome = self
-            .run_bound(&Work::Fresh(statement), Arc::from([]), alone)
-            .await?;
-        let Outcome::Rows {
-            columns, source, ..
-        } = outcome
-        else {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "COPY query must have a RETURNING clause",
-            ));
-        };
-        Ok(Outcome::CopyOut(Box::new(CopyOut {
-            pending: Vec::new().into_iter(),
-            source,
-            columns,
-            options,
-            eval: self.output_context(),
-            count: 0,
-            begun: false,
-            ended: false,
-        })))
-    }
-
-    async fn copy_in(
-        &mut self,
-        name: &Name,
-        columns: &[sqlparser::ast::Ident],
-        options: CopyOptions,
-        filter: Option<&sqlparser::ast::Expr>,
-    ) -> Result<Outcome, SqlError> {
-        let (txn, catalog) = self.begin_work().await?;
-        let runner = self.runner(txn);
-        if runner.read_only {
-            return Err(read_only("COPY FROM"));
-        }
-        let table = copied_table(&catalog, &runner, name, "to")?;
-        let positions = copy_columns(&table, columns)?;
-        let eval = runner.eval(&catalog);
-        let path = Arc::clone(&runner.values.search_path);
-        let visible: Vec<Column> = table
-            .live_columns()
-            .map(|(position, c)| Column {
-                id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
-                name: Arc::from(c.name.as_str()),
-                ty: c.ty,
-            })
-            .collect();
-        let over = |expr: &sqlparser::ast::Expr, clause: &'static str| {
-            let cx = BindContext {
-                catalog: &catalog,
-                search_path: &path,
-                params: &[],
-                eval: eval.as_ref(),
-                virtual_table,
-            };
-            Binder::new(&cx).over_columns(expr, &table.name, &visible, clause)
-        };
-        let (mut defaults, mut generated) = (Vec::new(), Vec::new());
-        for (position, column) in table.live_columns() {
-            if let Some(text) = &column.generated {
-                let expr = crate::parse::expression(text)?;
-                generated.push((position, over(&expr, "column generation expressions")?));
-            } else if !positions.contains(&position)
-                && let Some(default) = column_default(&catalog, &path, eval.as_ref(), column)?
-            {
-                defaults.push((position, default));
-            }
-        }
-        let filter = match filter {
-            Some(expr) => Some(over(expr, "COPY FROM WHERE conditions")?),
-            None => None,
-        };
-        let mut context = runner.context(&catalog, Arc::from([]));
-        context.collect_events(&table);
-        self.shared.catalog.hold(&context.txn);
-        let tied = catalog.tied_to(&table).into_iter();
-        let rows: Vec<_> = tied
-            .map(|oid| RowKind::Table.key(catalog.database, oid))
-            .collect();
-        context.txn.rest_on(&rows);
-        self.transaction().statements += 1;
-        Ok(Outcome::CopyIn(Box::new(CopyIn {
-            columns: positions,
-            defaults,
-            generated,
-            filter,
-            decoder: Decoder::new(&options),
-            binary: BinaryDecoder::default(),
-            options,
-            context,
-            bounds: runner.bounds.clone(),
-            header_seen: false,
-            lines: Vec::new(),
-            rows: Vec::new(),
-            rows_bytes: 0,
-            tuples: 0,
-            count: 0,
-            table,
-        })))
-    }
-}
-
-fn copied_table(
+pub(crate) fn copied_table(
     catalog: &CatalogSnapshot,
     runner: &Runner,
     name: &Name,
@@ -580,4 +429,78 @@ fn copied_table(
             &relation,
         )),
     }
+}
+
+/// Starts COPY FROM STDIN in the transaction of `runner`.
+pub(crate) fn copy_in(
+    runner: &Runner,
+    catalog: &Arc<CatalogSnapshot>,
+    name: &Name,
+    columns: &[sqlparser::ast::Ident],
+    options: CopyOptions,
+    filter: Option<&sqlparser::ast::Expr>,
+) -> Result<Outcome, SqlError> {
+    let table = copied_table(catalog, runner, name, "to")?;
+    let positions = copy_columns(&table, columns)?;
+    let eval = runner.eval(catalog);
+    let path = Arc::clone(&runner.values.search_path);
+    let visible: Vec<Column> = table
+        .live_columns()
+        .map(|(position, c)| Column {
+            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
+            name: Arc::from(c.name.as_str()),
+            ty: c.ty,
+        })
+        .collect();
+    let over = |expr: &sqlparser::ast::Expr, clause: &'static str| {
+        let cx = BindContext {
+            catalog,
+            search_path: &path,
+            params: &[],
+            eval: eval.as_ref(),
+            virtual_table,
+        };
+        Binder::new(&cx).over_columns(expr, &table.name, &visible, clause)
+    };
+    let (mut defaults, mut generated) = (Vec::new(), Vec::new());
+    for (position, column) in table.live_columns() {
+        if let Some(text) = &column.generated {
+            let expr = crate::parse::expression(text)?;
+            generated.push((position, over(&expr, "column generation expressions")?));
+        } else if !positions.contains(&position)
+            && let Some(default) = column_default(catalog, &path, eval.as_ref(), column)?
+        {
+            defaults.push((position, default));
+        }
+    }
+    let filter = match filter {
+        Some(expr) => Some(over(expr, "COPY FROM WHERE conditions")?),
+        None => None,
+    };
+    let mut context = runner.context(catalog, Arc::from([]));
+    context.collect_events(&table);
+    runner.shared.catalog.hold(&context.txn);
+    let tied = catalog.tied_to(&table).into_iter();
+    let rows: Vec<_> = tied
+        .map(|oid| RowKind::Table.key(catalog.database, oid))
+        .collect();
+    context.txn.rest_on(&rows);
+    Ok(Outcome::CopyIn(Box::new(CopyIn {
+        columns: positions,
+        defaults,
+        generated,
+        filter,
+        decoder: Decoder::new(&options),
+        binary: BinaryDecoder::default(),
+        options,
+        context,
+        bounds: runner.bounds.clone(),
+        header_seen: false,
+        lines: Vec::new(),
+        rows: Vec::new(),
+        rows_bytes: 0,
+        tuples: 0,
+        count: 0,
+        table,
+    })))
 }

@@ -5,3 +5,7 @@ mod encode;
 mod from;
 mod options;
 mod to;
+
+pub(crate) use from::{copied_table, copy_columns, copy_in};
+pub(crate) use options::CopyOptions;
+pub(crate) use to::CopyOut;

@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CopyOption;
-use crate::session::variables::option_flag;
+use crate::settings::variables::option_flag;
 
 /// The FORMAT option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,25 +8,46 @@ use super::decode::SIGNATURE;
 use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::tree::OutputColumn;
+use crate::engine::run::rows_of;
 use crate::error::{SqlError, SqlState};
 use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
+use crate::result::{CopySource, RowSource};
 use crate::room;
-use crate::session::api::{CopySource, RowSource};
-use crate::session::run::rows_of;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
 /// Streams the rows of a query as COPY data.
 pub(crate) struct CopyOut {
-    pub(crate) source: Box<dyn RowSource>,
-    pub(crate) columns: Arc<[OutputColumn]>,
-    pub(crate) options: CopyOptions,
-    pub(crate) eval: Arc<dyn EvalContext>,
+    source: Box<dyn RowSource>,
+    columns: Arc<[OutputColumn]>,
+    options: CopyOptions,
+    eval: Arc<dyn EvalContext>,
     /// Rows of the source that are not encoded yet.
-    pub(crate) pending: std::vec::IntoIter<Vec<Datum>>,
-    pub(crate) count: u64,
-    pub(crate) begun: bool,
-    pub(crate) ended: bool,
+    pending: std::vec::IntoIter<Vec<Datum>>,
+    count: u64,
+    begun: bool,
+    ended: bool,
+}
+
+impl CopyOut {
+    /// Encodes the rows of `source`.
+    pub(crate) fn new(
+        source: Box<dyn RowSource>,
+        columns: Arc<[OutputColumn]>,
+        options: CopyOptions,
+        eval: Arc<dyn EvalContext>,
+    ) -> Self {
+        Self {
+            pending: Vec::new().into_iter(),
+            source,
+            columns,
+            options,
+            eval,
+            count: 0,
+            begun: false,
+            ended: false,
+        }
+    }
 }
 
 impl CopyOut {

@@ -6,11 +6,11 @@ use sqlparser::ast::Ident;
 
 use super::execute::Ddl;
 use super::expression::is_volatile;
-use super::names;
 use crate::bind::check_collation;
 use crate::catalog::desc::{Relation, TableDesc};
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::exec::interp;
+use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
 use crate::types::{Datum, io};
 
@@ -226,7 +226,7 @@ impl Ddl {
             if !volatile {
                 let catalog = self.change.published();
                 let eval = self.runner.eval(&catalog);
-                let value = interp::eval(&bound, &interp::NoRow, eval.as_ref(), &[])?;
+                let value = eval::eval(&bound, &eval::NoRow, eval.as_ref(), &[])?;
                 if !matches!(value, Datum::Null) {
                     let mut text = String::new();
                     io::output(&value, column.ty, eval.as_ref(), &mut text);

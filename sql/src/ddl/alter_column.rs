@@ -8,10 +8,10 @@ use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
 use super::expression::nextval;
-use super::named_relations::to_show;
-use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
+use crate::catalog::named_relations::to_show;
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{IdentityDef, SequenceOptions};
 use crate::types::registry::{CastContext, registry};
@@ -61,7 +61,7 @@ fn no_way_to(ty: PgType, column: &str, using: bool) -> SqlError {
         return SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             .with_hint("You might need to add an explicit cast.");
     }
-    let quoted = crate::session::variables::quote_name(column);
+    let quoted = crate::settings::variables::quote_name(column);
     let message = format!("column \"{column}\" cannot be cast automatically to type {shown}");
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(format!(
         "You might need to specify \"USING {quoted}::{shown}\"."

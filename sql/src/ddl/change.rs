@@ -15,10 +15,13 @@ use crate::catalog::desc::{
     CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation, RelationKind,
     SchemaDesc, SequenceDesc, TableDesc,
 };
+use crate::catalog::names;
 use crate::catalog::placement::rule_of;
 use crate::catalog::rows::{self, Gone, RowKind};
 use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
+use crate::parse::statement::Name;
+use crate::parse::{TEMPORARY_NAME, is_temporary};
 use crate::types::Oid;
 
 /// Versions of snapshots with uncommitted changes, different on each change.
@@ -418,4 +421,59 @@ pub(crate) fn check_user_schema(
         .with_detail("System catalog modifications are currently disallowed."));
     }
     Ok(())
+}
+
+/// Resolves the name of a new relation to schema OID, schema name and relation name.
+pub(crate) fn creation_target(
+    catalog: &CatalogSnapshot,
+    search_path: &[String],
+    name: &Name,
+) -> Result<(Oid, String, String), SqlError> {
+    let (schema, relation) = names::split(catalog, name)?;
+    if schema
+        .as_ref()
+        .or(search_path.first())
+        .is_some_and(|name| is_temporary(name))
+    {
+        return Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), relation));
+    }
+    let oid = match &schema {
+        Some(schema) => catalog.schema_named(schema).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                format!("schema \"{schema}\" does not exist"),
+            )
+            .at(names::position(name))
+        })?,
+        None => names::listed_schemas(catalog, search_path)
+            .next()
+            .ok_or_else(|| {
+                SqlError::new(
+                    SqlState::INVALID_SCHEMA_NAME,
+                    "no schema has been selected to create in",
+                )
+                .at(names::position(name))
+            })?,
+    };
+    let schema_name = catalog
+        .schemas
+        .get(&oid)
+        .map(|s| s.name.clone())
+        .unwrap_or_default();
+    check_user_schema(oid, &schema_name, &relation)?;
+    Ok((oid, schema_name, relation))
+}
+
+/// A free name for a relation in `schema`; `also` are names that the same statement takes.
+pub(crate) fn choose_relation(
+    change: &Change,
+    schema: Oid,
+    table: &str,
+    column: Option<&str>,
+    label: &str,
+    also: &[String],
+) -> String {
+    names::choose(table, column, label, |name| {
+        change.catalog().relation_in(schema, name).is_some() || also.iter().any(|a| a == name)
+    })
 }

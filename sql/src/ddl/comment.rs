@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::alter::column;
 use super::execute::Ddl;
-use super::names;
 use crate::catalog::desc::{Relation, SchemaDesc, SequenceDesc, TableDesc};
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Comment, CommentTarget, Name, ObjectKind};
 

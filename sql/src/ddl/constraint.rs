@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
+use super::change::choose_relation;
 use super::create_table::row_id_column;
 use super::execute::Ddl;
 use super::index::NewIndex;
-use super::names::{self, ident_position};
 use super::options;
 use crate::catalog::desc::{CheckDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::names::{self, ident_position};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{Constraint, ConstraintKind};
@@ -217,7 +218,7 @@ impl Ddl {
                 name.clone()
             }
             None if new.kind == IndexKind::Primary => {
-                names::choose_relation(&self.change, table.schema, &table.name, None, "pkey", used)
+                choose_relation(&self.change, table.schema, &table.name, None, "pkey", used)
             }
             None => {
                 let columns: Vec<&str> = new
@@ -226,7 +227,7 @@ impl Ddl {
                     .filter_map(|p| table.columns.get(*p))
                     .map(|c| c.name.as_str())
                     .collect();
-                names::choose_relation(
+                choose_relation(
                     &self.change,
                     table.schema,
                     &table.name,

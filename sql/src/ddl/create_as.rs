@@ -4,19 +4,20 @@ use std::sync::Arc;
 
 use sqlparser::ast::Query;
 
+use super::change::creation_target;
 use super::create_table::{query_columns, row_id_column};
 use super::execute::Ddl;
 use super::expression::relations_named;
+use super::options;
 use super::temporary::on_commit_in;
-use super::{names, options};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::storage_in;
+use crate::engine::run::{Runner, output_of, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::parse::{Statement, query_text};
-use crate::session::run::{Runner, output_of, rows_of};
 
 /// The runner and catalog snapshot for a query.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
@@ -31,7 +32,7 @@ impl Ddl {
             None => "CREATE TABLE AS",
         };
         let (schema, schema_name, name) =
-            names::creation(self.catalog(), self.search_path(), &create.name)?;
+            creation_target(self.catalog(), self.search_path(), &create.name)?;
         if create.if_not_exists && self.change.relation_in(schema, &name).is_some() {
             let message = format!("relation \"{name}\" already exists, skipping");
             self.notice(SqlState::DUPLICATE_TABLE, message);

@@ -2,20 +2,21 @@
 
 use sqlparser::ast;
 
+use super::change::{choose_relation, creation_target};
 use super::execute::Ddl;
 use super::expression::nextval;
+use super::options;
 use super::temporary::on_commit_in;
-use super::{names, options};
 use crate::bind::tree::OutputColumn;
 use crate::bind::{check_collation, resolve_type};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Identity, Relation, RelationKind, TableDesc};
-use crate::catalog::foreign_key::Deferral;
+use crate::catalog::names;
 use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
-    ColumnDef, Constraint, ConstraintKind, CreateTable, IdentityDef, LikeClause, SequenceOptions,
-    TableElement,
+    ColumnDef, Constraint, ConstraintKind, CreateTable, Deferral, IdentityDef, LikeClause,
+    SequenceOptions, TableElement,
 };
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, format_type};
@@ -150,7 +151,7 @@ impl Ddl {
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE TABLE";
         let (schema, schema_name, name) =
-            names::creation(self.catalog(), self.search_path(), &create.name)?;
+            creation_target(self.catalog(), self.search_path(), &create.name)?;
         if self.change.relation_in(schema, &name).is_some() {
             if create.if_not_exists {
                 self.notice(
@@ -308,7 +309,7 @@ impl Ddl {
             };
             let name = match &want.options.name {
                 Some(name) => names::split(self.catalog(), name)?.1,
-                None => names::choose_relation(
+                None => choose_relation(
                     &self.change,
                     table.schema,
                     &table.name,

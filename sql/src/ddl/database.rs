@@ -15,8 +15,8 @@ use crate::catalog::desc::{
 use crate::catalog::rows;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
-use crate::session::settings::Settings;
-use crate::session::{set_text, variables};
+use crate::settings::values::Settings;
+use crate::settings::variables::{self, set_text};
 use crate::types::Oid;
 
 /// The name of the template that CREATE DATABASE copies.

@@ -5,12 +5,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::execute::Ddl;
-use super::named_relations::draws_from;
-use super::names;
 use crate::catalog::desc::{
     INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::named_relations::draws_from;
+use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};

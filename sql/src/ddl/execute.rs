@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use super::change::Change;
-use super::names;
 use super::temporary::is_about_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::names;
+use crate::engine::node::Engine;
+use crate::engine::run::Runner;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::Name;
-use crate::session::engine::Engine;
-use crate::session::run::Runner;
 use crate::types::Oid;
 
 /// The result of a schema change.
@@ -110,7 +110,7 @@ impl Ddl {
     pub(crate) fn find(&self, name: &Name) -> Result<Option<Relation>, SqlError> {
         let (schema, relation) = names::split(self.catalog(), name)?;
         if let Some(schema) = &schema
-            && crate::session::engine::virtual_table(schema, &relation).is_some()
+            && crate::engine::node::virtual_table(schema, &relation).is_some()
         {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,

@@ -8,13 +8,13 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::execute::Ddl;
-use super::named_relations::to_store;
-use super::names;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::bind::{BindContext, StoredKind, canonical, default_value, expression_text};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use crate::catalog::named_relations::to_store;
+use crate::catalog::names;
+use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
-use crate::session::engine::virtual_table;
 use crate::types::registry::{EvalContext, Volatility};
 use crate::types::{Oid, PgType, format_type};
 
@@ -99,7 +99,7 @@ pub(crate) fn default_text(
 
 /// The displayed default of a serial column; execution references the sequence by OID.
 pub(crate) fn nextval(schema: &str, sequence: &str) -> String {
-    let quote = crate::session::variables::quote_name;
+    let quote = crate::settings::variables::quote_name;
     let name = match schema {
         "public" => quote(sequence),
         _ => format!("{}.{}", quote(schema), quote(sequence)),
@@ -249,7 +249,7 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text)
         .tokenize()
         .map_err(|e| SqlError::internal(e.message))?;
-    let quoted = crate::session::variables::quote_name(new);
+    let quoted = crate::settings::variables::quote_name(new);
     let mut out = String::with_capacity(text.len() + new.len());
     for (i, token) in tokens.iter().enumerate() {
         let call = tokens

@@ -6,13 +6,13 @@ use sqlparser::ast::Ident;
 
 use super::constraint::{no_constraint, taken};
 use super::execute::Ddl;
-use super::names;
 use super::temporary::check_same_lifetime;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
-use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
+use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::exec::integrity::{compared_types, validate_rows};
-use crate::parse::statement::{Constraint, ForeignKeyDef, Triggers};
+use crate::exec::integrity::validate_rows;
+use crate::parse::statement::{Constraint, Deferral, ForeignKeyDef, ReferentialAction, Triggers};
 use crate::types::{Oid, PgType, format_type};
 
 /// Maximum number of columns in a foreign key, as in PostgreSQL.

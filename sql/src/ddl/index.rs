@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use sqlparser::ast::Expr;
 
+use super::change::choose_relation;
 use super::execute::Ddl;
-use super::{names, options};
+use super::options;
 use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
-use crate::catalog::foreign_key::Deferral;
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::CreateIndex;
+use crate::parse::statement::{CreateIndex, Deferral};
 use crate::types::{Oid, format_type};
 
 /// An index to create.
@@ -136,7 +137,7 @@ impl Ddl {
                     .map(|c| c.name.as_str())
                     .collect();
                 let joined = names::index_columns(&used);
-                names::choose_relation(
+                choose_relation(
                     &self.change,
                     table.schema,
                     &table.name,

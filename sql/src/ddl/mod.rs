@@ -17,8 +17,6 @@ mod execute;
 mod expression;
 mod foreign_key;
 mod index;
-pub(crate) mod named_relations;
-pub(crate) mod names;
 mod options;
 mod rename;
 mod rewrite;

@@ -12,7 +12,7 @@ use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::placement::{LEADERS, PLACEMENT, REPLICAS, RETENTION, retention_ms, rule_of};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::StorageOption;
-use crate::session::variables::parse_bool;
+use crate::settings::variables::parse_bool;
 
 /// The values that a parameter takes.
 #[derive(Clone, Copy)]

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::execute::Ddl;
-use super::names;
 use crate::catalog::desc::TableDesc;
+use crate::catalog::names;
 use crate::catalog::temporary::storage_in;
+use crate::engine::run::rows_of;
 use crate::error::SqlError;
 use crate::exec;
-use crate::session::run::rows_of;
 use crate::types::{PgType, typmod};
 
 impl Ddl {

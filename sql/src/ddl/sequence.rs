@@ -1,15 +1,15 @@
 //! CREATE SEQUENCE, ALTER SEQUENCE.
 
+use super::change::creation_target;
 use super::execute::Ddl;
-use super::named_relations::draws_from;
-use super::names;
 use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
+use crate::catalog::named_relations::draws_from;
 use crate::catalog::temporary::storage_in;
+use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
-use crate::session::sequences::Position;
 use crate::types::Oid;
 
 fn invalid(message: String) -> SqlError {
@@ -154,7 +154,7 @@ impl Ddl {
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE SEQUENCE";
         let (schema, schema_name, name) =
-            names::creation(self.catalog(), self.search_path(), &create.name)?;
+            creation_target(self.catalog(), self.search_path(), &create.name)?;
         if self.change.relation_in(schema, &name).is_some() && create.if_not_exists {
             self.notice(
                 SqlState::DUPLICATE_TABLE,

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::change::Change;
+use super::change::{Change, creation_target};
 use super::execute::Ddl;
-use super::names;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
-use crate::catalog::temporary::{OnCommit, TEMPORARY, TEMPORARY_NAME};
+use crate::catalog::names;
+use crate::catalog::temporary::TEMPORARY;
+use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
-use crate::parse::Statement;
 use crate::parse::statement::{Name, ObjectKind};
-use crate::session::run::Runner;
+use crate::parse::{OnCommit, Statement, TEMPORARY_NAME};
 use crate::types::Oid;
 
 fn invalid(message: &'static str) -> SqlError {
@@ -24,7 +24,7 @@ pub(super) fn is_about_temporary(
     path: &[String],
 ) -> bool {
     let new =
-        |name| names::creation(catalog, path, name).is_ok_and(|(schema, ..)| schema == TEMPORARY);
+        |name| creation_target(catalog, path, name).is_ok_and(|(schema, ..)| schema == TEMPORARY);
     let old = |name: &Name| {
         let parts = names::split(catalog, name).ok();
         let found =
@@ -111,7 +111,7 @@ impl Ddl {
         reads: &[Oid],
     ) -> Result<(Oid, String, String), SqlError> {
         let (schema, schema_name, name) =
-            names::creation(self.catalog(), self.search_path(), written)?;
+            creation_target(self.catalog(), self.search_path(), written)?;
         if schema == TEMPORARY || !self.any_is_temporary(reads) {
             return Ok((schema, schema_name, name));
         }

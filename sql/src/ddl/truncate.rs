@@ -6,9 +6,9 @@ use super::alter::not_a_table;
 use super::execute::Ddl;
 use crate::catalog::desc::{Relation, SequenceDesc, TableDesc};
 use crate::catalog::temporary::storage_in;
+use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Truncate;
-use crate::session::sequences::Position;
 
 impl Ddl {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<&'static str, SqlError> {

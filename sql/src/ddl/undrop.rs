@@ -9,13 +9,13 @@ use std::sync::Arc;
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
 use super::execute::Ddl;
-use super::names;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
+use crate::catalog::names;
 use crate::catalog::rows::{self, Gone};
+use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
-use crate::session::run::Runner;
 
 impl Ddl {
     pub(crate) async fn undrop(&mut self, name: &Name) -> Result<&'static str, SqlError> {

@@ -7,10 +7,10 @@ use super::execute::Ddl;
 use super::expression::relations_named;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
+use crate::engine::run::output_of;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::CreateView;
-use crate::session::run::output_of;
 use crate::types::format_type;
 
 impl Ddl {

@@ -9,11 +9,11 @@ use std::time::Instant;
 
 use crate::bind::tree::{BoundStatement, ColId, Expr, SetOp, SortKey};
 use crate::error::SqlError;
+use crate::exec::point::PointPlan;
 use crate::plan::build;
 use crate::plan::node::{Access, JoinType, KeyAccess, Op, Plan};
 use crate::plan::prune::children;
-use crate::point::PointPlan;
-use crate::session::api::Outcome;
+use crate::result::Outcome;
 use crate::types::registry::registry;
 use crate::types::{Datum, io};
 

@@ -1,6 +1,6 @@
 //! Runs bound statements.
 //!
-//! [`execute`] takes the compiled key access of [`crate::point`] where there is one; else a query
+//! [`execute`] takes the compiled key access of [`crate::exec::point`] where there is one; else a query
 //! is planned ([`crate::plan`]) and run row by row ([`rows`]) or through DataFusion ([`vector`]),
 //! and a write is such a query whose rows are materialised first and then applied ([`write`]).
 //! Nothing here begins or ends transactions.
@@ -10,8 +10,8 @@ pub mod error;
 pub mod explain;
 mod explain_dist;
 pub mod integrity;
-pub mod interp;
 pub mod memory;
+pub mod point;
 pub mod prepared;
 pub mod query;
 pub mod reader;
@@ -24,7 +24,7 @@ pub mod write;
 use pontoon_kv::RowWanted;
 
 use crate::bind::tree::BoundStatement;
-use crate::session::api::Outcome;
+use crate::result::Outcome;
 
 pub use context::{ExecContext, Runtime};
 pub use error::{is_rerun, rerun};
@@ -47,7 +47,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
     }
     if cx.fast_path
         && let Some(point) = executable.point()
-        && let Some(outcome) = crate::point::run(point, &cx).await?
+        && let Some(outcome) = point::run(point, &cx).await?
     {
         if cx.events.is_some() {
             integrity::finish(&cx).await?;

@@ -6,13 +6,13 @@ use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
+use crate::exec::point::PointPlan;
 use crate::plan::build;
 use crate::plan::node::Plan;
-use crate::point::PointPlan;
 use crate::types::Datum;
 
 use super::context::ExecContext;
-use super::interp::{NoRow, eval};
+use crate::eval::{NoRow, eval};
 
 /// List length from which a custom plan for the parameter values is cheaper than comparing each row with
 /// every element.
@@ -53,7 +53,7 @@ impl Executable {
 
     /// Compiled key access.
     pub fn point(&self) -> Option<&PointPlan> {
-        let compiled = || crate::point::compile(&self.statement);
+        let compiled = || crate::exec::point::compile(&self.statement);
         self.point.get_or_init(compiled).as_ref()
     }
 

@@ -10,7 +10,7 @@ use crate::error::SqlError;
 use crate::place;
 use crate::plan::node::{Access, Op, Plan};
 use crate::plan::prune::children;
-use crate::session::api::{Outcome, RowBatch, RowSource, RowsTag};
+use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::types::Datum;
 
 use super::context::{ExecContext, Runtime};

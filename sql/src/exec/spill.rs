@@ -16,7 +16,8 @@ use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory}
 use futures::Stream;
 use futures::stream::try_unfold;
 use parking_lot::RwLock;
-use pontoon_kv::storage::{MemoryScratch, Scratch, ScratchFile};
+use pontoon_kv::shell::{Scratch, ScratchFile};
+use pontoon_kv::storage::MemoryScratch;
 use pontoon_kv::{Db, RoomStats};
 
 use crate::error::{SqlError, SqlState};

@@ -9,8 +9,8 @@ use super::expr::expr;
 use super::statement::{Constraint, ConstraintKind, ForeignKeyDef};
 use super::storage::index_options;
 use super::table::refuse;
-use crate::catalog::foreign_key::{Deferral, ReferentialAction};
 use crate::error::{SqlError, SqlState};
+use crate::parse::statement::{Deferral, ReferentialAction};
 
 fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
     Err(raise(&SqlError::new(state, message.into()).at(position)))

@@ -1,10 +1,10 @@
 //! Statements that change the catalog, as syntax: names unresolved. No logic.
 
+use serde::{Deserialize, Serialize};
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
 use super::statement::{Name, SetValue};
-use crate::catalog::foreign_key::{Deferral, ReferentialAction};
-use crate::catalog::temporary::OnCommit;
+use crate::parse::OnCommit;
 
 /// CREATE TABLE.
 #[derive(Debug, Clone)]
@@ -538,4 +538,57 @@ pub struct DatabaseOption {
     pub value: Option<String>,
     /// Its position in the statement.
     pub position: usize,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deferral {
+    /// NOT DEFERRABLE.
+    #[default]
+    Never,
+    /// DEFERRABLE INITIALLY IMMEDIATE.
+    InitiallyImmediate,
+    /// DEFERRABLE INITIALLY DEFERRED.
+    InitiallyDeferred,
+}
+
+impl Deferral {
+    /// Whether SET CONSTRAINTS applies.
+    pub fn is_deferrable(self) -> bool {
+        self != Self::Never
+    }
+}
+
+/// The action on child rows when the parent row is deleted or its key is updated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReferentialAction {
+    /// Fails, unless another parent row has the key when the constraint is checked.
+    #[default]
+    NoAction,
+    /// Fails at the end of the statement.
+    Restrict,
+    /// Deletes the child rows or updates their key.
+    Cascade,
+    /// Sets the referencing columns to NULL.
+    SetNull,
+    /// Sets the referencing columns to their defaults.
+    SetDefault,
+}
+
+impl ReferentialAction {
+    /// Whether it writes the child table.
+    pub fn writes(self) -> bool {
+        !matches!(self, Self::NoAction | Self::Restrict)
+    }
+
+    /// As SQL spells it.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::NoAction => "NO ACTION",
+            Self::Restrict => "RESTRICT",
+            Self::Cascade => "CASCADE",
+            Self::SetNull => "SET NULL",
+            Self::SetDefault => "SET DEFAULT",
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Parses storage parameters and the other storage clauses of a table.
 
+use serde::{Deserialize, Serialize};
 use sqlparser::ast::ObjectNamePart;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -7,7 +8,6 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Cursor, Parse, raise};
 use super::statement::{Statement, StorageOption};
 use super::table::refuse;
-use crate::catalog::temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary};
 use crate::error::{SqlError, SqlState};
 
 /// `WITH (...)`, `WITHOUT OIDS`, `TABLESPACE`, `USING`.
@@ -119,4 +119,26 @@ fn storage_option(p: &mut Parser<'_>) -> Parse<StorageOption> {
         name,
         value: Some(value),
     })
+}
+
+/// The ON COMMIT action of a temporary table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnCommit {
+    /// Nothing.
+    PreserveRows,
+    /// It is emptied.
+    DeleteRows,
+    /// It is dropped.
+    Drop,
+}
+
+/// Its name.
+pub const TEMPORARY_NAME: &str = "pg_temp_1";
+
+/// Its alias in statements.
+pub const TEMPORARY_ALIAS: &str = "pg_temp";
+
+/// Whether a schema's name is that of the temporary one.
+pub fn is_temporary(schema: &str) -> bool {
+    matches!(schema, TEMPORARY_ALIAS | TEMPORARY_NAME)
 }

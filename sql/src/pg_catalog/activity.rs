@@ -3,9 +3,9 @@
 use pontoon_kv::concurrency::LockInfo;
 
 use super::row::*;
+use crate::catalog::advisory::named;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
-use crate::session::advisory::named;
 use crate::types::Datum;
 use crate::types::backend::{Backend, BackendState};
 use crate::types::registry::EvalContext;

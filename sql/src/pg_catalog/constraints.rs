@@ -5,10 +5,10 @@ use super::extension::{self, EXTENSION, PG_EXTENSION};
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, TableDesc};
-use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
-use crate::ddl::named_relations::named_in;
+use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
+use crate::catalog::named_relations::named_in;
 use crate::error::SqlError;
-use crate::exec::integrity::compared_types;
+use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid};
 

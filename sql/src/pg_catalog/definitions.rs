@@ -5,7 +5,8 @@ use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc,
 };
-use crate::catalog::foreign_key::{Deferral, ForeignKeyDesc, ReferentialAction};
+use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::parse::{keywords, query_text};
 use crate::types::registry::EvalContext;
 

@@ -10,11 +10,11 @@ use super::tables::TABLES;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
-use crate::catalog::foreign_key::Deferral;
-use crate::catalog::temporary::is_temporary;
+use crate::catalog::named_relations::to_show;
 use crate::catalog::virtual_tables::OfCatalog;
-use crate::ddl::named_relations::to_show;
 use crate::error::SqlError;
+use crate::parse::is_temporary;
+use crate::parse::statement::Deferral;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType};
 

@@ -7,9 +7,9 @@ use pontoon_kv::concurrency::LockInfo;
 
 use super::key_text::Storages;
 use super::row::*;
+use crate::catalog::advisory::named;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
-use crate::session::advisory::named;
 use crate::types::Datum;
 use crate::types::advisory::AdvisoryLock;
 use crate::types::registry::EvalContext;

@@ -3,8 +3,8 @@
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
-use crate::session::known::VARIABLES;
-use crate::session::variables::{Changeable, Kind, Variable};
+use crate::settings::table::VARIABLES;
+use crate::settings::variables::{Changeable, Kind, Variable};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Interval, Oid};
 

@@ -13,7 +13,7 @@ use pontoon_kv::{Key, Span};
 use crate::bind::tree::{CastKind, ColId, Expr};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::SqlError;
-use crate::exec::interp::{Row, eval};
+use crate::eval::{Row, eval};
 use crate::table::key;
 use crate::types::registry::{Comparison, EvalContext};
 use crate::types::{Datum, Oid};

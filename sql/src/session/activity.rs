@@ -3,21 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::api::TransactionStatus;
-use super::eval::{Shared, now_micros};
 use super::explain::explain_options;
-use super::settings::LoggedStatements;
 use super::state::Session;
 use super::statement::ddl_name;
+use crate::engine::STATEMENT_LOG;
+use crate::engine::context::{Shared, now_micros};
+use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::{Parsed, Statement};
+use crate::result::{Outcome, TransactionStatus};
+use crate::session::statement::done;
+use crate::settings::values::LoggedStatements;
 use crate::types::backend::{Backend, BackendState};
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;
 /// Bytes of a statement that the log shows.
 const LOGGED_BYTES_MAX: usize = 64 << 10;
-/// Tracing target of the log lines that users enable through settings.
-pub const STATEMENT_LOG: &str = "pontoon_sql::statements";
 
 /// The whole characters within the first `bytes` of a text.
 fn beginning(text: &str, bytes: usize) -> &str {
@@ -27,7 +28,7 @@ fn beginning(text: &str, bytes: usize) -> &str {
 
 impl Shared {
     /// The session's `pg_stat_activity` entry; `None` for an internal session.
-    pub(super) fn backend(&self) -> Option<Backend> {
+    pub(crate) fn backend(&self) -> Option<Backend> {
         let (client, started) = self.connection?;
         Some(Backend {
             pid: self.pid,
@@ -125,5 +126,60 @@ impl Session {
             _ if ddl_name(statement).is_some() => LoggedStatements::Ddl,
             _ => LoggedStatements::All,
         }
+    }
+}
+
+impl Session {
+    /// Notes which statement begins. As in PostgreSQL, EXECUTE counts as the statement that it runs.
+    pub(super) fn start_counting(&mut self, parsed: &Parsed) {
+        let counted = match &parsed.statement {
+            Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
+            Statement::Execute(execute) => self.statements.get(&execute.name).map(|of| &*of.parsed),
+            _ => Some(parsed),
+        };
+        self.counted = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
+    }
+
+    /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
+    pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
+        if let (Some((id, text)), Some(rows)) = (self.counted.take(), rows) {
+            let key = (self.shared.catalog.database, id);
+            self.shared
+                .engine
+                .statistics
+                .count(key, &text, duration, rows);
+        }
+    }
+
+    /// The fingerprint of the statement that runs, for [`Self::count_more`].
+    pub fn fingerprint(&self) -> Option<i64> {
+        self.counted.as_ref().map(|(id, _)| *id)
+    }
+
+    /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.
+    pub fn count_more(&self, fingerprint: i64, duration: Duration, rows: u64) {
+        let key = (self.shared.catalog.database, fingerprint);
+        self.shared
+            .engine
+            .statistics
+            .count_more(key, duration, rows);
+    }
+
+    /// Responds as PostgreSQL does when the extension is already installed.
+    pub(super) fn create_statements_extension(
+        &self,
+        if_not_exists: bool,
+    ) -> Result<Outcome, SqlError> {
+        let (state, message) = (
+            SqlState::DUPLICATE_OBJECT,
+            "extension \"pg_stat_statements\" already exists",
+        );
+        if !if_not_exists {
+            return Err(SqlError::new(state, message));
+        }
+        let skipping = format!("{message}, skipping");
+        self.shared
+            .notice(SqlError::notice(Severity::Notice, state, skipping));
+        done("CREATE EXTENSION")
     }
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::api::WireValue;
 use super::prepared::{Prepared, is_bindable};
-use super::run::Runner;
 use super::state::Session;
+use crate::engine::run::Runner;
 use crate::exec::{self, ExecContext, Executable};
+use crate::result::WireValue;
 use crate::types::Datum;
 
 /// A pipelined statement and its parameters.

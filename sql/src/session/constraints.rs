@@ -7,7 +7,7 @@ use futures::FutureExt;
 use super::state::Session;
 use super::transaction::warning;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::ddl::names;
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity;
 use crate::parse::statement::Name;

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::api::{Outcome, RowSource, RowsTag};
-use super::run::{ReadyRows, rows_of};
 use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
+use crate::engine::run::{ReadyRows, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::{DeclareCursor, Fetch, FetchDirection};
+use crate::result::{Outcome, RowSource, RowsTag};
 use crate::types::Datum;
 
 /// A cursor.

@@ -1,4 +1,4 @@
-//! Checks cluster-wide which sessions use a database.
+//! Opens a session on a database, and checks cluster-wide which sessions use one.
 //!
 //! A database is dropped, renamed or copied only while no other session uses it. The check is best-effort: a
 //! session that connects concurrently, or whose node does not respond, cannot commit to dropped tables and is
@@ -10,16 +10,17 @@ use std::time::{Duration, Instant};
 use pontoon_kv::Txn;
 use tokio::time::{sleep, timeout};
 
-use super::engine::Engine;
-use super::eval::Shared;
 use super::state::Session;
-use super::termination::Cause;
 use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::template_name;
+use crate::engine::context::{DATABASE_OWNER, Shared, now_micros};
+use crate::engine::node::{Engine, SessionStart};
+use crate::engine::termination::Cause;
 use crate::error::{SqlError, SqlState};
 use crate::exec::remote::SessionsOf;
 use crate::parse::statement::DatabaseCommand;
+use crate::settings::values::Settings;
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -46,6 +47,28 @@ impl Shared {
 }
 
 impl Engine {
+    /// Opens a session.
+    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
+        if start.user != DATABASE_OWNER {
+            return Err(SqlError::notice(
+                crate::error::Severity::Fatal,
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                format!("role \"{}\" does not exist", start.user),
+            ));
+        }
+        let database = self.connectable(&start.database).await?;
+        let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
+        let mut shared = Shared::new(
+            Arc::clone(self),
+            database.oid,
+            start.user,
+            start.pid,
+            settings,
+        );
+        shared.connection = start.client.map(|client| (client, now_micros()));
+        Ok(Session::new(shared))
+    }
+
     /// The database to which a session may connect under that name.
     pub(super) async fn connectable(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
         let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use super::api::{Outcome, RowsTag};
-use super::known::VARIABLES;
 use super::prepared::is_bindable;
-use super::run::ReadyRows;
-use super::settings::Values;
 use super::state::{Session, Work};
 use super::statement::text_column;
-use super::variables::{Variable, option_flag};
 use crate::bind::tree::BoundStatement;
+use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::{self, ExplainOptions};
 use crate::parse::Statement;
 use crate::parse::statement::Explain;
+use crate::result::{Outcome, RowsTag};
+use crate::settings::table::VARIABLES;
+use crate::settings::values::Values;
+use crate::settings::variables::{Variable, option_flag};
 use crate::types::Datum;
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.

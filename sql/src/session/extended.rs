@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use super::ahead::Next;
-use super::api::{Format, Outcome, StatementDescription, WireValue};
-use super::eval::now_micros;
 use super::prepared::{Prepared, inner_with_parameters, is_bindable};
 use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
+use crate::engine::context::now_micros;
 use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
+use crate::result::{Format, Outcome, StatementDescription, WireValue};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 

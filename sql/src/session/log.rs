@@ -19,13 +19,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::api::{Outcome, RowBatch, RowSource};
 use super::prepared::{Prepared, is_bindable};
-use super::settings::Values;
 use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
 use crate::parse;
+use crate::result::{Outcome, RowBatch, RowSource};
+use crate::settings::values::Values;
 use crate::types::{Datum, arrow};
 
 /// Maximum statements and savepoints logged per transaction.

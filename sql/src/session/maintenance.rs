@@ -1,13 +1,13 @@
 //! VACUUM and ANALYZE. Background jobs collect old versions, and the planner counts rows as it reads them, so
 //! the statements have no work. They check their options, tables and columns as PostgreSQL does.
 
-use super::api::Outcome;
 use super::state::Session;
 use super::statement::done;
-use super::variables::option_flag;
 use crate::ddl;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::Maintenance;
+use crate::result::Outcome;
+use crate::settings::variables::option_flag;
 
 /// The largest value of the option PARALLEL.
 const WORKERS_MAX: i32 = 1_024;

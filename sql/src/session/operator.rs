@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use pontoon_kv::Span;
 
-use super::api::SideMessage;
-use super::engine::Engine;
-use super::eval::{DATABASE_OWNER, Shared};
-use super::settings::Settings;
 use super::state::Session;
 use crate::catalog::database::POSTGRES_DATABASE;
+use crate::engine::context::{DATABASE_OWNER, Shared};
+use crate::engine::node::Engine;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::pg_catalog::{NamedSpan, name_spans};
+use crate::result::SideMessage;
+use crate::settings::values::Settings;
 
 /// Timeout for loading the catalog. An unhealthy cluster falls back to cached names.
 const CATALOG_TIME_MAX: Duration = Duration::from_secs(1);

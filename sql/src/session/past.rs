@@ -5,19 +5,19 @@ use std::sync::Arc;
 use pontoon_kv::{IsolationLevel, Timestamp, TxnOptions};
 use sqlparser::ast::Expr;
 
-use super::run::Runner;
 use super::state::Session;
 use super::transaction::before_any_query;
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::context::snapshot_named;
+use crate::engine::run::{AS_OF_CLAUSE, Runner};
 use crate::error::{SqlError, SqlState};
-use crate::exec::interp::{self, NoRow};
+use crate::eval::{self, NoRow};
 use crate::parse::{Parsed, Statement};
 use crate::types::datetime::arith::add_interval_tz;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
-pub(super) const CLAUSE: &str = "AS OF SYSTEM TIME";
 /// Clock skew tolerance: a timestamp up to this far ahead of cluster time means now.
 const AHEAD_MAX_MS: u64 = 1_000;
 
@@ -43,33 +43,21 @@ fn moment(value: &Datum, now: Timestamp, cx: &dyn EvalContext) -> Result<Timesta
             match (input(Oid::TIMESTAMPTZ), input(Oid::INTERVAL)) {
                 (Some(Datum::Timestamptz(at)), _) => at,
                 (_, Some(Datum::Interval(span))) => ago(span)?,
-                _ => return Err(invalid(format!("{CLAUSE}: \"{text}\" is no time"))),
+                _ => return Err(invalid(format!("{AS_OF_CLAUSE}: \"{text}\" is no time"))),
             }
         }
-        Datum::Null => return Err(invalid(format!("{CLAUSE} must not be null"))),
+        Datum::Null => return Err(invalid(format!("{AS_OF_CLAUSE} must not be null"))),
         _ => {
             return Err(invalid(format!(
-                "{CLAUSE} must be a timestamp or an interval"
+                "{AS_OF_CLAUSE} must be a timestamp or an interval"
             )));
         }
     };
     let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
     if at > now.millis() + AHEAD_MAX_MS {
-        return Err(invalid(format!("{CLAUSE} lies in the future")));
+        return Err(invalid(format!("{AS_OF_CLAUSE} lies in the future")));
     }
     Ok(Timestamp::from_millis(at).min(now))
-}
-
-/// The name of a snapshot, in PostgreSQL's form.
-pub(super) fn snapshot_name(at: Timestamp) -> String {
-    format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 & 0xffff_ffff)
-}
-
-fn snapshot_named(name: &str) -> Option<Timestamp> {
-    let (high, low) = name.strip_suffix("-1")?.split_once('-')?;
-    let number = |part| u32::from_str_radix(part, 16).ok().map(u64::from);
-    let at = Timestamp((number(high)? << 32) | number(low)?);
-    (snapshot_name(at) == name).then_some(at)
 }
 
 impl Runner {
@@ -163,7 +151,7 @@ impl Session {
         if reads && self.in_block() {
             return Err(SqlError::new(
                 SqlState::ACTIVE_SQL_TRANSACTION,
-                format!("{CLAUSE} of a query cannot be used in a transaction block"),
+                format!("{AS_OF_CLAUSE} of a query cannot be used in a transaction block"),
             )
             .with_hint("Begin the block with BEGIN AS OF SYSTEM TIME."));
         }
@@ -193,10 +181,10 @@ impl Session {
             search_path: &runner.values.search_path,
             params: types,
             eval: eval.as_ref(),
-            virtual_table: super::engine::virtual_table,
+            virtual_table: crate::engine::node::virtual_table,
         };
-        let when = Binder::new(&cx).standalone(when, None, CLAUSE)?;
-        let value = interp::eval(&when, &NoRow, eval.as_ref(), params)?;
+        let when = Binder::new(&cx).standalone(when, None, AS_OF_CLAUSE)?;
+        let value = eval::eval(&when, &NoRow, eval.as_ref(), params)?;
         moment(&value, now, eval.as_ref())
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::run::{Bound, Runner, output_of};
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::run::{Bound, Runner, output_of};
 use crate::error::{SqlError, SqlState};
 use crate::parse::{Parsed, Statement};
 use crate::types::Oid;

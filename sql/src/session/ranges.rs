@@ -6,18 +6,18 @@ use std::sync::Arc;
 use futures::FutureExt;
 use pontoon_kv::{Db, Key, Span};
 
-use super::api::Outcome;
-use super::engine::virtual_table;
-use super::run::{Runner, rows_of};
 use super::state::Session;
 use super::statement::done;
 use crate::bind::tree::BoundStatement;
 use crate::bind::{BindContext, Binder, KeyColumn};
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
+use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
-use crate::ddl::names;
+use crate::engine::node::virtual_table;
+use crate::engine::run::{Runner, rows_of};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec;
+use crate::result::Outcome;
 use sqlparser::ast::Query;
 
 use crate::parse::statement::{ObjectKind, SplitAt, SplitPoints};

@@ -16,27 +16,27 @@ use futures::FutureExt;
 use pontoon_kv::Timestamp;
 
 use super::ahead::Next;
-use super::api::{Outcome, SideMessage, TransactionStatus};
-use super::cancel::{Bounds, CancelHandle};
 use super::cursor::Cursor;
-use super::eval::{Shared, now_micros};
 use super::extended::Portal;
-use super::lock_log::LockLog;
 use super::log::is_conflict;
 use super::prepared::Prepared;
-use super::registry::Listing;
-use super::run::{Bound, BoundedRows, Runner};
-use super::settings::Values;
-use super::termination::Termination;
 use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
+use crate::engine::cancel::{Bounds, CancelHandle};
+use crate::engine::context::{Shared, now_micros};
+use crate::engine::lock_log::LockLog;
+use crate::engine::registry::Listing;
+use crate::engine::run::{Bound, BoundedRows, Runner};
+use crate::engine::termination::Termination;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
+use crate::result::{Outcome, SideMessage, TransactionStatus};
+use crate::settings::values::Values;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -213,7 +213,7 @@ impl Session {
     /// The reported variables, for the start of the connection.
     pub fn parameter_statuses(&self) -> Vec<(&'static str, String)> {
         let values = self.shared.values();
-        super::known::VARIABLES
+        crate::settings::table::VARIABLES
             .iter()
             .filter(|v| v.reported)
             .map(|v| (v.name, values.show(v.name).unwrap_or_default()))
@@ -229,7 +229,7 @@ impl Session {
             }) => Arc::clone(catalog),
             _ => self.shared.catalog.latest(),
         };
-        Arc::new(super::eval::StatementContext {
+        Arc::new(crate::engine::context::StatementContext {
             shared: Arc::clone(&self.shared),
             catalog,
             values: self.shared.values(),

@@ -4,21 +4,22 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::api::{Outcome, RowsTag};
-use super::known::VARIABLES;
 use super::prepared::{Prepared, is_bindable};
-use super::run::ReadyRows;
 use super::state::{Session, Work, read_only};
-use super::variables;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
+use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
-    DatabaseCommand, DiscardWhat, Execute, LockTable, Name, Prepare, Set, SetValue,
+    DatabaseCommand, DiscardWhat, Execute, LockTable, Name, Prepare, Set,
 };
 use crate::parse::{Parsed, Statement, normal};
+use crate::place;
+use crate::result::{Outcome, RowsTag};
+use crate::settings::table::VARIABLES;
+use crate::settings::variables;
+use crate::settings::variables::set_text;
 use crate::types::{Datum, Oid, PgType};
-use crate::{exec, place};
 
 /// A text result column with no source table.
 pub(crate) fn text_column(name: &str) -> OutputColumn {
@@ -260,7 +261,7 @@ impl Session {
     fn show_value(&mut self, name: &str) -> Result<String, SqlError> {
         let mode = match (&self.transaction, name.to_ascii_lowercase().as_str()) {
             (Some(t), "transaction_isolation") => {
-                Some(super::settings::isolation_name(t.isolation).to_owned())
+                Some(crate::settings::values::isolation_name(t.isolation).to_owned())
             }
             (Some(t), "transaction_read_only") => {
                 Some(if t.read_only { "on" } else { "off" }.to_owned())
@@ -342,7 +343,7 @@ impl Session {
             search_path: &runner.values.search_path,
             params: &[],
             eval: eval.as_ref(),
-            virtual_table: super::engine::virtual_table,
+            virtual_table: crate::engine::node::virtual_table,
         };
         let mut values = Vec::with_capacity(args.len());
         for (arg, oid) in args.iter().zip(&prepared.params) {
@@ -351,9 +352,9 @@ impl Session {
                 Some(PgType::new(*oid)),
                 "EXECUTE parameters",
             )?;
-            values.push(exec::interp::eval(
+            values.push(crate::eval::eval(
                 &expr,
-                &exec::interp::NoRow,
+                &crate::eval::NoRow,
                 eval.as_ref(),
                 &[],
             )?);
@@ -377,10 +378,12 @@ impl Session {
     /// A table that a utility statement names. As in PostgreSQL, an error has no position.
     pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
-        crate::ddl::names::table(&catalog, &runner.values.search_path, name).map_err(|mut error| {
-            error.0.position = None;
-            error
-        })
+        crate::catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
+            |mut error| {
+                error.0.position = None;
+                error
+            },
+        )
     }
 
     async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
@@ -455,64 +458,6 @@ fn show_columns(name: &str) -> Arc<[OutputColumn]> {
     }
     let name = variables::find(name).map_or(name, |v| v.name);
     Arc::from([text_column(name)])
-}
-
-/// The values of SET as one text; `None` resets.
-pub(crate) fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
-    let list = matches!(name, "search_path" | "datestyle" | "temp_tablespaces");
-    match values {
-        [SetValue::Word(word)] if word == "default" => Ok(None),
-        [SetValue::Word(word)] if name == "timezone" && word == "local" => Ok(None),
-        [SetValue::Interval(text)] => interval_zone(text).map(Some),
-        [one] if name == "datestyle" => Ok(Some(one.text().to_owned())),
-        many if name == "search_path" => {
-            let names: Vec<String> = many
-                .iter()
-                .map(|v| variables::quote_name(v.text()))
-                .collect();
-            Ok(Some(names.join(", ")))
-        }
-        [one] => Ok(Some(one.text().to_owned())),
-        many if list => Ok(Some(
-            many.iter()
-                .map(SetValue::text)
-                .collect::<Vec<_>>()
-                .join(", "),
-        )),
-        _ => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("SET {name} takes only one argument"),
-        )),
-    }
-}
-
-/// Converts `INTERVAL '-08:00' HOUR TO MINUTE` to a time zone; positive is east of UTC.
-fn interval_zone(text: &str) -> Result<String, SqlError> {
-    let text = text.trim();
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let mut parts = digits.split(':').map(str::parse::<i32>);
-    match (parts.next(), parts.next(), parts.next()) {
-        (Some(Ok(hours)), minutes, None) if hours <= 168 => {
-            let minutes = match minutes {
-                None => 0,
-                Some(Ok(m)) if m < 60 => m,
-                _ => {
-                    return Err(SqlError::unsupported(format!(
-                        "time zone interval \"{text}\""
-                    )));
-                }
-            };
-            Ok(super::zone::spell(&crate::types::datetime::Zone::Fixed(
-                sign * (hours * 3600 + minutes * 60),
-            )))
-        }
-        _ => Err(SqlError::unsupported(format!(
-            "time zone interval \"{text}\""
-        ))),
-    }
 }
 
 fn transaction_mode(

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pontoon_kv::{Db, DbConfig};
 
-use super::api::{Format, Outcome, RowsTag, SideMessage, WireValue};
-use super::run::rows_of;
-use super::{Engine, EngineConfig, Session, SessionStart};
+use super::Session;
+use crate::engine::run::rows_of;
+use crate::engine::{Engine, EngineConfig, SessionStart};
 use crate::error::SqlError;
+use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
 mod limits;
@@ -29,7 +30,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         pid: 1,
         client: None,
     };
-    Client(super::cancel::wait(engine.session(start)).unwrap())
+    Client(crate::engine::cancel::wait(engine.session(start)).unwrap())
 }
 
 /// A test client that renders responses as lines.

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use futures::FutureExt;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 
-use super::advisory;
 use super::cursor::Cursor;
-use super::eval::now_micros;
 use super::log::Log;
-use super::settings::{SavedSettings, isolation_name};
 use super::state::Session;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::advisory;
+use crate::engine::context::now_micros;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::DeferredMark;
 use crate::parse::statement::{Isolation, TransactionModes};
+use crate::settings::values::{SavedSettings, isolation_name};
 
 /// A named savepoint.
 pub(crate) struct SavepointEntry {

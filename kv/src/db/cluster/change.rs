@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use pontoon_raft::{Group, MemberChange, Membership, MembershipError, NodeId, Peer, ReplicaId};
 
-use crate::cluster::{Alteration, Answer, Call, Change, Opening};
+use crate::cluster::{Alteration, Answer, Call, Change, Opening, PeerError, Whom};
 use crate::db::Db;
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::keys;
-use crate::range::{Refusal, Replica};
-use crate::routing::{PeerError, Whom, plain};
+use crate::range::{Refusal, Replica, plain};
 
 /// How long a node may take to open a replica.
 const OPENING: Duration = Duration::from_secs(10);

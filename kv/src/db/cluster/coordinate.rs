@@ -8,14 +8,14 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Alteration, Answer, Call, Change, Move, NodeRow, NodeState, Opening, Overview, RangeReport,
-    Report, View,
+    Alteration, Answer, Call, Change, Move, NodeRow, NodeState, Opening, Overview, PeerError,
+    RangeReport, Report, View, Whom,
 };
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::placement::{self, Step};
-use crate::range::Refusal;
-use crate::routing::{PeerError, Whom, mismatch, plain};
+use crate::range::{Refusal, plain};
+use crate::routing::mismatch;
 
 /// The interval between coordinator rounds.
 const EVERY: Duration = Duration::from_millis(500);

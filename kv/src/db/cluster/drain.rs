@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use pontoon_raft::{MembershipError, ReplicaId};
 
-use crate::cluster::Call;
+use crate::cluster::{Call, Request};
 use crate::db::node::Node;
 use crate::range::{Replica, Unlock};
-use crate::routing::{Request, Route};
+use crate::routing::Route;
 
 /// The pause between rounds of transfers.
 const AGAIN: Duration = Duration::from_millis(50);

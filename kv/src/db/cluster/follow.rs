@@ -13,14 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cluster::{
-    Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, Watched, WatchedKind, Watching,
+    Address, Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, Watched, WatchedKind, Watching,
 };
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::range::Replica;
-use crate::routing::{Address, plain};
+use crate::keys::Span;
+use crate::range::{Replica, plain};
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The topics that every node watches.
 const TOPICS: [Topic; 4] = [Topic::Nodes, Topic::Ranges, Topic::Splits, Topic::Rules];

@@ -11,11 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 
-use crate::cluster::Call;
-use crate::db::node::{Node, SYSTEM_RANGE};
+use crate::cluster::{Call, Whom};
+use crate::db::node::Node;
 use crate::db::voters::voters_of;
 use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
-use crate::routing::Whom;
+use crate::range::SYSTEM_RANGE;
 
 /// The interval between a full node's notices, and the timeout of each.
 const EVERY: Duration = Duration::from_millis(500);

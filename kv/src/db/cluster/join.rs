@@ -13,9 +13,9 @@ use crate::cluster::{
 use crate::db::cluster::token::use_token;
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::range::Refusal;
-use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The maximum number of attempts when concurrent joins conflict.
 const ADMISSIONS_MAX: usize = 16;

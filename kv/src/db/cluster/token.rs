@@ -13,9 +13,9 @@ use crate::cluster::{Answer, Candidate, TokenHash, decode_row, encode_row};
 use crate::db::cluster::join::going_down;
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::range::Refusal;
-use crate::txn::{ScanOptions, Span, Txn, TxnOptions};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The maximum lifetime of a token.
 const TTL_MS_MAX: u64 = 30 * 24 * 3_600 * 1_000;
@@ -182,7 +182,8 @@ mod tests {
 
     use super::*;
     use crate::cluster::{Denial, Joined, NodeRow, NodeState};
-    use crate::db::{DbConfig, start_in_memory};
+    use crate::config::DbConfig;
+    use crate::db::start_in_memory;
 
     const TOKEN: TokenHash = [7; 32];
     const HOUR_MS: u64 = 3_600_000;

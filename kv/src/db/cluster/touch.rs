@@ -8,14 +8,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_raft::LogPosition;
 
-use crate::cluster::{Answer, Call, RangeReport, Report, Usage, View, decode_row, encode_row};
+use crate::cluster::{
+    Address, Answer, Call, PeerError, RangeReport, Report, Usage, View, Whom, decode_row,
+    encode_row,
+};
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::keys::{self, meta};
+use crate::keys::{self, Span, after, meta};
 use crate::range::{Descriptor, Refusal, Replica};
-use crate::routing::{Address, PeerError, Whom};
 use crate::storage::{Space, WriteBatch};
-use crate::txn::{ScanOptions, Span, Txn, TxnOptions, after};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The heartbeat interval.
 const EVERY: Duration = Duration::from_millis(500);
@@ -129,7 +131,7 @@ impl Node {
                 self.learn(view).await;
             }
             Err(refusal) => {
-                tracing::debug!(error = %crate::routing::plain(refusal), "not heard");
+                tracing::debug!(error = %crate::range::plain(refusal), "not heard");
             }
         }
     }

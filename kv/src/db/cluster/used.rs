@@ -65,8 +65,8 @@ pub(super) mod tests {
     use pontoon_raft::{Membership, Peer, Place, ReplicaId};
 
     use super::*;
+    use crate::keys::Span;
     use crate::range::Descriptor;
-    use crate::txn::Span;
 
     pub(in crate::db::cluster) fn report(leader: u64, requests: u64) -> RangeReport {
         RangeReport {

@@ -18,11 +18,11 @@ use crate::cluster::{Answer, Call, Topic, WatchEvent, Watched, WatchedKind, Watc
 use crate::db::node::Node;
 use crate::db::{Db, Wish};
 use crate::error::Error;
+use crate::keys::Span;
 use crate::mvcc::Change;
-use crate::range::{Refusal, Replica, Told};
-use crate::routing::{mismatch, plain};
+use crate::range::{Refusal, Replica, Told, plain};
+use crate::routing::mismatch;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// The longest that one request waits for a change.
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -15,8 +15,9 @@ use tokio::time::Instant;
 
 use super::watch::CHANGES_MAX;
 use crate::cluster::{Topic, WatchEvent, Watched, WatchedKind};
+use crate::config::DbConfig;
 use crate::db::node::Node;
-use crate::db::{Db, DbConfig, start_in_memory};
+use crate::db::{Db, start_in_memory};
 use crate::keys;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnOptions;

@@ -11,12 +11,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::host::HostConfig;
+use crate::config::HostConfig;
 use crate::ids::{GroupId, NodeId, StoreId};
 use crate::log_store::{LogEngine, LogOptions, RaftLog, SimDisk};
 use crate::membership::Place;
-use crate::snapshot::SpooledSnapshot;
-use crate::state_machine::{AppliedState, StateMachine};
+use crate::state_machine::{AppliedState, SpooledSnapshot, StateMachine};
 
 const GROUP: GroupId = GroupId(1);
 const ME: ReplicaId = ReplicaId(1);

@@ -7,11 +7,11 @@ use super::events::{Cause, Event};
 use super::link::Link;
 use crate::bind::Binder;
 use crate::bind::tree::Expr;
-use crate::catalog::foreign_key::ReferentialAction;
 use crate::error::SqlError;
+use crate::eval::eval;
 use crate::exec::context::BoundCheck;
-use crate::exec::interp::eval;
 use crate::exec::write::{ByPosition, Change, check_row, position_columns};
+use crate::parse::statement::ReferentialAction;
 use crate::types::Datum;
 
 /// A referential action, bound.

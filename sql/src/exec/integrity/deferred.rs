@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use super::events::{Event, Subject};
-use crate::catalog::foreign_key::Deferral;
+use crate::parse::statement::Deferral;
 use crate::types::Oid;
 
 /// The SET CONSTRAINTS modes: true for DEFERRED.

@@ -7,48 +7,15 @@ use pontoon_kv::{Key, Relationship, ScanOptions, Span};
 use crate::bind::Binder;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{IndexDesc, TableDesc};
-use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::foreign_key::{ForeignKeyDesc, INTEGERS, indexed_as, is_implicit};
 use crate::error::{SqlError, SqlState};
+use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
-use crate::exec::interp::{NoRow, eval};
 use crate::exec::reader::RowReader;
 use crate::exec::write::values_text;
 use crate::plan::access::Keys;
 use crate::table::key;
-use crate::types::registry::{CastContext, registry};
 use crate::types::{Datum, Oid, PgType, sort_key};
-
-const INTEGERS: &[Oid] = &[Oid::INT2, Oid::INT4, Oid::INT8];
-/// The b-tree operator families that compare different types.
-const FAMILIES: [&[Oid]; 4] = [
-    INTEGERS,
-    &[Oid::FLOAT4, Oid::FLOAT8],
-    &[Oid::DATE, Oid::TIMESTAMP, Oid::TIMESTAMPTZ],
-    &[Oid::TEXT, Oid::NAME],
-];
-
-/// The type whose operators an index on `ty` uses.
-fn indexed_as(ty: Oid) -> Oid {
-    if ty == Oid::VARCHAR { Oid::TEXT } else { ty }
-}
-
-fn is_implicit(from: Oid, to: Oid) -> bool {
-    let cast = registry().cast(from, to);
-    from == to || cast.is_some_and(|cast| cast.context == CastContext::Implicit)
-}
-
-/// The argument types of the equality between a parent's column and a child's; `None` if a foreign key
-/// cannot compare them.
-pub(crate) fn compared_types(parent: Oid, child: Oid) -> Option<(Oid, Oid)> {
-    let parent = indexed_as(parent);
-    if FAMILIES
-        .iter()
-        .any(|family| family.contains(&parent) && family.contains(&child))
-    {
-        return Some((parent, child));
-    }
-    is_implicit(child, parent).then_some((parent, parent))
-}
 
 /// The casts between the types of a child's column and its parent's.
 struct Casts {

@@ -24,6 +24,5 @@ mod unique;
 pub use deferred::Deferred;
 pub(crate) use deferred::DeferredMark;
 pub use events::Events;
-pub(crate) use link::compared_types;
 pub(crate) use parents::validate_rows;
 pub(crate) use run::{check_deferred, finish};

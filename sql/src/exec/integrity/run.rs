@@ -9,9 +9,9 @@ use super::children::{self, action_of};
 use super::events::{Cause, Event, Subject};
 use super::link::Link;
 use super::{parents, unique};
-use crate::catalog::foreign_key::{Deferral, ReferentialAction};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
+use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::place;
 
 /// Maximum attempts of a check whose rows other transactions change.

@@ -57,7 +57,7 @@ use pontoon_kv::NodeId;
 
 /// The transport between the SQL layers of nodes.
 pub trait Colleagues: Send + Sync + 'static {
-    /// Sends a request to a node's [`crate::session::Engine::answer`]. The error describes why there is no
+    /// Sends a request to a node's [`crate::engine::Engine::answer`]. The error describes why there is no
     /// response. Dropping the future abandons the request.
     fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::bind::tree::{ColId, Column, Subquery, SubqueryId};
-use crate::exec::interp::{Row, SubqueryRows};
+use crate::eval::{Row, SubqueryRows};
 use crate::types::Datum;
 
 /// Position of each column in a row, by column number.

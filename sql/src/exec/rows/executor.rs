@@ -10,8 +10,8 @@ use pontoon_kv::{ScanOptions, Span};
 
 use crate::bind::tree::{Expr, SubqueryId};
 use crate::error::{SqlError, SqlState};
+use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
-use crate::exec::interp::{NoRow, eval};
 use crate::exec::reader::RowReader;
 use crate::exec::remote::Inlet;
 use crate::place;

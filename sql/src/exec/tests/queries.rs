@@ -10,7 +10,7 @@ use crate::exec::query::collect_by_rows;
 use crate::exec::rows::Executor;
 use crate::exec::vector;
 use crate::plan::build;
-use crate::session::api::RowBatch;
+use crate::result::RowBatch;
 use crate::types::registry::Comparison;
 
 use super::setup::*;

@@ -13,7 +13,7 @@ use crate::catalog::desc::{
 use crate::error::SqlError;
 use crate::exec::context::{ExecContext, Runtime};
 use crate::exec::{ColumnCache, Executable, SpillFiles};
-use crate::session::api::{Outcome, RowBatch};
+use crate::result::{Outcome, RowBatch};
 use crate::types::registry::{FunctionBody, registry};
 use crate::types::testing::Fixed;
 use crate::types::{Datum, Oid, PgType};

@@ -8,14 +8,13 @@ use crate::bind::tree::BoundStatement;
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, PUBLIC, SchemaDesc};
 use crate::error::SqlError;
-use crate::exec::Executable;
 use crate::exec::query::collect_by_rows;
 use crate::exec::rows::Executor;
-use crate::exec::vector;
+use crate::exec::{Executable, vector};
 use crate::plan::build;
 use crate::plan::node::{Op, Plan};
 use crate::plan::prune::children;
-use crate::session::api::RowBatch;
+use crate::result::RowBatch;
 use crate::types::Oid;
 use crate::types::testing::Fixed;
 

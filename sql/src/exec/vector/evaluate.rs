@@ -1,7 +1,7 @@
 //! Evaluates a bound expression on a batch of columns.
 //!
 //! Comparisons, logic and functions with kernels work on whole columns; everything else goes row
-//! by row through [`crate::exec::interp`]. CASE, COALESCE, AND and OR evaluate an operand only on
+//! by row through [`crate::eval`]. CASE, COALESCE, AND and OR evaluate an operand only on
 //! the rows that need it, so an error that PostgreSQL would not raise is not raised here.
 
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use arrow::compute::{filter_record_batch, interleave, take};
 
 use crate::bind::tree::{CastKind, ColId, Column, Expr, Subquery, SubqueryId};
 use crate::error::SqlError;
+use crate::eval::{NoRow, Row, SubqueryRows, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::error::from_arrow;
-use crate::exec::interp::{NoRow, Row, SubqueryRows, eval};
 use crate::exec::rows::Slots;
 use crate::parse::depth::with_stack;
 use crate::room;

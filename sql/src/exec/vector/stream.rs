@@ -15,8 +15,8 @@ use crate::exec::remote::is_lost;
 use crate::exec::rows::{Executor, Slots};
 use crate::place;
 use crate::plan::node::Plan;
+use crate::result::{RowBatch, RowSource};
 use crate::room;
-use crate::session::api::{RowBatch, RowSource};
 use crate::types::Datum;
 use crate::types::arrow::{datum_at, value_offsets};
 

@@ -6,8 +6,8 @@ use crate::bind::expression_text;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
+use crate::eval::{Row, eval};
 use crate::exec::context::{BoundCheck, ExecContext};
-use crate::exec::interp::{Row, eval};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 

@@ -8,12 +8,12 @@ use pontoon_kv::{Key, Value};
 use crate::bind::tree::{BoundInsert, ConflictUpdate, OnConflict};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::eval::{eval, holds};
 use crate::exec::context::ExecContext;
-use crate::exec::interp::{eval, holds};
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
 use crate::interrupt::Steps;
-use crate::session::api::Outcome;
+use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 

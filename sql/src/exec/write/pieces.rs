@@ -13,12 +13,11 @@ use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::error::{is_rerun, rerun};
-use crate::exec::query;
 use crate::exec::rows::Executor;
-use crate::exec::vector;
 use crate::exec::vector::batch_size::{BATCH_BYTES, leading_rows};
+use crate::exec::{query, vector};
 use crate::plan::node::{Op, Plan};
-use crate::session::api::{RowBatch, RowSource};
+use crate::result::{RowBatch, RowSource};
 use crate::table::key;
 use crate::types::Datum;
 

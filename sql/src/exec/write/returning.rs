@@ -3,7 +3,7 @@
 use crate::bind::tree::Returning;
 use crate::error::SqlError;
 use crate::exec::query::Materialised;
-use crate::session::api::{Outcome, RowsTag};
+use crate::result::{Outcome, RowsTag};
 use crate::types::Datum;
 
 /// Rows of RETURNING and the number of rows written.

@@ -8,12 +8,12 @@ use pontoon_kv::Key;
 use crate::bind::tree::{BoundDelete, BoundUpdate, Column, Expr};
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
+use crate::eval::eval;
 use crate::exec::context::{BoundCheck, ExecContext};
-use crate::exec::interp::eval;
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
 use crate::interrupt::Steps;
-use crate::session::api::Outcome;
+use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 

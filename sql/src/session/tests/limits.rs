@@ -7,7 +7,7 @@ use pontoon_kv::Db;
 use tokio::runtime::Handle;
 
 use super::{Client, connect, engine};
-use crate::session::{Engine, EngineConfig};
+use crate::engine::{Engine, EngineConfig};
 
 async fn refused(c: &mut Client, sql: &str, copied: &str, index: &str) {
     let said = c.copy(sql, copied).await;

@@ -4,7 +4,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use pontoon_kv::Db;
 
 use super::{Client, connect};
-use crate::session::{Engine, EngineConfig};
+use crate::engine::{Engine, EngineConfig};
 
 const MIB: usize = 1 << 20;
 

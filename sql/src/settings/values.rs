@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use pontoon_kv::IsolationLevel;
 
-use super::known::VARIABLES;
 use super::variables::{self, Changeable, Variable};
 use super::zone;
 use crate::error::{SqlError, SqlState};
+use crate::settings::table::VARIABLES;
 use crate::types::datetime::Zone;
 
 /// The values of all variables, with parsed copies of those on the statement path.

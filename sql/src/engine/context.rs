@@ -13,20 +13,20 @@ use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
-use super::api::SideMessage;
 use super::cancel::{Bounds, CancelHandle, wait};
-use super::engine::Engine;
-use super::past;
 use super::sequences::{Position, Sequences};
-use super::settings::{SavedSettings, Settings, Values, isolation_name};
-use super::temporary::TemporaryObjects;
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
-use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME};
+use crate::catalog::temporary::TEMPORARY;
+use crate::engine::node::Engine;
+use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsOf, StatisticsOf};
+use crate::parse::TEMPORARY_NAME;
+use crate::result::SideMessage;
+use crate::settings::values::{SavedSettings, Settings, Values, isolation_name};
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Signal};
 use crate::types::datetime::Zone;
@@ -43,17 +43,17 @@ pub(crate) struct Shared {
     pub(crate) engine: Arc<Engine>,
     /// The catalog of its database.
     pub(crate) catalog: Arc<CatalogCache>,
-    pub(super) termination: Termination,
+    pub(crate) termination: Termination,
     /// Client address and connection time; `None` for an internal session.
-    pub(super) connection: Option<(SocketAddr, i64)>,
-    pub(super) activity: Mutex<Activity>,
+    pub(crate) connection: Option<(SocketAddr, i64)>,
+    pub(crate) activity: Mutex<Activity>,
     pub(crate) user: String,
     pub(crate) pid: i32,
     pub(crate) settings: Mutex<Settings>,
     pub(crate) cancel: CancelHandle,
     pub(crate) advisory: AdvisoryLocks,
     pub(crate) deferred: Arc<Deferred>,
-    pub(super) temporary: TemporaryObjects,
+    pub(crate) temporary: TemporaryObjects,
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<TakenValues>,
     random: Mutex<SmallRng>,
@@ -175,14 +175,14 @@ impl Shared {
     }
 
     /// Clears per-transaction state after a commit.
-    pub(super) fn end_transaction(&self) {
+    pub(crate) fn end_transaction(&self) {
         self.settings.lock().end_transaction();
         self.deferred.clear();
         self.forget_taken();
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
-    pub(super) fn take_back(&self, settings: &SavedSettings) {
+    pub(crate) fn take_back(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
         self.deferred.clear();
         self.forget_taken();
@@ -195,7 +195,7 @@ impl Shared {
     }
 
     /// Prepares a transaction replay. Returns the number of queued client messages.
-    pub(super) fn begin_again(&self) -> usize {
+    pub(crate) fn begin_again(&self) -> usize {
         let mut taken = self.sequences.lock();
         taken.again.clear();
         for (sequence, value) in std::mem::take(&mut taken.in_transaction) {
@@ -205,7 +205,7 @@ impl Shared {
     }
 
     /// Discards the messages from a replay, which duplicate those of the first attempt.
-    pub(super) fn end_again(&self, messages: usize) {
+    pub(crate) fn end_again(&self, messages: usize) {
         self.messages.lock().truncate(messages);
     }
 
@@ -426,7 +426,7 @@ impl EvalContext for StatementContext {
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
-        Ok(past::snapshot_name(self.read_at))
+        Ok(snapshot_name(self.read_at))
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
@@ -456,16 +456,16 @@ impl EvalContext for StatementContext {
 impl CatalogLookup for StatementContext {
     fn relation_oid(&self, schema: Option<&str>, name: &str) -> Option<Oid> {
         match schema {
-            Some(schema) => super::engine::virtual_table(schema, name)
+            Some(schema) => crate::engine::node::virtual_table(schema, name)
                 .map(|t| t.oid)
                 .or_else(|| {
                     self.catalog
                         .relation_in(self.catalog.schema_named(schema)?, name)
                 }),
-            None => super::engine::virtual_table("pg_catalog", name)
+            None => crate::engine::node::virtual_table("pg_catalog", name)
                 .map(|t| t.oid)
                 .or_else(|| {
-                    crate::ddl::names::path_schemas(&self.catalog, &self.values.search_path)
+                    crate::catalog::names::path_schemas(&self.catalog, &self.values.search_path)
                         .find_map(|s| self.catalog.relation_in(s, name))
                 }),
         }
@@ -473,7 +473,7 @@ impl CatalogLookup for StatementContext {
 
     fn relation_name(&self, oid: Oid) -> Option<(String, String, bool)> {
         let Some(relation) = self.catalog.relation(oid) else {
-            let table = super::engine::virtual_table_by_oid(oid)?;
+            let table = crate::engine::node::virtual_table_by_oid(oid)?;
             let visible = table.schema == "pg_catalog";
             return Some((table.schema.to_owned(), table.name.to_owned(), visible));
         };
@@ -527,4 +527,16 @@ impl CatalogLookup for StatementContext {
             args,
         )
     }
+}
+
+/// The name of a snapshot, in PostgreSQL's form.
+pub(crate) fn snapshot_name(at: Timestamp) -> String {
+    format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 & 0xffff_ffff)
+}
+
+pub(crate) fn snapshot_named(name: &str) -> Option<Timestamp> {
+    let (high, low) = name.strip_suffix("-1")?.split_once('-')?;
+    let number = |part| u32::from_str_radix(part, 16).ok().map(u64::from);
+    let at = Timestamp((number(high)? << 32) | number(low)?);
+    (snapshot_name(at) == name).then_some(at)
 }

@@ -8,7 +8,7 @@ use pontoon_kv::counter::{Counter, Histogram};
 use pontoon_sql::room::used_bytes;
 
 /// Appends a histogram in Prometheus' text format.
-pub(super) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
+pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
     let _ = writeln!(
         to,
         "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} histogram"

@@ -6,18 +6,15 @@ use std::sync::Arc;
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
-use super::eval::{DATABASE_OWNER, Shared, now_micros};
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
-use super::settings::Settings;
-use super::state::Session;
 use super::statistics::Statistics;
 use crate::catalog::Catalogs;
 use crate::catalog::cache::bootstrap;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::oids::OidAllocator;
 use crate::catalog::virtual_tables::VirtualTable;
-use crate::error::{SqlError, SqlState};
+use crate::error::SqlError;
 use crate::exec;
 use crate::threads::LongThreads;
 use crate::types::Oid;
@@ -62,12 +59,12 @@ pub struct SessionStart {
 pub struct Engine {
     pub(crate) db: Db,
     pub(crate) catalogs: Catalogs,
-    pub(super) sessions: OpenSessions,
-    pub(super) statistics: Statistics,
+    pub(crate) sessions: OpenSessions,
+    pub(crate) statistics: Statistics,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) runtime: Arc<exec::Runtime>,
-    pub(super) cursors: exec::remote::Cursors,
+    pub(crate) cursors: exec::remote::Cursors,
     threads: Arc<LongThreads>,
     removal: Arc<Notify>,
 }
@@ -119,34 +116,12 @@ impl Engine {
     }
 
     /// Begins a read-only transaction.
-    pub(super) async fn begin_reading(&self) -> Result<Txn, SqlError> {
+    pub(crate) async fn begin_reading(&self) -> Result<Txn, SqlError> {
         let options = TxnOptions {
             read_only: true,
             ..TxnOptions::default()
         };
         Ok(self.db.begin(options).await?)
-    }
-
-    /// Opens a session.
-    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
-        if start.user != DATABASE_OWNER {
-            return Err(SqlError::notice(
-                crate::error::Severity::Fatal,
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                format!("role \"{}\" does not exist", start.user),
-            ));
-        }
-        let database = self.connectable(&start.database).await?;
-        let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
-        let mut shared = Shared::new(
-            Arc::clone(self),
-            database.oid,
-            start.user,
-            start.pid,
-            settings,
-        );
-        shared.connection = start.client.map(|client| (client, now_micros()));
-        Ok(Session::new(shared))
     }
 
     /// Wakes the job that removes dropped storage; called after a commit that dropped some.

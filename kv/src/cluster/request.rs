@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Answer, Call};
 use crate::concurrency::Owner;
+use crate::keys::Span;
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
     Prewritten, Push, ReadEntry, Refusal, Renounce, RowAhead, Status, StoredBytes, Trace, Unlock,
+    plain,
 };
-use crate::routing::plain;
 use crate::timestamp::Timestamp;
-use crate::txn::Span;
 
 /// A request to a range. See the corresponding methods of [`crate::range::Replica`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -188,14 +188,14 @@ pub enum Request {
 
 impl Request {
     /// Marks the request as a retry of an attempt that may have been executed.
-    pub(super) fn repeat(&mut self) {
+    pub(crate) fn repeat(&mut self) {
         if let Self::Commit { again, .. } = self {
             *again = true;
         }
     }
 
     /// The number of requests that it counts as in the range's load.
-    pub(super) fn uses(&self) -> u64 {
+    pub(crate) fn uses(&self) -> u64 {
         match self {
             Self::Get { .. } | Self::GetMany { .. } | Self::Scan { .. } => 1,
             Self::Commit { .. } | Self::Prewrite(_) => 1,
@@ -205,7 +205,7 @@ impl Request {
     }
 
     /// Approximate bytes that it writes.
-    pub(super) fn written_bytes(&self) -> u64 {
+    pub(crate) fn written_bytes(&self) -> u64 {
         match self {
             Self::Commit { request, .. } => request.bytes(),
             Self::Prewrite(request) => request.bytes(),
@@ -214,7 +214,7 @@ impl Request {
     }
 
     /// Whether it commits a transaction, so that an unknown outcome must be reported as ambiguous.
-    pub(super) fn decides(&self) -> bool {
+    pub(crate) fn decides(&self) -> bool {
         matches!(self, Self::Commit { .. } | Self::Decide { .. })
     }
 }

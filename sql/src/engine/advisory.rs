@@ -14,18 +14,14 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::{LastingLock, LockWait};
 
-use super::eval::Shared;
 use super::lock_log::LockLog;
-use crate::catalog::database::POSTGRES_DATABASE;
+use crate::catalog::advisory::name;
+use crate::engine::context::Shared;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::types::Oid;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 /// Maximum locks per session, and calls per transaction.
 const MOST: usize = 10_000;
-
-/// Prefix byte of advisory locks in the store's lock namespace.
-const KIND: u8 = b'a';
 
 /// Session-level hold counts.
 #[derive(Clone, Copy, Default)]
@@ -226,7 +222,7 @@ impl AdvisoryLocks {
     }
 
     /// Drops all transaction-level holds; returns the locks to release.
-    pub(super) fn end_transaction(&self) -> Vec<Arc<LastingLock>> {
+    pub(crate) fn end_transaction(&self) -> Vec<Arc<LastingLock>> {
         let Some(mut state) = self.state() else {
             return Vec::new();
         };
@@ -237,23 +233,23 @@ impl AdvisoryLocks {
     }
 
     /// How many locks were taken for the transaction, for [`Self::return_to`].
-    pub(super) fn in_transaction(&self) -> usize {
+    pub(crate) fn in_transaction(&self) -> usize {
         self.state().map_or(0, |state| state.in_transaction.len())
     }
 
     /// Drops the transaction-level holds after the first `count`; returns the locks to release.
-    pub(super) fn return_to(&self, count: usize) -> Vec<Arc<LastingLock>> {
+    pub(crate) fn return_to(&self, count: usize) -> Vec<Arc<LastingLock>> {
         self.state()
             .map_or_else(Vec::new, |mut state| state.leave(count))
     }
 
     /// Number of calls the transaction has made, for [`Self::begin_again`].
-    pub(super) fn asked(&self) -> usize {
+    pub(crate) fn asked(&self) -> usize {
         self.state().map_or(0, |state| state.done.len())
     }
 
     /// Prepares to replay the transaction's calls from index `from` on.
-    pub(super) fn begin_again(&self, from: usize) {
+    pub(crate) fn begin_again(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.done.len());
             let asked = state.done.split_off(from);
@@ -264,25 +260,25 @@ impl AdvisoryLocks {
 
     /// Whether the transaction's snapshot predates a lock it now holds, and so may miss the previous holder's
     /// writes. Clears the flag.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.state()
             .is_some_and(|mut state| std::mem::take(&mut state.is_behind))
     }
 
     /// Whether the session holds any lock.
-    pub(super) fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
     /// Whether a lock was lost, so that another session may hold it.
-    pub(super) fn is_one_lost(&self) -> bool {
+    pub(crate) fn is_one_lost(&self) -> bool {
         self.state()
             .is_some_and(|state| state.held.values().any(|held| !held.lock.is_held()))
     }
 }
 
 /// Executes an advisory lock function.
-pub(super) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
+pub(crate) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
     let _turn = locks.turn.lock().await;
@@ -306,7 +302,7 @@ pub(super) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<boo
 }
 
 /// Releases locks and waits until the release is visible to other sessions.
-pub(super) async fn give_back(locks: impl IntoIterator<Item = Arc<LastingLock>>) {
+pub(crate) async fn give_back(locks: impl IntoIterator<Item = Arc<LastingLock>>) {
     for lock in locks {
         lock.give_back().await;
     }
@@ -315,31 +311,4 @@ pub(super) async fn give_back(locks: impl IntoIterator<Item = Arc<LastingLock>>)
 fn too_many(detail: &'static str) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of shared memory")
         .with_detail(format!("At {MOST}, {detail}."))
-}
-
-/// The name of a lock in the store.
-fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
-    let mut name = vec![KIND];
-    name.extend_from_slice(&lock.class.to_be_bytes());
-    name.extend_from_slice(&lock.object.to_be_bytes());
-    name.push(lock.numbers);
-    if database != POSTGRES_DATABASE {
-        name.extend_from_slice(&database.0.to_be_bytes());
-    }
-    name
-}
-
-/// Decodes a store key into its advisory lock and database.
-pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
-    let name = pontoon_kv::keys::lasting_lock_name(key)?;
-    let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
-    let (object, rest) = rest.split_first_chunk()?;
-    let (numbers, rest) = rest.split_first()?;
-    let database = rest.first_chunk().map(|oid| Oid(u32::from_be_bytes(*oid)));
-    let lock = AdvisoryLock {
-        class: u32::from_be_bytes(*class),
-        object: u32::from_be_bytes(*object),
-        numbers: *numbers,
-    };
-    Some((lock, database.unwrap_or(POSTGRES_DATABASE)))
 }

@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 
 /// Why a session is ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// By `pg_terminate_backend`.
     Command,
     /// Its database is dropped.
@@ -29,7 +29,7 @@ struct State {
 
 impl Termination {
     /// Requests termination. The first cause wins.
-    pub(super) fn request(&self, cause: Cause) {
+    pub(crate) fn request(&self, cause: Cause) {
         self.0.cause.get_or_init(|| cause);
         self.0.connection.wake();
     }
@@ -52,13 +52,13 @@ impl Termination {
     }
 
     /// The error with which the session ends, if it must.
-    pub(super) fn error(&self) -> Option<SqlError> {
+    pub(crate) fn error(&self) -> Option<SqlError> {
         self.0.cause.get().map(|cause| cause.error())
     }
 }
 
 impl Cause {
-    pub(super) fn error(self) -> SqlError {
+    pub(crate) fn error(self) -> SqlError {
         let message = "terminating connection due to administrator command";
         let error = SqlError::new(SqlState::ADMIN_SHUTDOWN, message);
         match self {

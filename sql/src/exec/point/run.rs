@@ -8,12 +8,12 @@ use pontoon_kv::{AheadLock, Key, RowWanted, Value};
 
 use crate::bind::tree::{Column, Expr, Returning};
 use crate::error::{SqlError, SqlState};
+use crate::eval::{NoRow, eval, holds};
 use crate::exec::context::ExecContext;
-use crate::exec::interp::{NoRow, eval, holds};
 use crate::exec::rows::{Env, Slots};
 use crate::exec::write::{Change, Returned, apply, check_row, insert_all, outcome, rows_together};
 use crate::plan::access::{Keys, resolve};
-use crate::session::api::{Outcome, RowBatch, RowSource, RowsTag};
+use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::table::key;
 use crate::types::Datum;
 

@@ -12,11 +12,10 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use super::message::{Envelope, Reply, Request};
-use super::{Transport, TransportError};
 use crate::clock::sim_now;
 use crate::host::Host;
 use crate::ids::NodeId;
+use crate::transport::{Envelope, Reply, Request, Transport, TransportError};
 
 /// The properties of a one-way link between two nodes.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -14,10 +14,10 @@ use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
 use tokio::time::{sleep, timeout};
 
-use super::engine::Engine;
-use super::eval::Shared;
 use super::statistics::summed;
 use super::termination::Cause;
+use crate::engine::context::Shared;
+use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 use crate::types::Oid;
@@ -31,19 +31,19 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The sessions of a node, by database and serial number.
 #[derive(Default)]
-pub(super) struct OpenSessions {
+pub(crate) struct OpenSessions {
     next: AtomicU64,
     by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
 }
 
 /// Keeps a session registered until dropped.
-pub(super) struct Listing {
+pub(crate) struct Listing {
     engine: Arc<Engine>,
     key: (Oid, u64),
 }
 
 impl Listing {
-    pub(super) fn of(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
         let engine = Arc::clone(&shared.engine);
         let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
         let key = (shared.catalog.database, number);
@@ -113,7 +113,7 @@ impl Engine {
     }
 
     /// [`LocalSessions::count`] of all nodes that answer.
-    pub(super) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
+    pub(crate) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
         let here = self.count(asked);
         let Some(fellows) = self.runtime.fellows() else {
             return here;
@@ -165,7 +165,7 @@ impl Shared {
     }
 
     /// [`LocalSessions::backends`] of all nodes that respond, sorted by pid.
-    pub(super) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
+    pub(crate) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
         let mut found = self.engine.backends(asked);
         let is_found = asked.pid.is_some() && !found.is_empty();
         if let Some(fellows) = self.engine.runtime.fellows().filter(|_| !is_found) {
@@ -177,7 +177,7 @@ impl Shared {
     }
 
     /// [`LocalSessions::statistics`], summed over all nodes that answer.
-    pub(super) async fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
+    pub(crate) async fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
         let mut found = self.engine.statistics(asked);
         if let Some(fellows) = self.engine.runtime.fellows() {
             let ask = |node| asked.ask(&fellows, node);
@@ -188,7 +188,7 @@ impl Shared {
 
     /// Signals a session on any node and waits up to `patience` for it to exit. Returns false, with
     /// PostgreSQL's warning, if the session does not exist or the wait times out.
-    pub(super) async fn signal(&self, pid: i32, signal: Signal, patience: Duration) -> bool {
+    pub(crate) async fn signal(&self, pid: i32, signal: Signal, patience: Duration) -> bool {
         let asked = |signal| BackendsOf {
             pid: Some(pid),
             signal,

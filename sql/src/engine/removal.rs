@@ -11,8 +11,8 @@ use pontoon_kv::{Key, ScanOptions, Span, Timestamp, Txn, TxnOptions, Value, keys
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::engine::Engine;
 use crate::catalog::rows;
+use crate::engine::node::Engine;
 use crate::error::{SqlError, SqlState};
 
 /// How long the record of a dropped table is kept.
@@ -31,7 +31,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
 /// Runs after each `wake`. Ends with the engine: it holds no strong reference while it waits.
-pub(super) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
+pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut forget_at = Instant::now();
     let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
@@ -180,7 +180,7 @@ impl Engine {
     }
 
     /// The keys of all dropped tables and indexes that may still have rows or history.
-    pub(super) async fn dropped_spans(&self) -> Result<Vec<Span>, SqlError> {
+    pub(crate) async fn dropped_spans(&self) -> Result<Vec<Span>, SqlError> {
         let txn = self.begin_reading().await?;
         let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
         marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);

@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use pontoon_raft::Timing;
 
-use crate::keys;
+use crate::keys::{self, Span};
 use crate::placement::Wishes;
 use crate::range::Descriptor;
 use crate::storage::FjallConfig;
-use crate::txn::Span;
 
 /// The settings with which a store is opened.
 #[derive(Clone, Debug)]

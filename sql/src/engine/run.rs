@@ -6,18 +6,18 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
 
-use super::api::{Outcome, RowBatch, RowSource};
 use super::cancel::Bounds;
-use super::engine::virtual_table;
-use super::eval::{Shared, StatementContext};
-use super::settings::Values;
 use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rows::RowKind;
+use crate::engine::context::{Shared, StatementContext};
+use crate::engine::node::virtual_table;
 use crate::error::SqlError;
 use crate::exec::{self, ExecContext, Executable};
 use crate::parse::{self, Statement};
+use crate::result::{Outcome, RowBatch, RowSource};
+use crate::settings::values::Values;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, arrow};
 
@@ -109,7 +109,7 @@ impl Runner {
         let bound = binder.statement(statement)?;
         if let Some(when) = as_of {
             // Bound only to infer its parameter types.
-            binder.standalone(when, None, super::past::CLAUSE)?;
+            binder.standalone(when, None, AS_OF_CLAUSE)?;
         }
         let row = |oid: Oid| RowKind::Table.key(catalog.database, oid);
         let named = binder.named.take();
@@ -260,3 +260,5 @@ impl RowSource for BoundedRows {
         })
     }
 }
+
+pub(crate) const AS_OF_CLAUSE: &str = "AS OF SYSTEM TIME";

@@ -2,15 +2,15 @@
 
 use pontoon_kv::{Span, StoredBytes, keys};
 
-use super::engine::Engine;
 use crate::catalog::desc::RelationKind;
+use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::table::key::PRIMARY;
 use crate::types::stored::Stored;
 
 impl Engine {
     /// The current storage size of an object, regardless of the caller's snapshot.
-    pub(super) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
+    pub(crate) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
         for span in self.spans_of(of).await? {
             sum += self.db.node().stored_bytes(span).await?;

@@ -8,15 +8,15 @@ use futures::future::BoxFuture;
 use pontoon_kv::NodeId;
 
 use super::cancel::Bounds;
-use super::engine::Engine;
-use super::eval::{DATABASE_OWNER, Shared};
 use super::run::Runner;
-use super::settings::Settings;
 use crate::catalog::database::TEMPLATE0;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::context::{DATABASE_OWNER, Shared};
+use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::exec::ExecContext;
 use crate::exec::remote::{Colleagues, Fellows, Part};
+use crate::settings::values::Settings;
 
 impl Engine {
     /// Registers the transport to the SQL layers of peer nodes.

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use pontoon_kv::{LongWait, WaitObserver, keys};
 
-use super::activity::STATEMENT_LOG;
-use super::advisory::named;
-use super::eval::Shared;
+use crate::catalog::advisory::named;
+use crate::engine::context::Shared;
 use crate::pg_catalog::lock_mode;
 
 /// Logs one session's lock waits. The reference is weak because the session owns its advisory locks.
-pub(super) struct LockLog(Weak<Shared>);
+pub(crate) struct LockLog(Weak<Shared>);
 
 impl LockLog {
-    pub(super) fn of(shared: &Arc<Shared>) -> Arc<dyn WaitObserver> {
+    pub(crate) fn of(shared: &Arc<Shared>) -> Arc<dyn WaitObserver> {
         Arc::new(Self(Arc::downgrade(shared)))
     }
 }
@@ -66,3 +65,6 @@ fn object(shared: &Shared, key: &[u8]) -> String {
         None => "the catalog".to_owned(),
     }
 }
+
+/// Tracing target of the log lines that users enable through settings.
+pub const STATEMENT_LOG: &str = "pontoon_sql::statements";

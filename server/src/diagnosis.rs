@@ -36,7 +36,7 @@ pub(crate) struct Diagnosis {
 
 impl Diagnosis {
     /// Marks the silent nodes in the view, and finds which of `ranges` are unavailable or degraded.
-    pub(super) fn conclude(&mut self, ranges: &[RangeVoters]) {
+    pub(crate) fn conclude(&mut self, ranges: &[RangeVoters]) {
         for status in &mut self.view.nodes {
             let is_silent = self.silent.contains_key(&status.row.place.node);
             status.alive = !is_silent && status.row.state != NodeState::Gone;
@@ -208,9 +208,30 @@ fn clock(unix_time: i64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use pontoon_kv::cluster::{NodeRow, NodeStatus};
+
     use super::*;
-    use crate::health::silence::tests::view;
+
+    pub(crate) fn view(revision: (u64, u64), alive: &[bool]) -> View {
+        let status = |(number, alive): (u64, &bool)| {
+            let mut row = NodeRow::default();
+            row.place.node = NodeId(number);
+            NodeStatus {
+                row,
+                alive: *alive,
+                stopping: false,
+                usage: Default::default(),
+                replicas: 0,
+                leads: 0,
+            }
+        };
+        View {
+            revision,
+            nodes: (1..).zip(alive).map(status).collect(),
+            ..View::default()
+        }
+    }
 
     /// Of five nodes these are silent; range 1 is on the first three, range 7 on `configs`.
     fn sentence(silent: &[u64], configs: &[&[u64]]) -> String {

@@ -3,7 +3,7 @@
 //! [`compile`] recognises, once for each bound statement, reads of rows by the whole primary key
 //! or a unique index, inserts of VALUES, and updates and deletes by key; [`run`] executes them
 //! with a handful of allocations. Everything is expressed in the bound tree's own expressions and
-//! evaluated by [`crate::exec::interp`], so both paths share their semantics; the tests run random
+//! evaluated by [`crate::eval`], so both paths share their semantics; the tests run random
 //! statements on both.
 
 mod compile;

@@ -7,8 +7,9 @@
 
 use crate::error::{SqlError, SqlState};
 
-use super::known::VARIABLES;
 use super::zone;
+use crate::parse::statement::SetValue;
+use crate::settings::table::VARIABLES;
 
 /// Type of a variable, with its limits.
 #[derive(Clone, Copy, Debug)]
@@ -428,6 +429,61 @@ pub(crate) fn quote_name(name: &str) -> String {
         name.to_owned()
     } else {
         format!("\"{}\"", name.replace('"', "\"\""))
+    }
+}
+
+/// The values of SET as one text; `None` resets.
+pub(crate) fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
+    let list = matches!(name, "search_path" | "datestyle" | "temp_tablespaces");
+    match values {
+        [SetValue::Word(word)] if word == "default" => Ok(None),
+        [SetValue::Word(word)] if name == "timezone" && word == "local" => Ok(None),
+        [SetValue::Interval(text)] => interval_zone(text).map(Some),
+        [one] if name == "datestyle" => Ok(Some(one.text().to_owned())),
+        many if name == "search_path" => {
+            let names: Vec<String> = many.iter().map(|v| quote_name(v.text())).collect();
+            Ok(Some(names.join(", ")))
+        }
+        [one] => Ok(Some(one.text().to_owned())),
+        many if list => Ok(Some(
+            many.iter()
+                .map(SetValue::text)
+                .collect::<Vec<_>>()
+                .join(", "),
+        )),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("SET {name} takes only one argument"),
+        )),
+    }
+}
+
+/// Converts `INTERVAL '-08:00' HOUR TO MINUTE` to a time zone; positive is east of UTC.
+fn interval_zone(text: &str) -> Result<String, SqlError> {
+    let text = text.trim();
+    let (sign, digits) = match text.strip_prefix('-') {
+        Some(rest) => (-1, rest),
+        None => (1, text.strip_prefix('+').unwrap_or(text)),
+    };
+    let mut parts = digits.split(':').map(str::parse::<i32>);
+    match (parts.next(), parts.next(), parts.next()) {
+        (Some(Ok(hours)), minutes, None) if hours <= 168 => {
+            let minutes = match minutes {
+                None => 0,
+                Some(Ok(m)) if m < 60 => m,
+                _ => {
+                    return Err(SqlError::unsupported(format!(
+                        "time zone interval \"{text}\""
+                    )));
+                }
+            };
+            Ok(zone::spell(&crate::types::datetime::Zone::Fixed(
+                sign * (hours * 3600 + minutes * 60),
+            )))
+        }
+        _ => Err(SqlError::unsupported(format!(
+            "time zone interval \"{text}\""
+        ))),
     }
 }
 

@@ -4,12 +4,10 @@
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
-use crate::catalog::temporary::{TEMPORARY, TEMPORARY_NAME, is_temporary};
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
 use crate::types::Oid;
-
-use super::change::{Change, check_user_schema};
 
 /// Longest identifier in bytes.
 const NAME_BYTES_MAX: usize = 63;
@@ -81,7 +79,7 @@ pub(crate) fn path_schemas<'a>(
 }
 
 /// The schemas of a search path that exist.
-fn listed_schemas<'a>(
+pub(crate) fn listed_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
 ) -> impl Iterator<Item = Oid> + 'a {
@@ -144,45 +142,6 @@ pub(crate) fn table(
     }
 }
 
-/// Resolves the name of a new relation to schema OID, schema name and relation name.
-pub(crate) fn creation(
-    catalog: &CatalogSnapshot,
-    search_path: &[String],
-    name: &Name,
-) -> Result<(Oid, String, String), SqlError> {
-    let (schema, relation) = split(catalog, name)?;
-    if schema
-        .as_ref()
-        .or(search_path.first())
-        .is_some_and(|name| is_temporary(name))
-    {
-        return Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), relation));
-    }
-    let oid = match &schema {
-        Some(schema) => catalog.schema_named(schema).ok_or_else(|| {
-            SqlError::new(
-                SqlState::INVALID_SCHEMA_NAME,
-                format!("schema \"{schema}\" does not exist"),
-            )
-            .at(position(name))
-        })?,
-        None => listed_schemas(catalog, search_path).next().ok_or_else(|| {
-            SqlError::new(
-                SqlState::INVALID_SCHEMA_NAME,
-                "no schema has been selected to create in",
-            )
-            .at(position(name))
-        })?,
-    };
-    let schema_name = catalog
-        .schemas
-        .get(&oid)
-        .map(|s| s.name.clone())
-        .unwrap_or_default();
-    check_user_schema(oid, &schema_name, &relation)?;
-    Ok((oid, schema_name, relation))
-}
-
 /// `table_column_label`, shortened to the limit of names like PostgreSQL's makeObjectName.
 pub(crate) fn object_name(table: &str, column: Option<&str>, label: &str) -> String {
     let clip = |s: &str, n: usize| {
@@ -218,20 +177,6 @@ pub(crate) fn choose(
         name = object_name(table, column, &format!("{label}{pass}"));
     }
     name
-}
-
-/// A free name for a relation in `schema`; `also` are names that the same statement takes.
-pub(crate) fn choose_relation(
-    change: &Change,
-    schema: Oid,
-    table: &str,
-    column: Option<&str>,
-    label: &str,
-    also: &[String],
-) -> String {
-    choose(table, column, label, |name| {
-        change.catalog().relation_in(schema, name).is_some() || also.iter().any(|a| a == name)
-    })
 }
 
 /// Column names joined for the name of an index, as PostgreSQL joins them.

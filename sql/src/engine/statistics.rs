@@ -1,17 +1,12 @@
 //! [`Statistics`]: the statements that a node has run, for `pg_stat_statements`. They are in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::common::HashMap;
 use parking_lot::Mutex;
 
-use super::api::Outcome;
-use super::state::Session;
-use super::statement::done;
-use crate::error::{Severity, SqlError, SqlState};
-use crate::parse::{Parsed, Statement, normal};
+use crate::parse::normal;
 use crate::types::Oid;
 use crate::types::statistics::{Durations, StatementFilter, StatementStatistics};
 
@@ -33,7 +28,7 @@ type Key = (Oid, i64);
 
 /// The statements of a node.
 #[derive(Default)]
-pub(super) struct Statistics {
+pub(crate) struct Statistics {
     shards: [Mutex<HashMap<Key, Entry>>; SHARDS],
 }
 
@@ -43,7 +38,7 @@ impl Statistics {
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
     }
 
-    fn count(&self, key: Key, text: &str, duration: Duration, rows: u64) {
+    pub(crate) fn count(&self, key: Key, text: &str, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         let times = Durations::of(duration.as_secs_f64() * 1e3);
         let add_to = |entry: &mut Entry| {
@@ -73,7 +68,7 @@ impl Statistics {
             .or_insert(Entry { statistics, usage });
     }
 
-    fn count_more(&self, key: Key, duration: Duration, rows: u64) {
+    pub(crate) fn count_more(&self, key: Key, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         if let Some(Entry { statistics, .. }) = shard.lock().get_mut(&key) {
             statistics.times.total_ms += duration.as_secs_f64() * 1e3;
@@ -81,7 +76,7 @@ impl Statistics {
         }
     }
 
-    pub(super) fn all(&self) -> Vec<StatementStatistics> {
+    pub(crate) fn all(&self) -> Vec<StatementStatistics> {
         let mut all = Vec::new();
         for shard in &self.shards {
             all.extend(shard.lock().values().map(|entry| entry.statistics.clone()));
@@ -89,7 +84,7 @@ impl Statistics {
         all
     }
 
-    pub(super) fn reset(&self, of: StatementFilter) {
+    pub(crate) fn reset(&self, of: StatementFilter) {
         let is_chosen = |(database, id): Key| {
             of.database.is_none_or(|of| of == database) && of.id.is_none_or(|of| of == id)
         };
@@ -113,7 +108,7 @@ fn evict(entries: &mut HashMap<Key, Entry>) {
 }
 
 /// The statistics of several nodes as one list.
-pub(super) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<StatementStatistics> {
+pub(crate) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<StatementStatistics> {
     let mut sums: BTreeMap<Key, StatementStatistics> = BTreeMap::new();
     for one in all {
         let entry = sums.entry((one.database, one.id)).and_modify(|sum| {
@@ -123,61 +118,6 @@ pub(super) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<Stat
         entry.or_insert(one);
     }
     sums.into_values().collect()
-}
-
-impl Session {
-    /// Notes which statement begins. As in PostgreSQL, EXECUTE counts as the statement that it runs.
-    pub(super) fn start_counting(&mut self, parsed: &Parsed) {
-        let counted = match &parsed.statement {
-            Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
-            Statement::Execute(execute) => self.statements.get(&execute.name).map(|of| &*of.parsed),
-            _ => Some(parsed),
-        };
-        self.counted = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
-    }
-
-    /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
-    pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
-        if let (Some((id, text)), Some(rows)) = (self.counted.take(), rows) {
-            let key = (self.shared.catalog.database, id);
-            self.shared
-                .engine
-                .statistics
-                .count(key, &text, duration, rows);
-        }
-    }
-
-    /// The fingerprint of the statement that runs, for [`Self::count_more`].
-    pub fn fingerprint(&self) -> Option<i64> {
-        self.counted.as_ref().map(|(id, _)| *id)
-    }
-
-    /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.
-    pub fn count_more(&self, fingerprint: i64, duration: Duration, rows: u64) {
-        let key = (self.shared.catalog.database, fingerprint);
-        self.shared
-            .engine
-            .statistics
-            .count_more(key, duration, rows);
-    }
-
-    /// Responds as PostgreSQL does when the extension is already installed.
-    pub(super) fn create_statements_extension(
-        &self,
-        if_not_exists: bool,
-    ) -> Result<Outcome, SqlError> {
-        let (state, message) = (
-            SqlState::DUPLICATE_OBJECT,
-            "extension \"pg_stat_statements\" already exists",
-        );
-        if !if_not_exists {
-            return Err(SqlError::new(state, message));
-        }
-        let skipping = format!("{message}, skipping");
-        self.shared
-            .notice(SqlError::notice(Severity::Notice, state, skipping));
-        done("CREATE EXTENSION")
-    }
 }
 
 #[cfg(test)]

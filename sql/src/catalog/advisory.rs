@@ -1,0 +1,35 @@
+//! The names under which advisory locks are kept in the store.
+
+use crate::catalog::database::POSTGRES_DATABASE;
+use crate::types::Oid;
+use crate::types::advisory::AdvisoryLock;
+
+/// Prefix byte of advisory locks in the store's lock namespace.
+const KIND: u8 = b'a';
+
+/// The name of a lock in the store.
+pub(crate) fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
+    let mut name = vec![KIND];
+    name.extend_from_slice(&lock.class.to_be_bytes());
+    name.extend_from_slice(&lock.object.to_be_bytes());
+    name.push(lock.numbers);
+    if database != POSTGRES_DATABASE {
+        name.extend_from_slice(&database.0.to_be_bytes());
+    }
+    name
+}
+
+/// Decodes a store key into its advisory lock and database.
+pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
+    let name = pontoon_kv::keys::lasting_lock_name(key)?;
+    let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
+    let (object, rest) = rest.split_first_chunk()?;
+    let (numbers, rest) = rest.split_first()?;
+    let database = rest.first_chunk().map(|oid| Oid(u32::from_be_bytes(*oid)));
+    let lock = AdvisoryLock {
+        class: u32::from_be_bytes(*class),
+        object: u32::from_be_bytes(*object),
+        numbers: *numbers,
+    };
+    Some((lock, database.unwrap_or(POSTGRES_DATABASE)))
+}

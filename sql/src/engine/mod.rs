@@ -1,0 +1,24 @@
+//! What sessions share, and what one statement runs with.
+//!
+//! [`Engine`] holds a node's catalog cache, sequences and query runtime. `run` binds a statement and builds its
+//! execution context, and `context` answers the SQL functions that depend on the session. Transactions, portals
+//! and cursors belong to [`crate::session`].
+
+pub(crate) mod advisory;
+pub(crate) mod cancel;
+pub(crate) mod context;
+mod fragments;
+pub(crate) mod lock_log;
+pub(crate) mod node;
+pub(crate) mod registry;
+mod removal;
+pub(crate) mod run;
+pub(crate) mod sequences;
+mod sizes;
+pub(crate) mod statistics;
+pub(crate) mod temporary;
+pub(crate) mod termination;
+
+pub use lock_log::STATEMENT_LOG;
+pub use node::{Engine, EngineConfig, SessionStart};
+pub use termination::Termination;

@@ -1,0 +1,67 @@
+//! [`TemporaryObjects`]: holds a session's temporary tables, views and sequences between transactions.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use pontoon_kv::{PrivateRows, Txn};
+
+use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::temporary;
+use crate::engine::sequences::Sequences;
+use crate::error::SqlError;
+
+/// The temporary objects of a session.
+#[derive(Default)]
+pub(crate) struct TemporaryObjects {
+    /// Descriptors and rows as of the last commit.
+    committed: Mutex<PrivateRows>,
+    /// The snapshot into which they were merged last.
+    merged: Mutex<Option<Arc<CatalogSnapshot>>>,
+    /// Sequence positions, unaffected by rollback.
+    pub(crate) sequences: Sequences,
+}
+
+impl TemporaryObjects {
+    /// Attaches the committed state to a new transaction.
+    pub(crate) fn lend(&self, txn: &Txn) {
+        let committed = self.committed.lock();
+        if !committed.is_empty() {
+            txn.set_private_rows(&committed);
+        }
+    }
+
+    /// Saves the state of a transaction that committed with `catalog`.
+    pub(crate) fn keep(&self, txn: &Txn, catalog: Option<&CatalogSnapshot>) {
+        *self.committed.lock() = txn.private_rows();
+        if let Some(catalog) = catalog.filter(|catalog| catalog.temporary_version != 0) {
+            self.sequences
+                .retain(|storage| catalog.sequences.values().any(|s| s.storage == storage));
+        }
+    }
+
+    /// Drops them all, outside of a transaction.
+    pub(crate) fn discard(&self) {
+        *self.committed.lock() = PrivateRows::default();
+        self.sequences.retain(|_| false);
+    }
+
+    /// The catalog with the temporary objects that the transaction has now.
+    pub(crate) async fn merge(
+        &self,
+        catalog: Arc<CatalogSnapshot>,
+        txn: &Txn,
+    ) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        if !txn.has_private_rows() && catalog.temporary_version == 0 {
+            return Ok(catalog);
+        }
+        let wanted = (catalog.version, temporary::version(txn).boxed().await?);
+        let known = self.merged.lock().clone();
+        if let Some(known) = known.filter(|known| known.versions() == wanted) {
+            return Ok(known);
+        }
+        let merged = Arc::new(temporary::merged(&catalog, txn).boxed().await?);
+        *self.merged.lock() = Some(Arc::clone(&merged));
+        Ok(merged)
+    }
+}

@@ -1,0 +1,91 @@
+//! The statement COPY: chooses its direction and runs it in the session's transaction.
+
+use std::sync::Arc;
+
+use crate::catalog::names;
+use crate::copy::{CopyOptions, CopyOut, copied_table, copy_columns, copy_in};
+use crate::error::{SqlError, SqlState};
+use crate::parse::Statement;
+use crate::parse::statement::{Copy, CopySubject, Name};
+use crate::result::Outcome;
+use crate::session::{Session, Work, read_only};
+
+impl Session {
+    /// COPY.
+    pub(crate) async fn copy(&mut self, copy: &Copy, alone: bool) -> Result<Outcome, SqlError> {
+        if copy.file.is_some() {
+            return Err(
+                SqlError::unsupported("COPY with a file of the server").with_hint(
+                    "Use COPY FROM STDIN or COPY TO STDOUT; psql's \\copy does it for you.",
+                ),
+            );
+        }
+        let options = CopyOptions::read(&copy.options, copy.from)?;
+        match &copy.subject {
+            CopySubject::Query(statement) => self.copy_out(statement, options, alone).await,
+            CopySubject::Table(name, columns) if copy.from => {
+                self.copy_in(name, columns, options, copy.filter.as_ref())
+                    .await
+            }
+            CopySubject::Table(name, columns) => {
+                let (runner, catalog) = self.catalog_now().await?;
+                let table = copied_table(&catalog, &runner, name, "from")?;
+                let positions = copy_columns(&table, columns)?;
+                let list: Vec<String> = positions
+                    .iter()
+                    .filter_map(|p| table.columns.get(*p))
+                    .map(|c| names::quote(&c.name))
+                    .collect();
+                let sql = format!(
+                    "SELECT {} FROM {}",
+                    list.join(", "),
+                    names::quoted(&table.schema_name, &table.name)
+                );
+                let mut parsed = crate::parse::split(&sql)?;
+                let Some(parsed) = parsed.pop() else {
+                    return Err(SqlError::internal("empty internal statement"));
+                };
+                self.copy_out(&parsed.statement, options, alone).await
+            }
+        }
+    }
+
+    async fn copy_out(
+        &mut self,
+        statement: &Statement,
+        options: CopyOptions,
+        alone: bool,
+    ) -> Result<Outcome, SqlError> {
+        let outcome = self
+            .run_bound(&Work::Fresh(statement), Arc::from([]), alone)
+            .await?;
+        let Outcome::Rows {
+            columns, source, ..
+        } = outcome
+        else {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "COPY query must have a RETURNING clause",
+            ));
+        };
+        let out = CopyOut::new(source, columns, options, self.output_context());
+        Ok(Outcome::CopyOut(Box::new(out)))
+    }
+
+    async fn copy_in(
+        &mut self,
+        name: &Name,
+        columns: &[sqlparser::ast::Ident],
+        options: CopyOptions,
+        filter: Option<&sqlparser::ast::Expr>,
+    ) -> Result<Outcome, SqlError> {
+        let (txn, catalog) = self.begin_work().await?;
+        let runner = self.runner(txn);
+        if runner.read_only {
+            return Err(read_only("COPY FROM"));
+        }
+        let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
+        self.transaction().statements += 1;
+        Ok(outcome)
+    }
+}
