@@ -157,3 +157,9 @@ impl Error {
         }
     }
 }
+
+pub(crate) fn going_down() -> Error {
+    Error::Unavailable {
+        message: "the node is going down".into(),
+    }
+}

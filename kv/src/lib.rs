@@ -7,10 +7,12 @@
 pub mod cluster;
 pub mod concurrency;
 mod config;
+pub mod coordinator;
 pub mod counter;
 pub mod db;
 pub mod error;
 pub mod keys;
+pub mod metadata;
 pub mod mvcc;
 pub mod oracle;
 pub mod placement;
@@ -20,6 +22,7 @@ pub mod shell;
 #[cfg(test)]
 mod sim;
 pub mod storage;
+pub mod store;
 pub mod timestamp;
 pub mod txn;
 

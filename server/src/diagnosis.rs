@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_kv::cluster::{NodeState, View};
-use pontoon_kv::db::RangeVoters;
+use pontoon_kv::routing::RangeVoters;
 use pontoon_kv::{NodeId, Span, keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;

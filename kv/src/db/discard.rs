@@ -10,26 +10,18 @@
 //!
 //! Each step is idempotent, and any node may run it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
-use crate::cluster::{Answer, Call, NodeState};
+use crate::cluster::{Answer, Call};
 use crate::db::Db;
-use crate::db::node::Node;
 use crate::error::Error;
 use crate::keys::{self, Span};
-use crate::range::{Body, Replica, holds_bytes, plain};
 use crate::timestamp::Timestamp;
-
-/// How long a node may take to answer. It may have to wake the ranges that it leads.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Db {
     /// Whether this node holds `least` bytes or more of the rows and the history of `span`.
     pub async fn holds_bytes(&self, span: &Span, least: usize) -> Result<bool, Error> {
-        self.node().holds_bytes(span.clone(), least).await
+        self.node().store.holds_bytes(span.clone(), least).await
     }
 
     /// Advances the discarding of `span` by one step; returns whether all nodes have finished. The
@@ -40,7 +32,7 @@ impl Db {
     /// safe point of the neighbour.
     pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
         let node = self.node();
-        let answers = node.ask_all(Call::SettledBefore(at)).await;
+        let answers = node.router.ask_all(Call::SettledBefore(at)).await;
         let settled = answers.into_iter().flat_map(|answer| match answer {
             Some(Answer::Settled(spans)) => spans,
             _ => Vec::new(),
@@ -51,14 +43,14 @@ impl Db {
         self.want_split(&span.start).await?;
         self.want_split(&span.end).await?;
         let span = span.clone();
-        let answers = node.ask_all(Call::Discard { span, at }).await;
+        let answers = node.router.ask_all(Call::Discard { span, at }).await;
         let is_done = |answer: &Option<Answer>| matches!(answer, Some(Answer::Discarded(true)));
         Ok(answers.iter().all(is_done))
     }
 
     /// How long replaced versions are kept where no rule says otherwise.
     pub fn usual_retention(&self) -> Duration {
-        Duration::from_millis(self.node().config.retention_ms)
+        Duration::from_millis(self.node().router.config.retention_ms)
     }
 }
 
@@ -71,69 +63,6 @@ fn cover_all_keys(mut spans: Vec<Span>) -> bool {
         }
     });
     reached >= keys::END
-}
-
-impl Node {
-    /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
-    async fn ask_all(self: &Arc<Self>, call: Call) -> Vec<Option<Answer>> {
-        let view = self.view();
-        let rows = view.nodes.iter().map(|node| &node.row);
-        let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
-        let nodes = others.map(|row| row.place.node).chain([self.id()]);
-        let ask = async |node| {
-            let asked = self.have_done(node, call.clone());
-            self.runtime.timeout(ANSWER_TIME_MAX, asked).await?.ok()
-        };
-        join_all(nodes.map(ask)).await
-    }
-
-    async fn holds_bytes(&self, span: Span, least: usize) -> Result<bool, Error> {
-        let engine = Arc::clone(&self.engine);
-        let look = move || holds_bytes(&*engine, &span, least);
-        self.runtime
-            .blocking(look)
-            .await
-            .unwrap_or(Err(Error::Cancelled))
-    }
-
-    /// Answers [`Call::SettledBefore`].
-    pub(super) async fn settled_before(&self, at: Timestamp) -> Vec<Span> {
-        let mut replicas = self.replicas();
-        replicas.retain(|replica| replica.leads());
-        let spans = replicas
-            .iter()
-            .map(|replica| self.span_if_settled(replica, at));
-        join_all(spans).await.into_iter().flatten().collect()
-    }
-
-    async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
-        let before = replica.state().descriptor();
-        // Once this returns, all acknowledged intents are applied.
-        replica.close_upto(&*self.timestamps).await.ok()?;
-        let intents = replica.state().intents.older_than(at, 1).ok()?;
-        let is_same = replica.state().descriptor().generation == before.generation;
-        (intents.is_empty() && is_same).then_some(before.span)
-    }
-
-    /// Answers [`Call::Discard`].
-    pub(super) async fn discard_here(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
-        let mut is_raised = true;
-        for replica in self.replicas() {
-            let state = replica.state();
-            if !span.covers(&state.descriptor().span) || state.safe_point() >= at {
-                continue;
-            }
-            is_raised = false;
-            if replica.leads() {
-                replica.propose(Body::SafePoint(at)).await.map_err(plain)?;
-            }
-        }
-        if self.holds_bytes(span.clone(), 1).await? {
-            self.reclaim.ask_to_erase(span, at);
-            return Ok(false);
-        }
-        Ok(is_raised)
-    }
 }
 
 #[cfg(test)]
@@ -181,7 +110,7 @@ mod tests {
         while !db.discard(&span, at).await.unwrap() {
             steps += 1;
             assert!(steps < 20, "it does not end");
-            db.node().runtime.sleep(Duration::from_secs(1)).await;
+            db.node().router.runtime.sleep(Duration::from_secs(1)).await;
         }
         assert!(!db.holds_bytes(&span, 1).await.unwrap());
         let read = reader.get(&key(7)).await;

@@ -12,8 +12,9 @@ use pontoon_raft::{
 
 use crate::cluster::NodeRow;
 use crate::config::DbConfig;
-use crate::db::node::{DataStats, Founding, Node, NodeParts};
+use crate::db::node::{DataStats, Node};
 use crate::db::open::{self, Belonging, NoTransport};
+use crate::db::{Founding, NodeParts};
 use crate::error::Error;
 use crate::range::plain;
 use crate::shell::{OwnRuntime, Scratch, Volume};
@@ -74,7 +75,7 @@ pub(crate) async fn start_in_memory(
         disk,
     })
     .await?;
-    for replica in node.replicas() {
+    for replica in node.router.replicas() {
         replica.lead().await.map_err(plain)?;
     }
     Ok(node)
@@ -139,18 +140,18 @@ impl Db {
 
     /// Opens a transaction.
     pub async fn begin(&self, options: TxnOptions) -> Result<Txn, Error> {
-        Txn::begin(&self.node, options).await
+        Txn::begin(&self.node.gateway, options).await
     }
 
     /// Begins a read-only transaction at the read timestamp of a transaction on another node. With
     /// `notes_reads` it records its read set, for that transaction to validate.
     pub fn read_for_another(&self, at: Timestamp, notes_reads: bool) -> Txn {
-        Txn::begin_at(self.node(), at, notes_reads)
+        Txn::begin_at(&self.node.gateway, at, notes_reads)
     }
 
     /// A timestamp not below any issued before the call.
     pub async fn now(&self) -> Result<Timestamp, Error> {
-        self.node.timestamps.now().await
+        self.node.router.timestamps.now().await
     }
 
     /// Metrics of the store.
@@ -160,17 +161,17 @@ impl Db {
 
     /// Disk space metrics.
     pub fn room(&self) -> RoomStats {
-        self.node.room.stats()
+        self.node.store.room.stats()
     }
 
     /// Scratch space in the data directory, for data that spills from memory.
     pub fn scratch(&self) -> Arc<dyn Scratch> {
-        Arc::clone(&self.node.scratch)
+        Arc::clone(&self.node.gateway.scratch)
     }
 
     /// Whether other nodes may lead ranges; false for a standalone store.
     pub fn has_others(&self) -> bool {
-        self.node.peers.is_some()
+        self.node.router.peers.is_some()
     }
 
     /// The underlying node.

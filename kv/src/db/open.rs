@@ -31,7 +31,8 @@ use crate::cluster::{
     Book, Candidate, Joined, Joining, NodeRow, NotJoined, Peers, decode_row, encode_row,
 };
 use crate::config::DbConfig;
-use crate::db::node::{Founding, Node, NodeParts};
+use crate::db::node::Node;
+use crate::db::{Founding, NodeParts};
 use crate::error::Error;
 use crate::keys::meta;
 use crate::shell::disk::DirectoryVolume;

@@ -100,7 +100,7 @@ async fn a_directory_whose_log_was_purged_is_reopened() {
     let mut rows = 0;
     for _ in 0..2 {
         let db = open_with(directory.path(), config.clone()).await.unwrap();
-        let purged = || db.node().replicas()[1].group().status().purged;
+        let purged = || db.node().router.replicas()[1].group().status().purged;
         let before = purged();
         let wide = "v".repeat(50_000);
         while purged() == before {
@@ -148,7 +148,7 @@ async fn a_directory_is_locked_until_all_of_it_is_closed() {
 async fn ranges_that_were_split_are_there_after_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
-    let founded = db.node().replicas().len();
+    let founded = db.node().router.replicas().len();
     for name in ["a", "m", "z"] {
         put(&db, name, Some("before")).await;
     }
@@ -163,7 +163,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
     txn.commit().await.unwrap();
     drop(txn);
     for (killed, splits) in [(true, 2), (true, 3), (false, 4)] {
-        assert_eq!(db.node().replicas().len(), founded + splits);
+        assert_eq!(db.node().router.replicas().len(), founded + splits);
         if killed {
             // Simulates a killed process.
             db.node().kill().await;
@@ -185,7 +185,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
 async fn ranges_that_became_one_are_one_after_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
-    let founded = db.node().replicas().len();
+    let founded = db.node().router.replicas().len();
     let names = ["a", "m", "t", "z"];
     for (round, killed) in (0..).zip([true, true, false]) {
         for name in ["m", "t"] {
@@ -211,10 +211,10 @@ async fn ranges_that_became_one_are_one_after_a_kill() {
         }
         drop(db);
         db = reopen(directory.path()).await;
-        assert_eq!(db.node().replicas().len(), founded);
+        assert_eq!(db.node().router.replicas().len(), founded);
         // The interrupted cleanup finishes in the background.
         let mut looks = 0..1_000;
-        while db.node().log.groups().len() != founded {
+        while db.node().store.log.groups().len() != founded {
             assert!(looks.next().is_some(), "a log was left");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -326,9 +326,9 @@ async fn garbage_goes_and_what_is_read_stays() {
     let past = put(&db, "k", Some("3")).await;
     put(&db, "k", None).await;
     let node = db.node();
-    let user = &node.replicas()[1];
+    let user = &node.router.replicas()[1];
     assert_eq!(
-        node.collect(user, Timestamp::MAX).await.unwrap(),
+        node.store.collect(user, Timestamp::MAX).await.unwrap(),
         1,
         "only the version below the reader's"
     );
@@ -336,7 +336,7 @@ async fn garbage_goes_and_what_is_read_stays() {
     reader.rollback();
     drop(reader);
     assert_eq!(
-        node.collect(user, Timestamp::MAX).await.unwrap(),
+        node.store.collect(user, Timestamp::MAX).await.unwrap(),
         4,
         "two versions, the tombstone and its mark"
     );
@@ -360,7 +360,7 @@ async fn garbage_goes_and_what_is_read_stays() {
         old.get(&key("k")).await,
         Err(Error::HistoryGone { .. })
     ));
-    assert!(node.active.len() == 1 && user.state().changes.load(Ordering::SeqCst) > 0);
+    assert!(node.gateway.active.len() == 1 && user.state().changes.load(Ordering::SeqCst) > 0);
 }
 
 #[tokio::test]
@@ -432,7 +432,11 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     disk.free.store(0, Ordering::SeqCst);
     // Spans many refills of the timestamp window, each of which is a log entry.
     for _ in 0..100 {
-        db.node().runtime.sleep(Duration::from_millis(300)).await;
+        db.node()
+            .router
+            .runtime
+            .sleep(Duration::from_millis(300))
+            .await;
         let txn = db.begin(TxnOptions::default()).await.unwrap();
         txn.put(key("k"), "2".into()).unwrap();
         let refused = txn.commit().await;
@@ -447,12 +451,20 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     );
 
     disk.free.store(1_000 * MIB, Ordering::SeqCst);
-    db.node().runtime.sleep(Duration::from_millis(300)).await;
+    db.node()
+        .router
+        .runtime
+        .sleep(Duration::from_millis(300))
+        .await;
     put(&db, "k", Some("3")).await;
     assert_eq!(get(&db, "k").await.unwrap(), "3");
     // A commit that exceeds the remaining space fails, and a small one succeeds.
     disk.free.store(33 * MIB, Ordering::SeqCst);
-    db.node().runtime.sleep(Duration::from_millis(300)).await;
+    db.node()
+        .router
+        .runtime
+        .sleep(Duration::from_millis(300))
+        .await;
     let txn = db.begin(TxnOptions::default()).await.unwrap();
     txn.put(key("large"), vec![0; MIB as usize].into()).unwrap();
     assert!(matches!(txn.commit().await, Err(Error::NoRoom { .. })));
@@ -464,6 +476,6 @@ async fn an_interrupted_write_to_the_store_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let db = open(directory.path()).await.unwrap();
     let write = || -> Result<(), Error> { std::panic::resume_unwind(Box::new(())) };
-    let written = db.node().runtime.try_blocking(write).await;
+    let written = db.node().router.runtime.try_blocking(write).await;
     assert!(matches!(written, Err(Error::Unavailable { .. })));
 }

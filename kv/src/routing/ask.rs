@@ -9,11 +9,11 @@ use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Address, Answer, Call, PeerError, Request, Response, Whom, decode_row};
-use crate::db::Node;
 use crate::error::Error;
 use crate::keys::{self, Span, after};
 use crate::oracle::TimestampSource;
 use crate::range::{Descriptor, Refusal, Replica, SYSTEM_RANGE, plain};
+use crate::routing::Router;
 use crate::routing::away::{AwayRange, Route};
 use crate::routing::calls::mismatch;
 
@@ -44,7 +44,7 @@ fn is_outdated(replica: &Replica) -> bool {
     replica.state().outdated.load(Ordering::Relaxed)
 }
 
-impl Node {
+impl Router {
     /// The range that holds `key`.
     pub(crate) fn route(&self, key: &[u8]) -> Result<Route, Refusal> {
         let held = self.ranges.at(key);
@@ -282,17 +282,17 @@ impl Node {
 
     /// Sends a best-effort request to the leader of a range, in the background.
     pub(crate) fn tell(&self, route: &Route, request: Request) {
-        let Some(node) = self.myself.upgrade() else {
+        let Some(router) = self.myself.upgrade() else {
             return;
         };
         let route = route.clone();
         self.runtime.spawn(async move {
-            let until = node.runtime.monotonic() + TOLD_FOR;
+            let until = router.runtime.monotonic() + TOLD_FOR;
             while let Err(PeerError::Refused(Refusal::Elsewhere(_))) =
-                node.ask_once(&route, &request, TOLD_FOR).await
-                && node.runtime.monotonic() < until
+                router.ask_once(&route, &request, TOLD_FOR).await
+                && router.runtime.monotonic() < until
             {
-                node.runtime.sleep(AGAIN).await;
+                router.runtime.sleep(AGAIN).await;
             }
         });
     }

@@ -16,10 +16,10 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
     let first = keys::user_span().start;
     let key = |name: &str| Bytes::from([&*first, name.as_bytes()].concat());
     let (before, cut, behind) = (key("a"), key("m"), key("x"));
-    let is_held = |key: &Bytes| matches!(node.route(key), Ok(Route::Held(_)));
+    let is_held = |key: &Bytes| matches!(node.router.route(key), Ok(Route::Held(_)));
     assert!(is_held(&before) && is_held(&behind));
 
-    let mut right = node.ranges.at(&cut).unwrap().state().descriptor();
+    let mut right = node.router.ranges.at(&cut).unwrap().state().descriptor();
     right.span.start = cut.clone();
     let address = |generation| Address {
         descriptor: crate::range::Descriptor {
@@ -31,13 +31,13 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
         position: None,
     };
     // An address that is not newer changes nothing.
-    node.learn_address(address(right.generation));
+    node.router.learn_address(address(right.generation));
     assert!(is_held(&before) && is_held(&behind));
-    node.learn_address(address(right.generation + 1));
+    node.router.learn_address(address(right.generation + 1));
     assert!(is_held(&before) && !is_held(&behind));
 
     // The local replica applies the split, and the new range is opened.
-    let replica = node.ranges.at(&before).unwrap();
+    let replica = node.router.ranges.at(&before).unwrap();
     replica.split(&cut, right.range + 100).await.unwrap();
     while !is_held(&behind) {
         tokio::time::sleep(Duration::from_millis(1)).await;

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::cluster::{Request, Response};
-use crate::db::Node;
 use crate::error::Error;
 use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
@@ -15,6 +14,7 @@ use crate::range::{
     Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, StoredBytes, Trace,
     plain,
 };
+use crate::routing::Router;
 use crate::routing::ask::is_lasting;
 use crate::routing::away::Route;
 use crate::routing::rows::Rows;
@@ -38,7 +38,7 @@ pub(crate) struct Committed {
     pub(crate) unlocked: bool,
 }
 
-impl Node {
+impl Router {
     /// Whether the leader of the range is on this node.
     pub(crate) fn leads(&self, replica: &Replica) -> bool {
         self.peers.is_none() || replica.leads()

@@ -18,7 +18,7 @@ fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
     let failures = among_three(seed, bug, |cluster| async move {
         let key: Key = [&rows().0[..], b"x"].concat().into();
         let leader = (0..cluster.nodes())
-            .filter_map(|node| cluster.db(node)?.node().ranges.at(&key))
+            .filter_map(|node| cluster.db(node)?.node().router.ranges.at(&key))
             .find(|replica| replica.leads())
             .unwrap();
         let splits = futures::join!(leader.split(&key, 1_000), leader.split(&key, 1_001));
@@ -64,9 +64,9 @@ fn keys_of_a_child_that_is_not_open_yet_are_claimed() {
         let db = cluster.db(0).unwrap();
         let (mut batch, child) = (WriteBatch::default(), opening(900, 1, [0, 4]).descriptor);
         batch.put(Space::Meta, meta::descriptor(900), child.encode());
-        db.node().write_engine(batch).await.unwrap();
+        db.node().store.write_engine(batch).await.unwrap();
         for (bounds, opens) in [([2, 4], false), ([4, 6], true)] {
-            let opened = db.node().open_member(&opening(901, 2, bounds)).await;
+            let opened = db.node().store.open_member(&opening(901, 2, bounds)).await;
             assert_eq!(opened.is_ok(), opens, "{bounds:?}");
         }
     });
@@ -81,7 +81,7 @@ fn an_empty_replica_keeps_its_claim_when_its_range_splits() {
             (opening(900, 2, [0, 2]), true),
             (opening(901, 2, [2, 4]), false),
         ] {
-            assert_eq!(db.node().open_member(&wanted).await.is_ok(), opens);
+            assert_eq!(db.node().store.open_member(&wanted).await.is_ok(), opens);
         }
     });
 }

@@ -351,7 +351,7 @@ impl Cluster {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let mut reports: Vec<RangeReport> = nodes
             .iter()
-            .flat_map(|db| db.node().report().leads)
+            .flat_map(|db| db.node().store.report().leads)
             .collect();
         reports.sort_by_key(|range| range.descriptor.span.start.clone());
         let adjacent: Vec<_> = reports
@@ -376,7 +376,7 @@ impl Cluster {
         let cluster = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
             let patience = Duration::from_secs(4);
-            let altered = db.node().alter(change, leader);
+            let altered = db.node().router.alter(change, leader);
             let altered = tokio::time::timeout(patience, altered).await;
             if let (Ok(Ok(())), Some(cluster)) = (altered, cluster.upgrade()) {
                 cluster.merged.fetch_add(1, Ordering::Relaxed);
@@ -402,7 +402,7 @@ impl Cluster {
         });
         let rows: Vec<_> = rows.collect();
         match self.db(0) {
-            Some(db) => db.node().write_rows(&rows).await.is_ok(),
+            Some(db) => db.node().coordinator.write_rows(&rows).await.is_ok(),
             None => false,
         }
     }
@@ -410,7 +410,7 @@ impl Cluster {
     /// Adds a replica, transfers leadership or removes a voter in a random range, in the background.
     pub(super) fn shuffle(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
-        let reports = nodes.iter().flat_map(|db| db.node().report().leads);
+        let reports = nodes.iter().flat_map(|db| db.node().store.report().leads);
         let reports: Vec<RangeReport> = reports.filter(|range| range.settled).collect();
         if reports.is_empty() {
             return;
@@ -441,7 +441,7 @@ impl Cluster {
         };
         tokio::spawn(async move {
             let patience = Duration::from_secs(3);
-            let altered = db.node().alter(change, leader);
+            let altered = db.node().router.alter(change, leader);
             // The leader may be gone by now.
             let _ = tokio::time::timeout(patience, altered).await;
         });
@@ -452,7 +452,7 @@ impl Cluster {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let groups: Vec<Group> = nodes
             .iter()
-            .flat_map(|db| db.node().replicas())
+            .flat_map(|db| db.node().router.replicas())
             .filter(|replica| replica.leads())
             .map(|replica| replica.group().clone())
             .collect();
@@ -473,7 +473,7 @@ impl Cluster {
                     .peer(to)
                     .is_some_and(|p| p.place.node == db.node().id())
             })
-            .and_then(|db| db.node().host().group(group.id()));
+            .and_then(|db| db.node().store.host().group(group.id()));
         tokio::spawn(async move {
             let there_and_back = async {
                 let _ = group.transfer_leader(to).await;
@@ -611,12 +611,12 @@ impl Cluster {
         });
         let started = started.await?;
         let late = self.draw(0..CLOSES_LATE_MS);
-        started.closes_late_ms.store(late, Ordering::Relaxed);
+        started.router.closes_late_ms.store(late, Ordering::Relaxed);
         if self.stress() == Stress::Large {
-            let late = &started.planted.decides_late_ms;
+            let late = &started.router.planted.decides_late_ms;
             late.store(DECIDES_LATE_MS, Ordering::Relaxed);
         }
-        for replica in started.replicas() {
+        for replica in started.router.replicas() {
             if matches!(self.stress(), Stress::Bounces | Stress::Storms) {
                 let lingers = &replica.state().lingers_ms;
                 lingers.store(LINGERS_MS, Ordering::Relaxed);
@@ -630,21 +630,24 @@ impl Cluster {
                 Bug::HastyWatches => replica.state().hasty.store(true, Ordering::Relaxed),
                 Bug::SkipNotes => replica.state().skip_notes.store(true, Ordering::Relaxed),
                 Bug::SkipIntents => replica.state().intents.blind.store(true, Ordering::Relaxed),
-                Bug::EarlyTimestamps => started.early_timestamps.store(true, Ordering::Relaxed),
-                Bug::SkipAnnouncing => started.oracle.silent.store(true, Ordering::Relaxed),
-                Bug::HastyAnnouncing => started.oracle.hasty.store(true, Ordering::Relaxed),
+                Bug::EarlyTimestamps => started
+                    .router
+                    .early_timestamps
+                    .store(true, Ordering::Relaxed),
+                Bug::SkipAnnouncing => started.store.oracle.silent.store(true, Ordering::Relaxed),
+                Bug::HastyAnnouncing => started.store.oracle.hasty.store(true, Ordering::Relaxed),
                 Bug::ForgetAnnounced => {
-                    let forgets = &started.oracle.window().forgets;
+                    let forgets = &started.store.oracle.window().forgets;
                     forgets.store(true, Ordering::Relaxed);
                 }
-                Bug::SkipSettling => started.skip_settling.store(true, Ordering::Relaxed),
+                Bug::SkipSettling => started.router.skip_settling.store(true, Ordering::Relaxed),
                 Bug::Protocol(fault) => {
-                    started.planted.plant(fault);
+                    started.router.planted.plant(fault);
                     replica.state().planted.plant(fault);
                 }
                 Bug::SkipFreeze => {
                     replica.state().skip_freeze.store(true, Ordering::Relaxed);
-                    started.skip_settling.store(true, Ordering::Relaxed);
+                    started.router.skip_settling.store(true, Ordering::Relaxed);
                 }
                 Bug::SkipTerms => replica.state().skip_terms.store(true, Ordering::Relaxed),
                 Bug::BelieveInserts => {
@@ -656,7 +659,7 @@ impl Cluster {
         }
         self.inner
             .network
-            .connect(me.place.node, started.host().clone());
+            .connect(me.place.node, started.store.host().clone());
         if let Some(slot) = self.inner.slots.lock().get_mut(node) {
             slot.db = Some(Db::over(started));
         }

@@ -75,7 +75,7 @@ async fn lock(txn: &Txn, key: &Key, wait: LockWait) -> Result<Vec<Key>, Error> {
 
 /// The node that leads the range of a row, and another one.
 async fn leader_and_other<'a>(dbs: &'a [Db], row: &Key) -> (&'a Db, &'a Db) {
-    let leads = |db: &&Db| db.node().ranges.at(row).is_some_and(|r| r.leads());
+    let leads = |db: &&Db| db.node().router.ranges.at(row).is_some_and(|r| r.leads());
     let since = Instant::now();
     loop {
         if let Some(leader) = dbs.iter().find(leads) {
@@ -128,7 +128,7 @@ fn a_lock_excludes_transactions_of_all_nodes() {
                     })
                 });
                 tokio::time::sleep(Duration::from_millis(700)).await;
-                assert_eq!(dbs[0].node().locks().await.len(), 3);
+                assert_eq!(dbs[0].node().gateway.locks().await.len(), 3);
                 holder.put(row.clone(), "1".into()).unwrap();
                 holder.commit().await.unwrap();
                 for one in waiting {
@@ -252,7 +252,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
             };
             drop(before);
             // Simulates a delayed unlock request.
-            let replica = leader.node().ranges.at(&row).unwrap();
+            let replica = leader.node().router.ranges.at(&row).unwrap();
             replica.lead().await.unwrap();
             let locks = &replica.state().locks;
             let late = locks.acquire_as_guest(owner, &row, LockStrength::Update, false);
@@ -352,9 +352,12 @@ fn locks_of_a_node_that_is_gone_end() {
 
 /// Transfers the leadership and the locks of a row's range to `next`.
 async fn hand_over(row: &Key, leader: &Db, next: &Db) {
-    let replica_of = |db: &Db| db.node().ranges.at(row).unwrap();
+    let replica_of = |db: &Db| db.node().router.ranges.at(row).unwrap();
     let (here, there) = (replica_of(leader), replica_of(next));
-    let handed = leader.node().hand_over(&here, there.group().replica());
+    let handed = leader
+        .node()
+        .store
+        .hand_over(&here, there.group().replica());
     handed.await.unwrap();
     let since = Instant::now();
     while !there.leads() {

@@ -63,11 +63,11 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
             // With the other nodes down, the follower still serves reads up to its closed
             // timestamp. Read the replica directly, since a new transaction would need the oracle.
             let last = dbs.iter().position(|db| {
-                let replica = db.node().ranges.at(&row).unwrap();
+                let replica = db.node().router.ranges.at(&row).unwrap();
                 !replica.leads()
             });
             let last = last.unwrap();
-            let replica = dbs[last].node().ranges.at(&row).unwrap();
+            let replica = dbs[last].node().router.ranges.at(&row).unwrap();
             for node in (0..3).filter(|node| *node != last) {
                 cluster.crash(node).await;
             }
@@ -86,7 +86,9 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
         let (cluster, (row, _)) = (cluster, rows());
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         write(&dbs[0], "old").await;
-        let replicas = dbs.iter().map(|db| db.node().ranges.at(&row).unwrap());
+        let replicas = dbs
+            .iter()
+            .map(|db| db.node().router.ranges.at(&row).unwrap());
         let replicas: Vec<_> = replicas.collect();
         let leader = replicas.iter().position(|replica| replica.leads());
         let leader = leader.unwrap();
@@ -161,9 +163,14 @@ fn a_leader_without_transactions_or_the_oracle_advances_its_safe_point() {
         tokio::time::sleep(Duration::from_secs(5)).await;
         let nodes = dbs.iter().map(Db::node);
         let mut checked = 0;
-        for node in nodes.filter(|node| node.timestamps.try_now().is_none()) {
-            for replica in node.replicas().iter().filter(|replica| replica.leads()) {
-                node.collect(replica, Timestamp::MAX).await.unwrap();
+        for node in nodes.filter(|node| node.router.timestamps.try_now().is_none()) {
+            for replica in node
+                .router
+                .replicas()
+                .iter()
+                .filter(|replica| replica.leads())
+            {
+                node.store.collect(replica, Timestamp::MAX).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 assert!(replica.state().safe_point() > then);
                 checked += 1;

@@ -44,7 +44,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 async fn watch_rest(cluster: &Cluster, rested: &mut usize) {
     loop {
         let nodes = (0..cluster.nodes()).filter_map(|node| cluster.db(node));
-        let replicas = nodes.flat_map(|db| db.node().replicas());
+        let replicas = nodes.flat_map(|db| db.node().router.replicas());
         let rest = replicas.filter(|replica| replica.group().is_quiescent());
         *rested += rest.count();
         tokio::time::sleep(LOOK_EVERY).await;
@@ -159,7 +159,9 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
         .iter()
         .filter(|r| matches!(r.end, End::Done(_)))
         .count();
-    let ranges = cluster.db(0).map_or(0, |db| db.node().replicas().len());
+    let ranges = cluster
+        .db(0)
+        .map_or(0, |db| db.node().router.replicas().len());
     for node in 0..cluster.nodes() {
         cluster.crash(node).await;
     }
@@ -320,7 +322,7 @@ fn dump(cluster: &Cluster) -> String {
             text.push_str(&format!("node {node} is down\n"));
             continue;
         };
-        for replica in db.node().replicas() {
+        for replica in db.node().router.replicas() {
             let status = replica.group().status();
             let state = replica.state();
             text.push_str(&format!(
@@ -358,7 +360,7 @@ fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
     let mut found = Vec::new();
     let mut covered = BTreeMap::new();
     for leader in nodes {
-        for report in leader.node().report().leads {
+        for report in leader.node().store.report().leads {
             let range = report.descriptor.range;
             let span = report.descriptor.span.clone();
             covered.insert(span.start.clone(), span.end.clone());
@@ -367,7 +369,7 @@ fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
             for replica in report.membership.voters() {
                 let place = report.membership.members[&replica];
                 let node = &nodes[place.node.0 as usize - 1];
-                let held = node.node().ranges.of(range);
+                let held = node.node().router.ranges.of(range);
                 let held = held.filter(|held| held.group().replica() == replica);
                 let held =
                     held.ok_or_else(|| format!("{replica} of range {range} is not there"))?;

@@ -94,7 +94,7 @@ impl Watcher {
         };
         let told = (rows(Topic::Nodes), rows(Topic::Splits));
         let nodes = (0..self.cluster.nodes()).filter_map(|node| self.cluster.db(node));
-        let mut known = nodes.map(|db| db.node().known_keys());
+        let mut known = nodes.map(|db| db.node().metadata.known_keys());
         known.all(|known| known == told)
     }
 

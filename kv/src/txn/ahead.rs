@@ -77,14 +77,14 @@ impl Txn {
         rows: impl IntoIterator<Item = RowWanted>,
     ) -> Option<BoxFuture<'_, ()>> {
         // Historical reads use follower reads instead.
-        if self.node().peers.is_none() || self.inner.reads_past {
+        if self.gateway().router.peers.is_none() || self.inner.reads_past {
             return None;
         }
         let mut rows = rows.into_iter();
         let first = rows.next()?;
-        let node = self.node();
-        let route = node.route(&first.key).ok()?;
-        if node.led_by(&route) == Some(node.id()) || self.is_known(&first.key) {
+        let gateway = self.gateway();
+        let route = gateway.router.route(&first.key).ok()?;
+        if gateway.router.led_by(&route) == Some(gateway.router.id()) || self.is_known(&first.key) {
             return None;
         }
         let span = route.span();
@@ -136,7 +136,7 @@ impl Txn {
         }
         let read = request.at;
         // Errors are ignored: the statement that needs a row requests it again and gets the error.
-        if let Ok(found) = self.node().ask_ahead(&route, request).await {
+        if let Ok(found) = self.gateway().router.ask_ahead(&route, request).await {
             self.inner.state.lock().ahead.note(read, weakest, found);
         }
     }

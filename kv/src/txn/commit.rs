@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use crate::db::{Node, Wish};
 use crate::error::Error;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
-use crate::routing::Route;
+use crate::routing::{Route, Wish};
 use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
 use crate::txn::api::CommitInfo;
 use crate::txn::buffer::WriteBuffer;
 use crate::txn::rests::RestsOn;
@@ -56,21 +56,21 @@ impl State {
 
 /// Counts the time of a commit when it is dropped, whatever the outcome.
 struct CommitTimer<'a> {
-    node: &'a Node,
+    gateway: &'a Gateway,
     began: Duration,
 }
 
 impl<'a> CommitTimer<'a> {
-    fn start(node: &'a Node) -> Self {
-        let began = node.runtime.monotonic();
-        Self { node, began }
+    fn start(gateway: &'a Gateway) -> Self {
+        let began = gateway.runtime.monotonic();
+        Self { gateway, began }
     }
 }
 
 impl Drop for CommitTimer<'_> {
     fn drop(&mut self) {
-        let duration = self.node.runtime.monotonic().saturating_sub(self.began);
-        self.node.commit_times.observe(duration);
+        let duration = self.gateway.runtime.monotonic().saturating_sub(self.began);
+        self.gateway.commit_times.observe(duration);
     }
 }
 
@@ -92,7 +92,13 @@ impl Txn {
             // admitted.
             let _ = self.spill().boxed().await;
         }
-        let most = self.inner.node.config.txn_bytes_max.min(AT_ONCE_BYTES_MAX);
+        let most = self
+            .inner
+            .gateway
+            .router
+            .config
+            .txn_bytes_max
+            .min(AT_ONCE_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
             if state.writes.is_spilled() || state.writes.bytes() > most {
@@ -104,15 +110,15 @@ impl Txn {
             }
         };
         let Some(((request, rests_on), read)) = taken else {
-            let _timer = CommitTimer::start(&self.inner.node);
+            let _timer = CommitTimer::start(&self.inner.gateway);
             return self.commit_large(locks).boxed().await;
         };
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
         }
-        let _timer = CommitTimer::start(&self.inner.node);
+        let _timer = CommitTimer::start(&self.inner.gateway);
         let timestamp = match self.sole_range(&request)? {
-            Some(route) => match self.inner.node.commit(&route, &request).await {
+            Some(route) => match self.inner.gateway.router.commit(&route, &request).await {
                 Ok(committed) => {
                     if committed.unlocked {
                         locks.ended_in(route.range());
@@ -141,7 +147,7 @@ impl Txn {
                 && keys.all(|key| keys::has_room(key))
         };
         is_large
-            && self.inner.node.replicas().iter().any(|replica| {
+            && self.inner.gateway.router.replicas().iter().any(|replica| {
                 let recent = replica.state().recent.lock();
                 recent.has_small_commit_after(self.inner.start)
             })
@@ -169,9 +175,9 @@ impl Txn {
             let reads = state.take_reads(base);
             (writes, reads)
         };
-        let (node, start) = (&self.inner.node, self.inner.start);
+        let (gateway, start) = (&self.inner.gateway, self.inner.start);
         let written = Written::Large(writes);
-        let timestamp = several::commit(node, start, &written, &reads, rests_on).await?;
+        let timestamp = several::commit(gateway, start, &written, &reads, rests_on).await?;
         Ok(CommitInfo { timestamp })
     }
 
@@ -182,18 +188,20 @@ impl Txn {
         mut rests_on: Option<RestsOn>,
         refused: Refusal,
     ) -> Result<Timestamp, Error> {
-        let node = &self.inner.node;
+        let gateway = &self.inner.gateway;
         let (mut refused, mut until) = (refused, None);
         loop {
             match refused {
                 Refusal::Error(error) => return Err(error),
-                Refusal::Moved | Refusal::Elsewhere(_) => node.wait_for_ranges(&mut until).await?,
+                Refusal::Moved | Refusal::Elsewhere(_) => {
+                    gateway.router.wait_for_ranges(&mut until).await?
+                }
                 Refusal::Intent(foreign) => {
                     let wish = Wish {
                         upto: Timestamp::MAX,
                         force: self.inner.start < foreign.start,
                     };
-                    node.settle(&foreign, wish).await?;
+                    gateway.router.settle(&foreign, wish).await?;
                 }
                 Refusal::Announced => {
                     request.catalog_at = None;
@@ -204,7 +212,7 @@ impl Txn {
             let Some(replica) = self.sole_range(&request)? else {
                 return self.commit_in_several(request, rests_on).await;
             };
-            match node.commit(&replica, &request).await {
+            match gateway.router.commit(&replica, &request).await {
                 Ok(committed) => return Ok(committed.timestamp),
                 Err(again) => refused = again,
             }
@@ -223,7 +231,7 @@ impl Txn {
             ..
         } = request;
         let written = Written::Small(writes);
-        several::commit(&self.inner.node, start, &written, &reads, rests_on).await
+        several::commit(&self.inner.gateway, start, &written, &reads, rests_on).await
     }
 
     /// Retries `what`, waiting for or resolving blocking intents that may have committed at or below `upto`.
@@ -235,7 +243,7 @@ impl Txn {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        self.inner.node.settling(upto, what).await
+        self.inner.gateway.router.settling(upto, what).await
     }
 
     /// The range that holds every key written and all that is to be validated, if there is one.
@@ -248,7 +256,7 @@ impl Txn {
         else {
             return Err(Error::Finished);
         };
-        let route = self.inner.node.route(first).ok();
+        let route = self.inner.gateway.router.route(first).ok();
         Ok(route.filter(|route| {
             let span = route.span();
             span.contains(last) && reads.iter().all(|read| read.span.lies_in(&span))

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, TryStreamExt};
 
-use crate::db::certain;
 use crate::error::Error;
 use crate::range::{DecidedBy, WriteEntry, Writes, plain};
+use crate::routing::certain;
 use crate::txn::buffer::WriteView;
 use crate::txn::several::{Commit, parts};
 
@@ -65,14 +65,14 @@ impl Commit {
     async fn prewrite_piece(&self, piece: Writes) -> Result<(), Error> {
         let piece = Arc::new(piece);
         let prewritten = || async {
-            let parts = parts(&self.node, &piece)?;
+            let parts = parts(&self.gateway, &piece)?;
             self.note(&parts);
             for part in &parts {
                 self.prewrite(part, &DecidedBy::RecordLater).await?;
             }
             Ok(())
         };
-        let prewritten = self.node.while_ranges_move(prewritten).await;
+        let prewritten = self.gateway.router.while_ranges_move(prewritten).await;
         prewritten.map_err(plain).map_err(certain)
     }
 }

@@ -24,11 +24,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Request, decode_row, encode_row};
 use crate::concurrency::{LockInfo, LockStrength, LockWait, Owner};
-use crate::db::Node;
 use crate::error::Error;
 use crate::keys::{self, Key};
 use crate::range::Unlock;
 use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
 use crate::txn::api::{ScanOptions, TxnOptions};
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::transaction::Txn;
@@ -77,7 +77,7 @@ pub struct LastingLock {
 
 impl LastingLock {
     /// Creates an unacquired lock for a session (see [`TxnOptions::session`]).
-    pub async fn new(db: &crate::Db, name: &[u8], session: i32) -> Result<Self, Error> {
+    pub async fn new(gateway: &Arc<Gateway>, name: &[u8], session: i32) -> Result<Self, Error> {
         let options = TxnOptions {
             isolation: super::IsolationLevel::ReadCommitted,
             session,
@@ -85,7 +85,7 @@ impl LastingLock {
             ..TxnOptions::default()
         };
         Ok(Self {
-            txn: db.begin(options).await?,
+            txn: Txn::begin(gateway, options).await?,
             key: keys::lasting_lock_key(name).into(),
             held: Mutex::default(),
             tried: AtomicBool::default(),
@@ -109,8 +109,8 @@ impl LastingLock {
         if self.held.lock().is_some_and(enough) {
             return Ok(true);
         }
-        let node = self.txn.node();
-        let began = node.runtime.monotonic();
+        let gateway = self.txn.gateway();
+        let began = gateway.runtime.monotonic();
         let row = std::slice::from_ref(&self.key);
         match self.txn.lock(row, strength(exclusive), wait).boxed().await {
             Ok(_) => {}
@@ -123,9 +123,9 @@ impl LastingLock {
         };
         let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
         loop {
-            let touch = node.be_in_touch().await?;
+            let touch = gateway.be_in_touch().await?;
             self.tried.store(true, Ordering::Relaxed);
-            let others = enter(node, &self.key, me).boxed().await?;
+            let others = enter(gateway, &self.key, me).boxed().await?;
             if others.is_empty() {
                 *self.held.lock() = Some(Entered { exclusive, touch });
                 if self.is_held() {
@@ -138,24 +138,24 @@ impl LastingLock {
             match wait {
                 LockWait::Wait(None) => {}
                 LockWait::Wait(Some(ms)) => {
-                    let waited = node.runtime.monotonic().saturating_sub(began);
+                    let waited = gateway.runtime.monotonic().saturating_sub(began);
                     if waited >= Duration::from_millis(ms) {
                         return Err(Error::LockNotAvailable);
                     }
                 }
                 LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
             }
-            let _waiting = node.waits.begin_behind(me.owner, others);
-            node.look_for_deadlock(me.owner).boxed().await?;
+            let _waiting = gateway.waits.begin_behind(me.owner, others);
+            gateway.look_for_deadlock(me.owner).boxed().await?;
             self.txn.note_waiting(&mut timer).await;
-            node.runtime.sleep(LOOK_EVERY).await;
+            gateway.runtime.sleep(LOOK_EVERY).await;
         }
     }
 
     /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
     /// hold it.
     pub fn is_held(&self) -> bool {
-        let touch = self.txn.node().in_touch();
+        let touch = self.txn.gateway().in_touch();
         self.held
             .lock()
             .is_some_and(|held| touch == Some(held.touch))
@@ -163,12 +163,16 @@ impl LastingLock {
 
     /// Releases the lock. If `self` is the last handle, the lock is free when this returns.
     pub async fn give_back(self: Arc<Self>) {
-        let (node, txn) = (self.txn.node(), self.txn.start_timestamp());
+        let (gateway, txn) = (self.txn.gateway(), self.txn.start_timestamp());
         for route in self.txn.ranges_away() {
             let what = Unlock::All;
             let request = Request::Unlock { txn, what };
             // If the request is lost, the leader finds out later that the transaction has ended.
-            let _ = node.ask_once(&route, &request, ANSWER).boxed().await;
+            let _ = gateway
+                .router
+                .ask_once(&route, &request, ANSWER)
+                .boxed()
+                .await;
         }
     }
 }
@@ -177,7 +181,7 @@ impl Drop for LastingLock {
     fn drop(&mut self) {
         if *self.tried.get_mut() {
             let left = (self.key.clone(), self.txn.start_timestamp());
-            self.txn.node().leave_entry(left);
+            self.txn.gateway().leave_entry(left);
         }
     }
 }
@@ -198,17 +202,17 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
 }
 
 /// Writes a holder entry, or returns the conflicting holders.
-async fn enter(node: &Arc<Node>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
+async fn enter(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
-        let txn = Txn::begin(node, TxnOptions::default()).await?;
+        let txn = Txn::begin(gateway, TxnOptions::default()).await?;
         let mut all = holders(&txn, key).await?;
         all.retain(|holder| holder.owner.txn != me.owner.txn);
         let goes_with = |holder: &Holder| !(me.exclusive || holder.exclusive);
         let (mut stay, against): (Vec<_>, Vec<_>) = all.into_iter().partition(goes_with);
         let mut others: Vec<Owner> = against.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
-            let open = node.open_of(others.iter().copied()).await;
+            let open = gateway.open_of(others.iter().copied()).await;
             others.retain(|owner| open.contains(&owner.txn));
             if !others.is_empty() {
                 return Ok(others);
@@ -232,7 +236,7 @@ async fn enter(node: &Arc<Node>, key: &Key, me: Holder) -> Result<Vec<Owner>, Er
 /// Identifies a holder entry by row and transaction.
 pub(crate) type Entry = (Bytes, Timestamp);
 
-impl Node {
+impl Gateway {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
     fn leave_entry(&self, entry: Entry) {
         let mut left = self.entries_left.lock();
@@ -243,11 +247,11 @@ impl Node {
         left.insert(entry);
         drop(left);
         if begins {
-            let (node, runtime) = (Weak::clone(&self.myself), self.runtime.clone());
+            let (gateway, runtime) = (Weak::clone(&self.myself), self.runtime.clone());
             self.runtime.spawn(async move {
                 runtime.sleep(REMOVED_AFTER).await;
-                if let Some(node) = node.upgrade() {
-                    node.remove_entries().await;
+                if let Some(gateway) = gateway.upgrade() {
+                    gateway.remove_entries().await;
                 }
             });
         }
@@ -321,8 +325,8 @@ async fn entries(txn: &Txn) -> Result<Vec<(Bytes, Holder)>, Error> {
     Ok(found)
 }
 
-async fn remove(node: &Arc<Node>, entries: &BTreeSet<Entry>) -> Result<(), Error> {
-    let txn = Txn::begin(node, TxnOptions::default()).await?;
+async fn remove(gateway: &Arc<Gateway>, entries: &BTreeSet<Entry>) -> Result<(), Error> {
+    let txn = Txn::begin(gateway, TxnOptions::default()).await?;
     let keys: BTreeSet<&Bytes> = entries.iter().map(|(key, _)| key).collect();
     for key in keys {
         let mut found = holders(&txn, key).await?;

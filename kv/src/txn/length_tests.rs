@@ -47,7 +47,7 @@ async fn propose_write(db: &Db, name: &str, value: Option<&str>) -> Outcome {
 }
 
 async fn propose(db: &Db, body: Body) -> Outcome {
-    let replica = db.node().ranges.at(&key("")).unwrap();
+    let replica = db.node().router.ranges.at(&key("")).unwrap();
     let command = Command {
         term: replica.lead().await.unwrap().term,
         generation: replica.state().descriptor().generation,

@@ -74,7 +74,7 @@ impl Inner {
     pub(super) fn owner(&self) -> Owner {
         Owner {
             txn: self.holder,
-            node: self.node.id(),
+            node: self.gateway.router.id(),
             session: self.options.session,
         }
     }
@@ -82,12 +82,14 @@ impl Inner {
     /// Releases locks at a remote leader.
     pub(super) fn unlock_away(&self, route: &Route, what: Unlock) {
         let txn = self.holder;
-        self.node.tell(route, Request::Unlock { txn, what });
+        self.gateway
+            .router
+            .tell(route, Request::Unlock { txn, what });
     }
 
     /// Releases the compressed locks taken on this node.
     pub(super) fn disperse(&self) {
-        for replica in self.node.replicas() {
+        for replica in self.gateway.router.replicas() {
             match replica.row_locks() {
                 Some(locks) => locks.disperse(self.holder),
                 None => self.unlock_away(&Route::Held(replica), Unlock::All),
@@ -99,9 +101,9 @@ impl Inner {
     pub(super) fn release(&self, keys: &[Bytes]) {
         let mut left = keys;
         while let Some(first) = left.first() {
-            let Some(replica) = self.node.ranges.at(first) else {
+            let Some(replica) = self.gateway.router.ranges.at(first) else {
                 // A range frozen for a merge is not found by key, but may be thawed with its locks.
-                for replica in self.node.replicas() {
+                for replica in self.gateway.router.replicas() {
                     replica.state().locks.release(self.holder, [first]);
                 }
                 left = left.split_first().map_or(&[], |(_, rest)| rest);
@@ -238,7 +240,7 @@ impl Txn {
     /// that is immediately available too.
     fn lock_at_once(&self, key: &Key, strength: LockStrength) -> Option<Option<Option<Timestamp>>> {
         let inner = &self.inner;
-        let replica = inner.node.ranges.at(key)?;
+        let replica = inner.gateway.router.ranges.at(key)?;
         match replica.ask_lock(inner.owner(), key, strength, false)? {
             Ok(LockOutcome::Granted) => inner.state.lock().locks.push(key.clone()),
             Ok(LockOutcome::Held) => {}
@@ -253,7 +255,9 @@ impl Txn {
             return 0;
         }
         let inner = &self.inner;
-        let replica = keys.first().and_then(|first| inner.node.ranges.at(first));
+        let replica = keys
+            .first()
+            .and_then(|first| inner.gateway.router.ranges.at(first));
         let many = replica.map_or(0, |replica| {
             replica.ask_many_locks(inner.owner(), keys, strength)
         });
@@ -270,15 +274,15 @@ impl Txn {
         wish: Wish,
         held: &mut Vec<Held>,
     ) -> Result<usize, Error> {
-        let node = self.node();
+        let gateway = self.gateway();
         let Some(first) = keys.first() else {
             return Ok(0);
         };
         let mut until = None;
         loop {
-            let locked = match node.route(first) {
+            let locked = match gateway.router.route(first) {
                 Err(refusal) => Err(refusal),
-                Ok(route) => match route.held().filter(|replica| node.leads(replica)) {
+                Ok(route) => match route.held().filter(|replica| gateway.router.leads(replica)) {
                     Some(replica) => self.lock_here(replica, first, wish).await.map(|locked| {
                         held.extend(locked.then(|| (first.clone(), None)));
                         1
@@ -289,7 +293,7 @@ impl Txn {
             match locked {
                 Ok(done) => return Ok(done),
                 Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
-                    node.wait_for_ranges(&mut until).await?;
+                    gateway.router.wait_for_ranges(&mut until).await?;
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -298,7 +302,7 @@ impl Txn {
 
     /// Locks a row of a range that is led here; false when it was skipped.
     async fn lock_here(&self, replica: &Replica, key: &Key, wish: Wish) -> Result<bool, Refusal> {
-        let (node, owner) = (self.node(), self.inner.owner());
+        let (gateway, owner) = (self.gateway(), self.inner.owner());
         if replica.leadership().is_none() {
             replica.lead().await?;
         }
@@ -313,13 +317,13 @@ impl Txn {
             Err(Error::LockNotAvailable) if wish.wait == LockWait::SkipLocked => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        let _waiting = node.waits.begin(owner, key.clone());
-        let until = wish.until(node.runtime.monotonic());
+        let _waiting = gateway.waits.begin(owner, key.clone());
+        let until = wish.until(gateway.runtime.monotonic());
         let mut timer = self.time_wait(key, wish.strength);
         loop {
-            let left = until.map(|until| until.saturating_sub(node.runtime.monotonic()));
+            let left = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
             let step = left.map_or(LOOK_EVERY, |left| left.min(LOOK_EVERY));
-            match node.runtime.timeout(step, ticket.granted()).await {
+            match gateway.runtime.timeout(step, ticket.granted()).await {
                 Some(true) => {
                     // A rollback to a savepoint must not release the earlier, weaker lock.
                     if !ticket.upgrades() {
@@ -332,11 +336,11 @@ impl Txn {
                 None if left.is_some_and(|left| left <= step) => {
                     return Err(Error::LockNotAvailable.into());
                 }
-                None if !node.leads(replica) => return Err(Refusal::Elsewhere(None)),
+                None if !gateway.router.leads(replica) => return Err(Refusal::Elsewhere(None)),
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
                 None => {
-                    node.look_for_deadlock(owner).await?;
+                    gateway.look_for_deadlock(owner).await?;
                     self.note_waiting(&mut timer).await;
                 }
             }
@@ -351,7 +355,7 @@ impl Txn {
         wish: Wish,
         held: &mut Vec<Held>,
     ) -> Result<usize, Refusal> {
-        let (node, owner) = (self.node(), self.inner.owner());
+        let (gateway, owner) = (self.gateway(), self.inner.owner());
         let span = route.span();
         let here = keys.iter().take_while(|key| span.contains(key));
         let mut left: Vec<Key> = here.take(ROWS_MAX).cloned().collect();
@@ -367,11 +371,11 @@ impl Txn {
         let (mut waiting, mut timer) = (None, None);
         while let Some(next) = left.first() {
             if place.key.as_ref() != Some(next) {
-                until = wish.until(node.runtime.monotonic());
+                until = wish.until(gateway.runtime.monotonic());
                 place.key = wish.queues().then(|| next.clone());
                 (waiting, timer) = (None, Some(self.time_wait(next, wish.strength)));
             }
-            let remains = until.map(|until| until.saturating_sub(node.runtime.monotonic()));
+            let remains = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
             let step = remains.map_or(LOOK_EVERY, |remains| remains.min(LOOK_EVERY));
             let wait = match wish.wait {
                 LockWait::Wait(_) => {
@@ -385,7 +389,7 @@ impl Txn {
                 strength: wish.strength,
                 wait,
             };
-            let locked = node.lock_rows(route, request).await?;
+            let locked = gateway.router.lock_rows(route, request).await?;
             let none = locked.is_empty();
             if let Some(timer) = timer.take_if(|_| !none) {
                 self.note_granted(&timer);
@@ -401,8 +405,8 @@ impl Txn {
             if remains.is_some_and(|remains| remains <= step) {
                 return Err(Error::LockNotAvailable.into());
             }
-            waiting.get_or_insert_with(|| node.waits.begin(owner, next.clone()));
-            node.look_for_deadlock(owner).await?;
+            waiting.get_or_insert_with(|| gateway.waits.begin(owner, next.clone()));
+            gateway.look_for_deadlock(owner).await?;
             if let Some(timer) = &mut timer {
                 self.note_waiting(timer).await;
             }
@@ -413,7 +417,7 @@ impl Txn {
 
     /// Moves the read timestamp to now, if nothing that earlier statements have read has changed.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let moment = self.inner.node.timestamps.next().await?;
+        let moment = self.inner.gateway.router.timestamps.next().await?;
         let now = moment.at;
         let mut entries = Vec::new();
         let options = &self.inner.options;
@@ -463,16 +467,22 @@ impl Txn {
         rests_on: Option<RestsOn>,
         moment: Moment,
     ) -> Result<(), Error> {
-        let (node, start) = (&self.inner.node, self.inner.start);
+        let (gateway, start) = (&self.inner.gateway, self.inner.start);
         #[cfg(test)]
-        if node.planted.has(Fault::MovesBlindly) {
+        if gateway.router.planted.has(Fault::MovesBlindly) {
             return Ok(());
         }
-        node.validate(reads, start, moment.at, false).await?;
+        gateway
+            .router
+            .validate(reads, start, moment.at, false)
+            .await?;
         match rests_on {
             Some(rests_on) if !moment.is_quiet_since(rests_on.at) => {
                 let reads = rests_on.reads();
-                node.validate(&reads, start, moment.at, false).await
+                gateway
+                    .router
+                    .validate(&reads, start, moment.at, false)
+                    .await
             }
             _ => Ok(()),
         }

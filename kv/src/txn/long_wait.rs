@@ -49,7 +49,7 @@ impl Txn {
         WaitTimer {
             key: key.clone(),
             strength,
-            began: self.node().runtime.monotonic(),
+            began: self.gateway().runtime.monotonic(),
             is_reported: false,
         }
     }
@@ -63,7 +63,7 @@ impl Txn {
         }
         timer.is_reported = true;
         let owner = self.inner.owner();
-        let blocked = self.node().blockers_of_own(&owner).boxed().await;
+        let blocked = self.gateway().blockers_of_own(&owner).boxed().await;
         self.report_wait(timer, Some(&blocked.map_or_else(Vec::new, |of| of.by)));
     }
 
@@ -75,7 +75,10 @@ impl Txn {
     }
 
     fn waited(&self, timer: &WaitTimer) -> Duration {
-        self.node().runtime.monotonic().saturating_sub(timer.began)
+        self.gateway()
+            .runtime
+            .monotonic()
+            .saturating_sub(timer.began)
     }
 
     fn report_wait(&self, timer: &WaitTimer, blockers: Option<&[Owner]>) {

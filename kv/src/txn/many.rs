@@ -32,9 +32,9 @@ impl Txn {
         if !left.is_empty() {
             let ask = |route: Route, keys: Vec<Key>| {
                 async move {
-                    let node = self.node();
+                    let gateway = self.gateway();
                     self.come_near(&route, read).await;
-                    let values = node.get_many(&route, keys.clone(), read).await?;
+                    let values = gateway.router.get_many(&route, keys.clone(), read).await?;
                     self.note_values(&keys, &values);
                     Ok(values)
                 }
@@ -59,13 +59,13 @@ impl Txn {
     /// When keys were last written, once every commit that is under way on them is applied.
     pub(super) async fn last_written(&self, keys: &[Key]) -> Result<Vec<Option<Timestamp>>, Error> {
         let first = keys.first().filter(|_| keys.is_sorted());
-        let replica = first.and_then(|first| self.node().ranges.at(first));
+        let replica = first.and_then(|first| self.gateway().router.ranges.at(first));
         if let Some(written) = replica.and_then(|replica| replica.try_last_written_of(keys)) {
             return written;
         }
         let (mut found, mut left) = (Vec::with_capacity(keys.len()), Vec::new());
         for (number, key) in keys.iter().enumerate() {
-            let replica = self.node().ranges.at(key);
+            let replica = self.gateway().router.ranges.at(key);
             let written = replica.and_then(|replica| replica.try_last_written(key));
             if written.is_none() {
                 left.push(number);
@@ -77,8 +77,11 @@ impl Txn {
         }
         let ask = |route: Route, keys: Vec<Key>| {
             async move {
-                let node = self.node();
-                node.last_written(&route, keys, Timestamp::MAX).await
+                let gateway = self.gateway();
+                gateway
+                    .router
+                    .last_written(&route, keys, Timestamp::MAX)
+                    .await
             }
             .boxed()
         };
@@ -117,7 +120,7 @@ impl Txn {
             };
             match batches.last_mut().filter(|last| fits(last)) {
                 Some((_, batch)) => batch.push(number),
-                None => batches.push((self.node().route(key).ok(), vec![number])),
+                None => batches.push((self.gateway().router.route(key).ok(), vec![number])),
             }
         }
         let asked = batches
@@ -150,7 +153,7 @@ impl Txn {
                 let Some(first) = wanted.first() else {
                     return Ok(Vec::new());
                 };
-                let route = self.node().route(first)?;
+                let route = self.gateway().router.route(first)?;
                 let span = route.span();
                 let here = wanted.iter().take_while(|key| span.contains(key));
                 let here: Vec<Key> = here.map(|key| (*key).clone()).collect();

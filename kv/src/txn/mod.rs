@@ -10,20 +10,25 @@
 //! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the
 //! caller declares ([`Txn::require_catalog`], [`Txn::validate_reads`], [`references`]).
 
+mod active;
 mod ahead;
 mod api;
 mod asked;
 mod backlog;
 mod buffer;
 mod commit;
+mod deadlock;
+mod gateway;
 mod large;
 mod lasting;
 mod lock;
 mod long_wait;
 mod many;
 mod newest;
+mod node_lease;
 mod numbers;
 mod private;
+mod probe;
 mod read;
 mod reads;
 mod references;
@@ -35,11 +40,16 @@ mod several;
 mod state;
 mod transaction;
 
+pub use active::ActiveTxns;
 pub use api::{CommitInfo, IsolationLevel, KvBatch, Led, Savepoint, ScanOptions, TxnOptions};
 pub use asked::Asked;
+pub(crate) use deadlock::forget_old_ones;
+pub use gateway::Gateway;
+pub(crate) use gateway::keep_settled;
 pub(crate) use lasting::Entry;
 pub use lasting::LastingLock;
 pub use long_wait::{LongWait, WaitObserver};
+pub(crate) use node_lease::{Touch, whole_ms};
 pub use numbers::RowNumbers;
 pub use private::{PRIVATE_TABLES, PrivateRows};
 pub use references::{Referred, Relationship, SpanGuard};

@@ -75,7 +75,7 @@ impl Txn {
                 found.push(kept);
                 continue;
             }
-            let timestamps = &self.node().timestamps;
+            let timestamps = &self.gateway().router.timestamps;
             let block = |first: Timestamp, count: u32| first.0..first.0 + u64::from(count);
             if let Some(first) = timestamps.try_block(missing) {
                 found.push(block(first, missing));

@@ -47,11 +47,11 @@ impl Txn {
             return value;
         }
         // The slow path is boxed, so that the callers' futures stay small.
-        let node = &self.inner.node;
+        let gateway = &self.inner.gateway;
         let found = || async {
-            let route = node.route(key)?;
+            let route = gateway.router.route(key)?;
             self.come_near(&route, read).await;
-            node.get(&route, key, read).await
+            gateway.router.get(&route, key, read).await
         };
         let value = self.settling(read, found).boxed().await;
         if self.inner.asked.are_wanted() {
@@ -67,7 +67,7 @@ impl Txn {
     /// Prepares a follower read if this is a historical transaction.
     pub(super) async fn come_near(&self, route: &Route, at: Timestamp) {
         if self.inner.reads_past {
-            self.inner.node.come_near(route, at).await;
+            self.inner.gateway.router.come_near(route, at).await;
         }
     }
 
@@ -77,7 +77,7 @@ impl Txn {
         key: &[u8],
         read: Timestamp,
     ) -> Option<Result<Option<Value>, Error>> {
-        let replica = self.inner.node.ranges.at(key)?;
+        let replica = self.inner.gateway.router.ranges.at(key)?;
         let value = replica.try_get(key, read)?;
         if self.inner.asked.are_wanted() {
             self.note_asked(key, |_| Vec::new());
@@ -102,19 +102,19 @@ impl Txn {
         key: &[u8],
         received: impl FnOnce(bool) -> Vec<(&'a [u8], &'a Bytes)>,
     ) {
-        if let Ok(route) = self.inner.node.route(key) {
+        if let Ok(route) = self.inner.gateway.router.route(key) {
             let leader = self.best_asked(&route);
-            let away = leader != Some(self.inner.node.id());
+            let away = leader != Some(self.inner.gateway.router.id());
             self.inner.asked.note(route.range(), leader, received(away));
         }
     }
 
     /// The node to read a range from: its leader or, for historical reads, this node if it has a replica.
     fn best_asked(&self, route: &Route) -> Option<NodeId> {
-        let node = &self.inner.node;
+        let gateway = &self.inner.gateway;
         match self.inner.reads_past && route.held().is_some() {
-            true => Some(node.id()),
-            false => node.led_by(route),
+            true => Some(gateway.router.id()),
+            false => gateway.router.led_by(route),
         }
     }
 
@@ -197,18 +197,18 @@ impl Txn {
 
     /// The end of the range that holds `key`, as currently known on this node.
     pub fn range_end(&self, key: &[u8]) -> Option<Key> {
-        let route = self.inner.node.route(key).ok()?;
+        let route = self.inner.gateway.router.route(key).ok()?;
         Some(route.span().end)
     }
 
     /// Divides `span` by range, in order, each part with the best node to read it from. Only a hint: that
     /// node may have to read remotely.
     pub fn leaders(&self, span: &Span) -> Vec<Led> {
-        let node = &self.inner.node;
+        let gateway = &self.inner.gateway;
         let mut parts = Vec::new();
         let mut left = span.clone();
         while left.start < left.end {
-            let part = match node.route_part(&left, false) {
+            let part = match gateway.router.route_part(&left, false) {
                 Ok((route, span)) => Led {
                     span,
                     range: Some(route.range()),
@@ -234,8 +234,8 @@ impl Txn {
         if state.finished || is_private || self.own_writes(&mut state, span).touches(span) {
             return None;
         }
-        let replica = self.inner.node.held_whole(span)?;
-        let leads = self.inner.node.leads(&replica);
+        let replica = self.inner.gateway.router.held_whole(span)?;
+        let leads = self.inner.gateway.router.leads(&replica);
         leads.then(|| replica.watch(span.clone(), state.read))
     }
 
@@ -249,9 +249,9 @@ impl Txn {
             }
             (state.read, self.own_writes(&mut state, within))
         };
-        let node = &self.inner.node;
-        let replica = node.held_whole(within);
-        let Some(replica) = replica.filter(|replica| node.leads(replica)) else {
+        let gateway = &self.inner.gateway;
+        let replica = gateway.router.held_whole(within);
+        let Some(replica) = replica.filter(|replica| gateway.router.leads(replica)) else {
             return Ok(None);
         };
         let written = || async {
@@ -287,11 +287,11 @@ impl Txn {
         if self.inner.state.lock().finished {
             return Err(Error::Finished);
         }
-        let node = &self.inner.node;
+        let gateway = &self.inner.gateway;
         let opened = || async {
-            let (route, part) = node.route_part(span, reverse)?;
+            let (route, part) = gateway.router.route_part(span, reverse)?;
             self.come_near(&route, at).await;
-            node.scan(&route, part, reverse, at).await
+            gateway.router.scan(&route, part, reverse, at).await
         };
         let opened = self.settling(at, opened).await?;
         if self.inner.asked.are_wanted() {

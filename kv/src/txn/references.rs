@@ -69,7 +69,13 @@ impl SpanGuard {
     /// Makes the commit fail if another transaction writes to the spans.
     pub fn keep(self) {
         #[cfg(test)]
-        if self.txn.node().planted.has(Fault::IgnoresChildren) {
+        if self
+            .txn
+            .gateway()
+            .router
+            .planted
+            .has(Fault::IgnoresChildren)
+        {
             return;
         }
         self.txn.inner.state.lock().reads.keep(self.spans);
@@ -172,7 +178,7 @@ impl Txn {
             return Ok(false);
         }
         #[cfg(test)]
-        if self.node().planted.has(Fault::IgnoresRemovals) {
+        if self.gateway().router.planted.has(Fault::IgnoresRemovals) {
             return Ok(true);
         }
         let mut state = self.inner.state.lock();
@@ -241,9 +247,9 @@ impl Txn {
 
     /// Whether the reads would return the same results now.
     async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
-        let node = self.node();
-        let now = node.timestamps.now().await?;
-        let validated = node.validate(reads, self.inner.start, now, false);
+        let gateway = self.gateway();
+        let now = gateway.router.timestamps.now().await?;
+        let validated = gateway.router.validate(reads, self.inner.start, now, false);
         match validated.boxed().await {
             Ok(()) => Ok(true),
             Err(Error::Conflict { .. }) => Ok(false),

@@ -29,7 +29,6 @@ use futures::FutureExt;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 
-use crate::db::{Node, Wish, certain};
 use crate::error::{ConflictReason, Error};
 use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
@@ -39,8 +38,9 @@ use crate::range::{
     DecidedBy, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, SAYS_SO, Status, Writes,
     commit_moment, plain,
 };
-use crate::routing::Route;
+use crate::routing::{Route, Wish, certain};
 use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
 use crate::txn::buffer::WriteView;
 use crate::txn::rests::RestsOn;
 
@@ -114,7 +114,7 @@ impl Part {
 
 /// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
 pub(super) struct Commit {
-    pub(super) node: Arc<Node>,
+    pub(super) gateway: Arc<Gateway>,
     start: Timestamp,
     primary: Bytes,
     /// The spans that may contain its intents, by range id; empty before the first prewrite.
@@ -133,14 +133,14 @@ pub(super) struct Commit {
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
 /// proposed and its outcome cannot be determined.
 pub(super) async fn commit(
-    node: &Arc<Node>,
+    gateway: &Arc<Gateway>,
     start: Timestamp,
     written: &Written,
     reads: &[ReadEntry],
     rests_on: Option<RestsOn>,
 ) -> Result<Timestamp, Error> {
     let mut commit = Commit {
-        node: Arc::clone(node),
+        gateway: Arc::clone(gateway),
         start,
         primary: written.primary()?,
         spans: Mutex::default(),
@@ -152,14 +152,14 @@ pub(super) async fn commit(
 }
 
 /// Groups writes by range.
-pub(super) fn parts(node: &Node, writes: &Writes) -> Result<Vec<Part>, Refusal> {
+pub(super) fn parts(gateway: &Gateway, writes: &Writes) -> Result<Vec<Part>, Refusal> {
     let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
     let mut current: Option<(Route, Span)> = None;
     for (key, write) in writes {
         let route = match &current {
             Some((route, span)) if span.contains(key) => route,
             _ => {
-                let route = node.route(key)?;
+                let route = gateway.router.route(key)?;
                 let span = route.span();
                 &current.insert((route, span)).0
             }
@@ -191,7 +191,7 @@ impl Commit {
         let changes_catalog = written.changes_catalog()?;
         // A known catalog change needs validation, which rules out an async commit. A change that this node
         // has not seen yet makes the async commit fail with a conflict.
-        let announced = Timestamp(self.node.announced.load(Ordering::Relaxed));
+        let announced = Timestamp(self.gateway.announced.load(Ordering::Relaxed));
         let is_quiet = rests_on
             .as_ref()
             .is_none_or(|rests_on| announced <= rests_on.at);
@@ -200,9 +200,9 @@ impl Commit {
             false => None,
         };
         #[cfg(test)]
-        let by_presence = by_presence.filter(|_| !self.node.planted.is_of_records());
+        let by_presence = by_presence.filter(|_| !self.gateway.router.planted.is_of_records());
         let outcome = {
-            let living = say_so(&self.node, &self.primary, self.start);
+            let living = say_so(&self.gateway, &self.primary, self.start);
             let working = async {
                 match by_presence {
                     Some(writes) => self.commit_by_presence(writes, rests_on).await,
@@ -253,7 +253,7 @@ impl Commit {
             catalog_at: rests_on.map(|rests_on| rests_on.at),
         };
         let prewritten = || self.prewrite_all(writes, &by);
-        let prewritten = self.node.while_ranges_move(prewritten).await;
+        let prewritten = self.gateway.router.while_ranges_move(prewritten).await;
         prewritten.map(Ending::Committed).map_err(plain)
     }
 
@@ -263,34 +263,34 @@ impl Commit {
         reads: &[ReadEntry],
         rests_on: Option<&RestsOn>,
     ) -> Result<Ending, Error> {
-        let node = &self.node;
+        let gateway = &self.gateway;
         #[cfg(test)]
-        let early = node.timestamps.now().await?;
+        let early = gateway.router.timestamps.now().await?;
         // No error before the decision is ambiguous: the transaction can still be rolled back.
         match written {
             Written::Small(writes) => {
                 let prewritten = || self.prewrite_all(writes, &DecidedBy::Record);
-                let prewritten = node.while_ranges_move(prewritten).await;
+                let prewritten = gateway.router.while_ranges_move(prewritten).await;
                 prewritten.map_err(plain).map_err(certain)?;
             }
             Written::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
                 #[cfg(test)]
-                let closes = !node.planted.has(Fault::StaysOpen);
+                let closes = !gateway.router.planted.has(Fault::StaysOpen);
                 #[cfg(not(test))]
                 let closes = true;
                 if closes {
-                    let closed = node.close_open(&self.primary, self.start).await;
+                    let closed = gateway.router.close_open(&self.primary, self.start).await;
                     closed.map_err(certain)?;
                 }
             }
         }
         // Invariant: the commit timestamp is taken only after all intents are written.
-        let moment = commit_moment(written.changes_catalog()?, &*node.timestamps).await?;
+        let moment = commit_moment(written.changes_catalog()?, &*gateway.router.timestamps).await?;
         let commit = moment.at;
         #[cfg(test)]
         let commit = {
-            let planted = &node.early_timestamps;
+            let planted = &gateway.router.early_timestamps;
             let planted = planted.load(Ordering::Relaxed);
             if planted { early } else { commit }
         };
@@ -298,30 +298,44 @@ impl Commit {
             self.start < commit && reads.iter().all(|read| read.at < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
-        let valid = node.validate(reads, self.start, commit, true).await;
+        let valid = gateway
+            .router
+            .validate(reads, self.start, commit, true)
+            .await;
         valid.map_err(certain)?;
         if let Some(rests_on) = rests_on
             && !moment.is_quiet_since(rests_on.at)
         {
             let reads = rests_on.reads();
-            let valid = node.validate(&reads, self.start, commit, true).await;
+            let valid = gateway
+                .router
+                .validate(&reads, self.start, commit, true)
+                .await;
             valid.map_err(certain)?;
         }
         #[cfg(test)]
-        if let late_ms @ 1.. = node.planted.decides_late_ms.load(Ordering::Relaxed) {
-            node.runtime
+        if let late_ms @ 1.. = gateway
+            .router
+            .planted
+            .decides_late_ms
+            .load(Ordering::Relaxed)
+        {
+            gateway
+                .runtime
                 .sleep(std::time::Duration::from_millis(late_ms))
                 .await;
         }
         let home = Arc::clone(&self.home.lock());
         let at = (self.start, commit);
-        node.record_commit(&self.primary, at, &home, &self.spans())
+        gateway
+            .router
+            .record_commit(&self.primary, at, &home, &self.spans())
             .await
     }
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.
     async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Refusal> {
-        let parts = parts(&self.node, writes)?;
+        let parts = parts(&self.gateway, writes)?;
         self.note(&parts);
         let home = parts
             .iter()
@@ -329,7 +343,7 @@ impl Commit {
         *self.home.lock() = home.ok_or(Refusal::Moved)?.writes.keys().cloned().collect();
         #[cfg(test)]
         let parts: Vec<Part> = {
-            let early = self.node.planted.has(Fault::DecidesEarly);
+            let early = self.gateway.router.planted.has(Fault::DecidesEarly);
             let waits = |part: &Part| !early || part.writes.contains_key(&self.primary);
             parts.into_iter().filter(waits).collect()
         };
@@ -363,14 +377,14 @@ impl Commit {
             by: by.clone(),
         };
         loop {
-            match self.node.prewrite(&part.route, &request).await? {
+            match self.gateway.router.prewrite(&part.route, &request).await? {
                 Prewritten::There(at) => return Ok(at),
                 Prewritten::Blocked(foreign) => {
                     let wish = Wish {
                         upto: Timestamp::MAX,
                         force: self.start < foreign.start,
                     };
-                    self.node.settle(&foreign, wish).await?;
+                    self.gateway.router.settle(&foreign, wish).await?;
                 }
             }
         }
@@ -378,7 +392,12 @@ impl Commit {
 
     /// Determines the outcome of an ambiguous commit; returns `error` if it did not commit.
     async fn look_up(&mut self, error: Error) -> Result<Timestamp, Error> {
-        match self.node.push(&self.primary, self.start, Push::End).await {
+        match self
+            .gateway
+            .router
+            .push(&self.primary, self.start, Push::End)
+            .await
+        {
             Ok(Status::Ended(ending)) => self.end(ending).map_err(|conflict| match error {
                 Error::Ambiguous => conflict,
                 other => other,
@@ -391,10 +410,10 @@ impl Commit {
 enum Never {}
 
 /// Sends transaction heartbeats until dropped.
-async fn say_so(node: &Node, primary: &Bytes, start: Timestamp) -> Never {
+async fn say_so(gateway: &Gateway, primary: &Bytes, start: Timestamp) -> Never {
     loop {
-        node.runtime.sleep(SAYS_SO).await;
-        node.hear(primary, start).await;
+        gateway.runtime.sleep(SAYS_SO).await;
+        gateway.router.hear(primary, start).await;
     }
 }
 
@@ -404,15 +423,18 @@ impl Drop for Commit {
         if spans.is_empty() {
             return;
         }
-        let node = Arc::clone(&self.node);
+        let gateway = Arc::clone(&self.gateway);
         let (primary, start, ending) = (self.primary.clone(), self.start, self.ending);
         let home = Arc::clone(&self.home.lock());
         let unrecorded = self.unrecorded;
-        let runtime = node.runtime.clone();
+        let runtime = gateway.runtime.clone();
         runtime.spawn(async move {
             let cleared = async {
                 if let (true, Some(Ending::Committed(commit))) = (unrecorded, ending) {
-                    let recorded = node.record_commit(&primary, (start, commit), &home, &spans);
+                    let recorded =
+                        gateway
+                            .router
+                            .record_commit(&primary, (start, commit), &home, &spans);
                     let recorded = recorded.await?;
                     debug_assert_eq!(
                         recorded,
@@ -420,7 +442,10 @@ impl Drop for Commit {
                         "Invariant: what was acknowledged has committed, for everybody"
                     );
                 }
-                node.conclude(&primary, start, ending, &spans).await
+                gateway
+                    .router
+                    .conclude(&primary, start, ending, &spans)
+                    .await
             };
             if let Err(error) = cleared.await {
                 tracing::debug!(%error, %start, "intents are left to whoever meets them");

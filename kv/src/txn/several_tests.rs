@@ -55,8 +55,8 @@ async fn leave_intent_of(
         by,
     };
     let node = db.node();
-    let replica = node.ranges.at(&key(name)).unwrap();
-    let prewritten = replica.prewrite(&request, &*node.timestamps).await;
+    let replica = node.router.ranges.at(&key(name)).unwrap();
+    let prewritten = replica.prewrite(&request, &*node.router.timestamps).await;
     match prewritten.map_err(plain)? {
         Prewritten::There(at) => Ok(at),
         Prewritten::Blocked(foreign) => panic!("{foreign:?} is in the way"),
@@ -73,7 +73,7 @@ async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
     let commit = db.now().await.unwrap();
     let primary = key(primary);
     let keys = Arc::from([primary.clone()]);
-    let replica = db.node().ranges.at(&primary).unwrap();
+    let replica = db.node().router.ranges.at(&primary).unwrap();
     let decided = replica.decide(&primary, start, commit, &keys, &[]);
     decided.await.unwrap()
 }
@@ -81,7 +81,7 @@ async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
 /// Waits until all intents and records are cleaned up.
 async fn nothing_is_left(db: &Db) {
     let left = || {
-        let replicas = db.node().replicas();
+        let replicas = db.node().router.replicas();
         let records = replicas.iter().map(|r| r.records(99).unwrap().len());
         db.stats().intents + records.sum::<usize>()
     };
@@ -126,7 +126,7 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
 async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
     let db = split_at(&["h"]).await;
     change_catalog(&db, "1").await;
-    let replica = db.node().ranges.at(&key("x")).unwrap();
+    let replica = db.node().router.ranges.at(&key("x")).unwrap();
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
     for (name, changes, writes) in [("x", false, 1), ("y", true, 2)] {
         let (start, other) = (begin(&db).await, begin(&db).await);
@@ -168,7 +168,7 @@ async fn all_ranges_commit_at_one_timestamp_and_nothing_is_left() {
     for name in ["a", "i", "x"] {
         assert_eq!(get(&before, name).await, None);
         assert_eq!(get(&after, name).await.as_deref(), Some("new"));
-        let replica = db.node().ranges.at(&key(name)).unwrap();
+        let replica = db.node().router.ranges.at(&key(name)).unwrap();
         let written = replica.last_written(&key(name), Timestamp::MAX).await;
         assert_eq!(written.unwrap(), Some(done.timestamp));
     }
@@ -244,7 +244,7 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
     let db = split_at(&["h"]).await;
     let start = db.now().await.unwrap();
     leave_intent(&db, start, "a", "x").await.unwrap();
-    let primary = db.node().ranges.at(&key("a")).unwrap();
+    let primary = db.node().router.ranges.at(&key("a")).unwrap();
     let safe_point = db.now().await.unwrap();
     primary.propose(Body::SafePoint(safe_point)).await.unwrap();
     let began = tokio::time::Instant::now();
@@ -262,7 +262,7 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
 async fn what_rests_on_less_than_is_kept_is_not_written() {
     let db = split_at(&["m"]).await;
     let start = db.now().await.unwrap();
-    let other = db.node().ranges.at(&key("z")).unwrap();
+    let other = db.node().router.ranges.at(&key("z")).unwrap();
     let safe_point = db.now().await.unwrap();
     other.propose(Body::SafePoint(safe_point)).await.unwrap();
     let late = leave_intent(&db, start, "a", "z").await;
@@ -365,7 +365,7 @@ async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there
     for name in ["x", "a"] {
         assert_eq!(get(&reader, name).await.as_deref(), Some("intent"));
     }
-    let written = db.node().ranges.at(&key("a")).unwrap();
+    let written = db.node().router.ranges.at(&key("a")).unwrap();
     let written = written.last_written(&key("a"), Timestamp::MAX).await;
     assert_eq!(written.unwrap(), Some(last), "at the largest timestamp");
     nothing_is_left(&db).await;
@@ -383,7 +383,7 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
             last = left.await.unwrap();
         }
         if decided {
-            let pushed = db.node().push(&key("a"), start, Push::End).await;
+            let pushed = db.node().router.push(&key("a"), start, Push::End).await;
             assert_eq!(
                 pushed.unwrap(),
                 Status::Ended(Ending::Committed(last)),
@@ -392,7 +392,7 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
         }
         let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
         let written = Written::Small(Arc::new(Writes::from(writes)));
-        let again = several::commit(db.node(), start, &written, &[], None).await;
+        let again = several::commit(&db.node().gateway, start, &written, &[], None).await;
         assert_eq!(again.unwrap(), last);
         nothing_is_left(&db).await;
     }
@@ -415,7 +415,7 @@ async fn an_async_commit_of_which_something_is_missing_never_happens() {
     let left = leave_intent_of(&db, start, "a", "a", by_presence());
     left.await.unwrap();
     assert_eq!(get(&begin(&db).await, "a").await, None);
-    let replica = db.node().ranges.at(&key("x")).unwrap();
+    let replica = db.node().router.ranges.at(&key("x")).unwrap();
     replica.state().planted.plant(Fault::AdmitsLate);
     let late = leave_intent_of(&db, start, "a", "x", by_presence()).await;
     assert!(late.is_ok(), "{late:?}");
@@ -434,7 +434,7 @@ async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() 
     let reader = begin(&db).await;
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
     assert_eq!(began.elapsed(), Duration::ZERO, "who reads does not wait");
-    db.node().close_open(&key("a"), start).await.unwrap();
+    db.node().router.close_open(&key("a"), start).await.unwrap();
     let later = begin(&db).await;
     let waits = tokio::time::timeout(Duration::from_millis(500), get(&later, "x"));
     assert!(waits.await.is_err(), "it may have committed by then");
@@ -449,7 +449,7 @@ async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() 
 async fn a_large_commit_goes_in_pieces_only_beside_small_ones() {
     const ROWS: u64 = 20;
     let db = split_at(&[]).await;
-    let replica = db.node().ranges.at(&key("a")).unwrap();
+    let replica = db.node().router.ranges.at(&key("a")).unwrap();
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
     for (letter, is_alone) in [("x", true), ("y", false)] {
         let (value, large) = (letter.repeat(1 << 20), begin(&db).await);

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::db::Node;
 use crate::keys::{Key, Value};
 use crate::oracle::Moment;
 use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
 use crate::txn::ahead::Ahead;
 use crate::txn::api::TxnOptions;
 use crate::txn::asked::AskedRanges;
@@ -125,7 +125,7 @@ impl State {
 }
 
 pub(super) struct Inner {
-    pub(super) node: Arc<Node>,
+    pub(super) gateway: Arc<Gateway>,
     pub(super) options: TxnOptions,
     /// The start timestamp, which is its id.
     pub(super) start: Timestamp,
@@ -225,9 +225,9 @@ impl Drop for Inner {
         );
         self.release_all(&keys, many, &away);
         if self.holder != self.start {
-            self.node.holding.leave(self.holder);
+            self.gateway.holding.leave(self.holder);
         }
-        let open = self.node.open_as(&self.options);
+        let open = self.gateway.open_as(&self.options);
         open.leave(self.entered);
         if let Some(snapshot) = self.options.snapshot {
             open.leave(snapshot);

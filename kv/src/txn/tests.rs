@@ -136,7 +136,7 @@ async fn write_skew_is_prevented_when_serializable_only() {
 async fn without_validation_write_skew_is_found() {
     // Injects the bug, to show that the previous test can detect it.
     let db = Db::in_memory();
-    db.node().replicas()[1]
+    db.node().router.replicas()[1]
         .skip_validation
         .store(true, Ordering::Relaxed);
     put(&db, "alice", "on call").await;
@@ -590,7 +590,7 @@ async fn after_shutdown_nothing_hangs() {
 #[tokio::test]
 async fn a_refresh_looks_at_all_ranges() {
     let db = split_at(["h", "p"]);
-    assert_eq!(db.node().replicas().len(), 4);
+    assert_eq!(db.node().router.replicas().len(), 4);
     for name in ["a", "k", "x"] {
         put(&db, name, "1").await;
     }

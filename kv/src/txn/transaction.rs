@@ -9,13 +9,13 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 
 use crate::concurrency::Owner;
-use crate::db::Node;
 use crate::error::Error;
 use crate::keys::{self, Key, Span, Value};
 use crate::oracle::Moment;
 use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
 use crate::txn::ahead::Ahead;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::asked::AskedRanges;
@@ -45,38 +45,38 @@ pub struct Txn {
 }
 
 impl Txn {
-    pub(crate) async fn begin(node: &Arc<Node>, options: TxnOptions) -> Result<Self, Error> {
+    pub(crate) async fn begin(gateway: &Arc<Gateway>, options: TxnOptions) -> Result<Self, Error> {
         if let Some(at) = options.as_of.or(options.snapshot) {
-            let now = node.timestamps.now().await?;
+            let now = gateway.router.timestamps.now().await?;
             // A read of the future would not be repeatable.
             if at > now {
                 let message = format!("timestamp {at} lies in the future");
                 return Err(Error::Unavailable { message });
             }
             if options.as_of.is_some() {
-                node.active.enter(|| Some(at));
+                gateway.active.enter(|| Some(at));
                 let long_ago = at.millis() + NEAR_AFTER_MS <= now.millis();
-                return Ok(Self::begun(node, options, Moment::alone(at), long_ago));
+                return Ok(Self::begun(gateway, options, Moment::alone(at), long_ago));
             }
         }
         let mut taken = None;
-        let open = node.open_as(&options);
+        let open = gateway.open_as(&options);
         open.enter(|| {
-            taken = node.timestamps.try_moment();
+            taken = gateway.router.timestamps.try_moment();
             taken.map(|moment| moment.at)
         });
         let moment = match taken {
             Some(moment) => moment,
             None => {
-                let moment = node.timestamps.moment().await?;
+                let moment = gateway.router.timestamps.moment().await?;
                 open.enter(|| Some(moment.at));
                 moment
             }
         };
-        let txn = Self::begun(node, options, moment, false);
+        let txn = Self::begun(gateway, options, moment, false);
         if let Some(at) = txn.inner.options.snapshot {
             // After the last await: only the transaction removes this registration.
-            node.active.enter(|| Some(at));
+            gateway.active.enter(|| Some(at));
             let mut state = txn.inner.state.lock();
             (state.read, state.announced) = (at, Timestamp::MAX);
         }
@@ -86,11 +86,11 @@ impl Txn {
     /// Ends this transaction and starts a new one with its options and locks but none of its writes. The
     /// locked rows therefore stay unchanged for the retry after a conflict.
     pub async fn begin_again(&self) -> Result<Self, Error> {
-        let (node, holder) = (&self.inner.node, self.inner.holder);
-        let txn = Self::begin(node, self.inner.options.clone()).await?;
+        let (gateway, holder) = (&self.inner.gateway, self.inner.holder);
+        let txn = Self::begin(gateway, self.inner.options.clone()).await?;
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
         // The lock owner must stay registered as open.
-        node.holding.enter(|| Some(holder));
+        gateway.holding.enter(|| Some(holder));
         inner.holder = holder;
         let mut old = self.inner.state.lock();
         old.end();
@@ -106,24 +106,29 @@ impl Txn {
     /// A read-only transaction that does part of another transaction's work, at that one's read timestamp.
     /// Each protects the timestamp from garbage collection on its own node. With `notes_reads` it records its
     /// reads for the other to validate.
-    pub(crate) fn begin_at(node: &Arc<Node>, at: Timestamp, notes_reads: bool) -> Self {
-        node.active.enter(|| Some(at));
+    pub(crate) fn begin_at(gateway: &Arc<Gateway>, at: Timestamp, notes_reads: bool) -> Self {
+        gateway.active.enter(|| Some(at));
         let options = TxnOptions {
             read_only: true,
             as_of: Some(at),
             ..TxnOptions::default()
         };
-        let txn = Self::begun(node, options, Moment::alone(at), false);
+        let txn = Self::begun(gateway, options, Moment::alone(at), false);
         let notes = &txn.inner.validates_now;
         notes.store(notes_reads, Ordering::Relaxed);
         txn
     }
 
     /// Builds a transaction whose timestamp is already registered as active.
-    fn begun(node: &Arc<Node>, options: TxnOptions, moment: Moment, reads_past: bool) -> Self {
+    fn begun(
+        gateway: &Arc<Gateway>,
+        options: TxnOptions,
+        moment: Moment,
+        reads_past: bool,
+    ) -> Self {
         let (start, announced) = (moment.at, moment.announced);
-        if announced < Timestamp::MAX && announced.0 > node.announced.load(Ordering::Relaxed) {
-            node.announced.fetch_max(announced.0, Ordering::Relaxed);
+        if announced < Timestamp::MAX && announced.0 > gateway.announced.load(Ordering::Relaxed) {
+            gateway.announced.fetch_max(announced.0, Ordering::Relaxed);
         }
         let read_only = options.read_only || options.as_of.is_some();
         let validates = !read_only && options.isolation == IsolationLevel::Serializable;
@@ -147,7 +152,7 @@ impl Txn {
             finished: false,
         };
         let inner = Inner {
-            node: Arc::clone(node),
+            gateway: Arc::clone(gateway),
             options,
             start,
             holder: start,
@@ -232,7 +237,7 @@ impl Txn {
         let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted
             && self.inner.options.as_of.is_none();
         let now = if moves {
-            Some(self.inner.node.timestamps.next().await?)
+            Some(self.inner.gateway.router.timestamps.next().await?)
         } else {
             None
         };
@@ -304,7 +309,7 @@ impl Txn {
     /// A read-only transaction at the same read timestamp, without this one's writes. Its reads are not
     /// validated: the caller must do that by other means.
     pub fn beside(&self) -> Self {
-        Self::begin_at(self.node(), self.read_timestamp(), false)
+        Self::begin_at(self.gateway(), self.read_timestamp(), false)
     }
 
     /// While on, all reads are validated at commit, at any isolation level. For reads that constraints and
@@ -330,8 +335,8 @@ impl Txn {
     }
 
     /// Its gateway node.
-    pub(super) fn node(&self) -> &Arc<Node> {
-        &self.inner.node
+    pub(super) fn gateway(&self) -> &Arc<Gateway> {
+        &self.inner.gateway
     }
 
     /// Buffers a write.
@@ -375,7 +380,13 @@ impl Txn {
         }
         let bytes = state.writes.bytes() + WriteBuffer::cost(&key, value.as_ref());
         // Bulk writers call `make_room`, which spills well below this limit.
-        let limit = self.inner.node.config.txn_bytes_max.saturating_mul(2);
+        let limit = self
+            .inner
+            .gateway
+            .router
+            .config
+            .txn_bytes_max
+            .saturating_mul(2);
         if bytes > limit {
             return Err(Error::TooLarge { bytes, limit });
         }
@@ -395,7 +406,7 @@ impl Txn {
     /// # Errors
     /// [`Error::DiskFull`].
     pub async fn make_room(&self) -> Result<(), Error> {
-        let most = self.inner.node.config.txn_bytes_max;
+        let most = self.inner.gateway.router.config.txn_bytes_max;
         let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();
             let bytes = state.writes.bytes();
@@ -410,8 +421,10 @@ impl Txn {
             }
         }
         if has_grown {
-            let node = &self.inner.node;
-            wait_for_merges(&*node.engine, &node.runtime).boxed().await;
+            let gateway = &self.inner.gateway;
+            wait_for_merges(&*gateway.engine, &gateway.runtime)
+                .boxed()
+                .await;
         }
         if bytes > most {
             return self.spill().boxed().await;
@@ -437,9 +450,9 @@ impl Txn {
 
     /// Writes the in-memory layers of a view to a file.
     async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
-        let (scratch, written) = (Arc::clone(&self.inner.node.scratch), view.clone());
+        let (scratch, written) = (Arc::clone(&self.inner.gateway.scratch), view.clone());
         let write = move || Run::write(&*scratch, written.layers().1);
-        let run = self.inner.node.runtime.blocking(write).await;
+        let run = self.inner.gateway.runtime.blocking(write).await;
         run.ok_or_else(|| Error::Unavailable {
             message: "the node is shutting down".into(),
         })?

@@ -21,7 +21,7 @@ pub(crate) fn page(monitor: &Monitor) -> String {
         diagnosis.lines(),
         nodes(&diagnosis.view),
         node.id(),
-        ranges(&node.report().leads, &[])
+        ranges(&node.store.report().leads, &[])
     )
 }
 
@@ -126,7 +126,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
 
 /// Name, type, help and value of the metrics aggregated over a node's ranges.
 fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
-    let (now, ever) = (node.range_figures(), node.host().counts());
+    let (now, ever) = (node.store.range_figures(), node.store.host().counts());
     let count = |count: usize| count as u64;
     [
         (
@@ -201,7 +201,7 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
 
 /// Metrics of the node's data files.
 fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 2] {
-    let StoredBytes { rows, history } = node.file_bytes();
+    let StoredBytes { rows, history } = node.store.file_bytes();
     [
         (
             "disk_row_bytes",
@@ -256,7 +256,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
         "commit_duration_seconds",
         "Time that commits of writes take.",
     );
-    histogram(node.commit_times(), name, help, to);
+    histogram(node.gateway.commit_times(), name, help, to);
     let Some(network) = network else { return };
     let _ = write!(
         to,

@@ -105,9 +105,9 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     let probe = match scope {
         "node" if diagnosis.stops_everything() => return Page::text(OK, trouble + &role(node)),
         "node" => Ok(Ok(())),
-        "read" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_read()).await,
+        "read" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(NOT_NOW, trouble),
-        "write" => tokio::time::timeout(PROBE_TIME_MAX, node.probe_write()).await,
+        "write" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_write()).await,
         _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
     };
     let reason = match probe {
@@ -120,8 +120,8 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
 
 /// Describes the node's role if it has only one.
 fn role(node: &Node) -> String {
-    let held = node.replicas().len();
-    match node.roles() {
+    let held = node.router.replicas().len();
+    match node.router.roles() {
         Roles { query: false, .. } => "role data: it answers no SQL clients\n".to_owned(),
         Roles { data: false, .. } if held > 0 => {
             format!("role query: {held} replicas are to be moved to other nodes\n")
@@ -152,7 +152,7 @@ fn status_page(facts: &NodeFacts) -> String {
     let rows = [
         ("Version", crate::VERSION.to_owned()),
         ("SQL address", sql_address),
-        ("Roles", db.node().roles().to_string()),
+        ("Roles", db.node().router.roles().to_string()),
         ("Data directory", facts.data_dir.clone()),
         ("Up for", format!("{} s", metrics.uptime_s())),
         ("Sessions", metrics.sessions().to_string()),

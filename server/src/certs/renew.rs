@@ -63,11 +63,16 @@ async fn renew(
     keyring: &Keyring,
 ) -> Result<(), String> {
     let node = db.node();
-    let stored = match node.authority().await.map_err(|e| e.to_string())? {
+    let stored = match node
+        .coordinator
+        .authority()
+        .await
+        .map_err(|e| e.to_string())?
+    {
         Some(stored) => stored,
         None => {
             let proposed = Authority::found(cluster)?.encode()?;
-            let founded = node.found_authority(proposed).await;
+            let founded = node.coordinator.found_authority(proposed).await;
             founded.map_err(|e| e.to_string())?
         }
     };
@@ -133,7 +138,7 @@ mod tests {
         let (folder, db) = (tempfile::tempdir().unwrap(), Db::in_memory());
         let (directory, keyring) = (CertDir::of_data_dir(folder.path()), Arc::default());
         certify(&db, 7, &directory, &keyring).await.unwrap();
-        let stored = db.node().authority().await.unwrap().unwrap();
+        let stored = db.node().coordinator.authority().await.unwrap().unwrap();
         let authority = Authority::decode(&stored).unwrap();
         (folder, db, directory, keyring, authority)
     }

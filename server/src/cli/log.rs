@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 4_096;
 const HEALTH: &str = "pontoon::health";
 
 /// The component that a line names, by the module that writes it. The first match counts.
-const COMPONENTS: [(&str, &str); 17] = [
+const COMPONENTS: [(&str, &str); 22] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
     ("pontoon::certs", "certificates"),
@@ -36,12 +36,17 @@ const COMPONENTS: [(&str, &str); 17] = [
     ("pontoon::admin", "admin"),
     ("pontoon::", "node"),
     ("pontoon_sql", "sql"),
-    ("pontoon_kv::db::cluster", "cluster"),
+    ("pontoon_kv::coordinator", "cluster"),
+    ("pontoon_kv::metadata", "cluster"),
+    ("pontoon_kv::store::drain", "cluster"),
+    ("pontoon_kv::store::full_disks", "cluster"),
+    ("pontoon_kv::store::vacate", "cluster"),
+    ("pontoon_kv::txn::node_lease", "cluster"),
     ("pontoon_kv::db::open", "cluster"),
     ("pontoon_kv::storage", "storage"),
     ("pontoon_kv::shell", "storage"),
-    ("pontoon_kv::db::disk", "storage"),
-    ("pontoon_kv::db::reclaim", "storage"),
+    ("pontoon_kv::store::disk", "storage"),
+    ("pontoon_kv::store::reclaim", "storage"),
     ("pontoon_kv", "ranges"),
     ("pontoon_raft::log_store", "storage"),
     ("pontoon_raft", "raft"),

@@ -84,15 +84,16 @@ impl Monitor {
     pub(crate) fn diagnosis(&self) -> Diagnosis {
         let mut diagnosis = self.found.lock().clone();
         diagnosis.node = self.db.node().id();
-        diagnosis.view = self.db.node().view();
+        diagnosis.view = self.db.node().router.view();
         self.note_disks(&mut diagnosis);
         diagnosis.conclude(&[]);
         diagnosis
     }
 
     fn note_disks(&self, diagnosis: &mut Diagnosis) {
-        diagnosis.full = self.db.node().full_nodes();
-        diagnosis.refuses_writes = !diagnosis.full.is_empty() && self.db.node().refuses_rows();
+        diagnosis.full = self.db.node().store.full_nodes();
+        diagnosis.refuses_writes =
+            !diagnosis.full.is_empty() && self.db.node().store.refuses_rows();
     }
 
     /// Waits until the node learns that it has been decommissioned.
@@ -134,7 +135,7 @@ impl Rounds {
     /// Pings the suspected nodes. Returns false if this node has been removed.
     async fn ask_suspects(&mut self) -> bool {
         let node = self.monitor.db.node();
-        let (me, view) = (node.id(), node.view());
+        let (me, view) = (node.id(), node.router.view());
         let mut rows = view.nodes.iter().map(|status| &status.row);
         if rows.any(|row| row.place.node == me && row.state == NodeState::Gone) {
             return false;
@@ -150,7 +151,8 @@ impl Rounds {
             }
         }
         // A newer view may have arrived during the pings.
-        self.silences.note_view(&node.view(), self.began.elapsed());
+        self.silences
+            .note_view(&node.router.view(), self.began.elapsed());
         true
     }
 
@@ -162,7 +164,7 @@ impl Rounds {
         };
         let mut found = Diagnosis {
             node: node.id(),
-            view: node.view(),
+            view: node.router.view(),
             silent: silent.iter().map(since).collect(),
             has_coordinator: self.silences.has_coordinator(self.began.elapsed()),
             ..Diagnosis::default()
@@ -170,7 +172,7 @@ impl Rounds {
         self.monitor.note_disks(&mut found);
         match silent.is_empty() {
             true => found.conclude(&[]),
-            false => found.conclude(&node.range_voters()),
+            false => found.conclude(&node.router.range_voters()),
         }
         found.tables = match found.unavailable == before.unavailable {
             true => before.tables.clone(),
@@ -228,7 +230,7 @@ impl Rounds {
 
 /// Removes a silent node, unless it is a member of a range or some ranges are unreported.
 async fn forget(db: Db, node: NodeId) {
-    let Ok(overview) = db.node().overview().await else {
+    let Ok(overview) = db.node().coordinator.overview().await else {
         return;
     };
     let mut statuses = overview.view.nodes.iter();

@@ -46,7 +46,7 @@ pub(super) async fn release_when_idle(node: Weak<Node>) {
             quiet.saturating_add(1)
         };
         if quiet == IDLE_SAMPLES {
-            node.release_memory().await;
+            node.store.release_memory().await;
         }
     }
 }

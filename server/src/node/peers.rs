@@ -283,13 +283,13 @@ impl Answers {
             return Ok(Answer::Denied(Denial::Token));
         };
         let hash = JoinToken::hash(secret);
-        let joined = match node.admit_by_token(candidate, &hash).await? {
+        let joined = match node.coordinator.admit_by_token(candidate, &hash).await? {
             Answer::Joined(joined) => joined,
             other => return Ok(other),
         };
         // If this fails, the node retries and gets the same id.
         let unavailable = |message| CallRefusal::Error(Error::Unavailable { message });
-        let stored = node.authority().await?;
+        let stored = node.coordinator.authority().await?;
         let stored = stored.ok_or_else(|| unavailable("the cluster has no authority".into()))?;
         let authority = Authority::decode(&stored).map_err(unavailable)?;
         let certificate = authority.certify(joined.node, &key).map_err(unavailable)?;
@@ -303,7 +303,7 @@ impl Answers {
 
 impl Handler for Answers {
     fn raft(&self, envelope: Envelope) -> BoxFuture<'static, Result<Reply, Refusal>> {
-        let host = self.db.node().host().clone();
+        let host = self.db.node().store.host().clone();
         async move { host.handle(envelope).await }.boxed()
     }
 

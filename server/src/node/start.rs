@@ -175,7 +175,7 @@ impl Node {
             }
         }
         if drain {
-            let left = self.monitor.db().node().drain(DRAIN_TIME_MAX).await;
+            let left = self.monitor.db().node().store.drain(DRAIN_TIME_MAX).await;
             if left > 0 {
                 tracing::warn!(
                     "this node stops while it leads {left} ranges: no other replica takes over"

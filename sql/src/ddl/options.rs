@@ -297,7 +297,7 @@ impl Ddl {
 
     /// Warns if the current nodes cannot satisfy a table's placement rule; suitable nodes may join later.
     pub(crate) fn warn_of_places(&mut self, table: &TableDesc) {
-        let nodes = self.engine().db.node().view().nodes;
+        let nodes = self.engine().db.node().router.view().nodes;
         let lacking = rule_of(table).and_then(|rule| lacking(&rule, &nodes));
         // The cluster view of a node is empty right after startup.
         let Some(lacking) = lacking.filter(|_| !nodes.is_empty()) else {

@@ -190,7 +190,9 @@ impl AdvisoryLocks {
             Some(taken) => taken,
             None => {
                 let name = name(lock, session.catalog.database);
-                Arc::new(LastingLock::new(&session.engine.db, &name, session.pid).await?)
+                Arc::new(
+                    LastingLock::new(&session.engine.db.node().gateway, &name, session.pid).await?,
+                )
             }
         };
         taken.observe_waits(LockLog::of(session));

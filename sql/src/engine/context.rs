@@ -395,7 +395,7 @@ impl EvalContext for StatementContext {
 
     fn blocking_pids(&self, backend: i32) -> Result<Vec<i32>, SqlError> {
         let node = self.shared.engine.db.node();
-        let locks = wait(self.bounds.run(async { Ok(node.locks().await) }))?;
+        let locks = wait(self.bounds.run(async { Ok(node.gateway.locks().await) }))?;
         Ok(blocking_sessions(&locks, backend))
     }
 

@@ -104,7 +104,7 @@ impl LocalSessions for Engine {
 impl Engine {
     /// The other nodes with the query role, and their liveness.
     fn other_nodes(&self) -> Vec<(NodeId, bool)> {
-        let (me, nodes) = (self.db.node().id(), self.db.node().view().nodes);
+        let (me, nodes) = (self.db.node().id(), self.db.node().router.view().nodes);
         let nodes = nodes
             .iter()
             .filter(|of| of.row.state != NodeState::Gone && of.row.roles.query);

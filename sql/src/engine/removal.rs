@@ -175,7 +175,7 @@ impl Engine {
 
     /// Whether a peer's disk is full, so that deletes would consume its reserved space.
     fn is_another_disk_full(&self) -> bool {
-        let full = self.db.node().full_nodes();
+        let full = self.db.node().store.full_nodes();
         full.iter().any(|node| *node != self.node())
     }
 

@@ -13,7 +13,7 @@ impl Engine {
     pub(crate) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
         for span in self.spans_of(of).await? {
-            sum += self.db.node().stored_bytes(span).await?;
+            sum += self.db.node().router.stored_bytes(span).await?;
         }
         Ok(sum)
     }

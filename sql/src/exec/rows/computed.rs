@@ -36,7 +36,7 @@ impl Executor {
             Rows::Cluster(rows) => rows(self.overview().await?.as_ref(), catalog, eval)?,
             Rows::Locks(rows) => {
                 let store = self.cx.runtime.store().ok_or_else(nobody)?;
-                rows(&store.node().locks().await, catalog, eval)?
+                rows(&store.node().gateway.locks().await, catalog, eval)?
             }
         };
         let only = |row: Vec<_>| -> Values {
@@ -69,7 +69,7 @@ impl Executor {
 /// Queries the coordinator once; `None` if it is not found or has no node reports yet.
 async fn look(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
     let store = runtime.store().ok_or_else(nobody)?;
-    match store.node().overview().await {
+    match store.node().coordinator.overview().await {
         Ok(overview) => Ok((!overview.view.nodes.is_empty()).then_some(overview)),
         Err(Refusal::Error(error)) => Err(nobody().with_detail(format!("{error}."))),
         Err(_) => Ok(None),

@@ -1,0 +1,226 @@
+//! Sends this node's heartbeats, and publishes the addresses of the ranges that it leads.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pontoon_raft::LogPosition;
+
+use crate::cluster::{
+    Address, Answer, Call, PeerError, Report, View, Whom, decode_row, encode_row,
+};
+use crate::coordinator::Coordinator;
+use crate::error::Error;
+use crate::keys::{self, Span, after, meta};
+use crate::range::{Descriptor, Refusal};
+use crate::storage::{Space, WriteBatch};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
+
+/// The heartbeat interval.
+const EVERY: Duration = Duration::from_millis(500);
+/// Timeout for a heartbeat request.
+const ANSWER: Duration = Duration::from_millis(1_000);
+/// Timeout for a forwarded heartbeat; the original sender waits for [`ANSWER`].
+const PASSED_ON: Duration = Duration::from_millis(700);
+
+/// The last published generation and membership position of each range.
+type Told = BTreeMap<u64, (u64, Option<LogPosition>)>;
+
+/// Publishes addresses and sends heartbeats until the node is dropped.
+pub(crate) async fn keep_in_touch(coordinator: Weak<Coordinator>) {
+    let mut told = Told::new();
+    loop {
+        {
+            let Some(coordinator) = coordinator.upgrade() else {
+                return;
+            };
+            let report = coordinator.store.report();
+            if let Err(error) = coordinator.tell_addresses(&report, &mut told).await {
+                tracing::debug!(%error, "where ranges are could not be made known");
+            }
+            coordinator.say_that_it_lives(report).await;
+        }
+        let Some(strong) = coordinator.upgrade() else {
+            return;
+        };
+        let (runtime, every) = (strong.runtime.clone(), strong.router.every(EVERY));
+        drop(strong);
+        runtime.sleep(every).await;
+    }
+}
+
+impl Coordinator {
+    /// Writes the changed addresses of the ranges that this node leads to the system range.
+    async fn tell_addresses(&self, own: &Report, told: &mut Told) -> Result<(), Error> {
+        let mut changed = Vec::new();
+        for report in &own.leads {
+            let now = (report.descriptor.generation, report.membership.position);
+            if report.settled && told.get(&report.descriptor.range) != Some(&now) {
+                changed.push((report, now));
+            }
+        }
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let Some(txn) = self.gateway.own_txn(TxnOptions::default()).await? else {
+            return Ok(());
+        };
+        for (report, _) in &changed {
+            let key = keys::address_key(&report.descriptor.span.start);
+            let members = report.membership.members.iter();
+            let members = members.map(|(replica, place)| pontoon_raft::Peer {
+                replica: *replica,
+                place: *place,
+            });
+            let address = Address {
+                descriptor: report.descriptor.clone(),
+                members: members.collect(),
+                position: report.membership.position,
+            };
+            let known = txn
+                .get(&key)
+                .await?
+                .map(|known| decode_row::<Address>(&known));
+            let known = known.transpose()?;
+            if known.is_none_or(|known| address.is_newer_than(&known)) {
+                txn.put(key.into(), encode_row(&address)?)?;
+            }
+            forget_absorbed(&txn, &address).await?;
+        }
+        if txn.has_writes() {
+            txn.commit().await?;
+        } else {
+            txn.rollback();
+        }
+        let changed = changed.into_iter();
+        told.extend(changed.map(|(report, now)| (report.descriptor.range, now)));
+        Ok(())
+    }
+
+    /// Sends a heartbeat to the coordinator, which may be this node.
+    async fn say_that_it_lives(&self, report: Report) {
+        let said = self.runtime.monotonic();
+        let own = self
+            .router
+            .system()
+            .filter(|system| system.leadership().is_some());
+        let heard = match (own, &self.router.peers) {
+            (Some(_), _) => self.hear_report(report),
+            (None, Some(peers)) => {
+                let Some(whom) = self.router.next_coordinator() else {
+                    return;
+                };
+                let called = peers.call(whom.clone(), Call::Heartbeat(report));
+                match self.runtime.timeout(ANSWER, called).await {
+                    Some(Ok(Answer::View(view))) => {
+                        self.router.search.found(view.coordinator);
+                        Ok(view)
+                    }
+                    Some(Err(PeerError::Refused(Refusal::Elsewhere(leader)))) => {
+                        let named = leader.map(|leader| leader.place.node);
+                        self.router.search.sent_on(&whom, named);
+                        return;
+                    }
+                    _ => {
+                        self.router.search.failed(&whom);
+                        return;
+                    }
+                }
+            }
+            (None, None) => return,
+        };
+        match heard {
+            Ok(view) => {
+                self.gateway.was_heard(said);
+                self.learn(view).await;
+            }
+            Err(refusal) => {
+                tracing::debug!(error = %crate::range::plain(refusal), "not heard");
+            }
+        }
+    }
+
+    /// Records another node's heartbeat, or forwards it to the coordinator: the two may not know
+    /// each other's current address.
+    pub(crate) async fn hear_or_pass_on(&self, report: Report) -> Result<Answer, Refusal> {
+        let from = report.row.place.node;
+        let refused = match self.hear_report(report.clone()) {
+            Err(Refusal::Elsewhere(Some(leader))) if leader.place.node != from => leader,
+            heard => return heard.map(Answer::View),
+        };
+        let elsewhere = Err(Refusal::Elsewhere(Some(refused)));
+        let Some(peers) = &self.router.peers else {
+            return elsewhere;
+        };
+        let whom = Whom::Node(refused.place.node);
+        let called = peers.call(whom, Call::PassedOn(report));
+        match self.runtime.timeout(PASSED_ON, called).await {
+            Some(Ok(view @ Answer::View(_))) => Ok(view),
+            _ => elsewhere,
+        }
+    }
+
+    /// Installs the coordinator's view and persists it for restarts.
+    pub(super) async fn learn(&self, view: View) {
+        // A new coordinator has not loaded the node rows yet.
+        if view.nodes.is_empty() {
+            return;
+        }
+        let changed = self.router.book.learn(view);
+        self.wake_what_the_dead_led();
+        if !changed {
+            return;
+        }
+        if let Err(error) = self.remember_book().await {
+            tracing::warn!("could not store the addresses of the other nodes: {error}");
+        }
+    }
+
+    /// Wakes quiescent ranges whose leader's node is down, so that they elect a leader before the
+    /// next request.
+    fn wake_what_the_dead_led(&self) {
+        for replica in self.router.replicas() {
+            let group = replica.group();
+            if !group.is_quiescent() {
+                continue;
+            }
+            let leader = group.leader_hint().map(|leader| leader.place.node);
+            if leader.is_some_and(|node| {
+                node != self.router.me.place.node && !self.router.book.is_alive(node)
+            }) {
+                group.wake();
+            }
+        }
+    }
+
+    async fn remember_book(&self) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        batch.put(Space::Meta, meta::BOOK, self.router.book.encode()?);
+        self.store.write_engine(batch).await?;
+        // Rare enough to sync. If a node loses its peers' addresses, they may not find it either.
+        self.store.sync_engine().await
+    }
+}
+
+/// Deletes the addresses of ranges that were merged into `of`.
+async fn forget_absorbed(txn: &Txn, of: &Address) -> Result<(), Error> {
+    let Descriptor {
+        generation, span, ..
+    } = &of.descriptor;
+    let inner = Span {
+        start: keys::address_key(&after(&span.start)).into(),
+        end: keys::address_key(&span.end).into(),
+    };
+    let mut scan = txn.scan(inner, ScanOptions::default());
+    let mut gone = Vec::new();
+    while let Some(batch) = scan.next_batch().await? {
+        for (key, stored) in batch.iter() {
+            // A range that was split off since has the same generation or a later one.
+            if decode_row::<Address>(stored)?.descriptor.generation < *generation {
+                gone.push(Bytes::copy_from_slice(key));
+            }
+        }
+    }
+    gone.into_iter().try_for_each(|key| txn.delete(key))
+}

@@ -1,0 +1,180 @@
+//! Admits new nodes to the cluster: allocates ids and writes node rows.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use pontoon_raft::{NodeId, Place, StoreId};
+
+use crate::cluster::{
+    Answer, Candidate, Denial, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View, decode_row,
+    encode_row,
+};
+use crate::coordinator::Coordinator;
+use crate::coordinator::token::use_token;
+use crate::error::{Error, going_down};
+use crate::keys::{self, Span};
+use crate::range::Refusal;
+use crate::txn::{ScanOptions, Txn, TxnOptions};
+
+/// The maximum number of attempts when concurrent joins conflict.
+const ADMISSIONS_MAX: usize = 16;
+
+impl Coordinator {
+    /// The nodes of the cluster.
+    pub(super) async fn node_rows(&self) -> Result<Vec<NodeRow>, Error> {
+        let txn = self.gateway.own_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(going_down)?;
+        rows(&txn, keys::node_span()).await
+    }
+
+    /// Writes rows of nodes.
+    pub(crate) async fn write_rows(&self, rows: &[NodeRow]) -> Result<(), Error> {
+        let txn = self.gateway.own_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(going_down)?;
+        for row in rows {
+            let key = keys::node_key(row.place.node.0);
+            txn.put(key.into(), encode_row(row)?)?;
+        }
+        txn.commit().await.map(|_| ())
+    }
+
+    /// Admits a new node, or returns the existing id for a repeated request. A join token, if
+    /// required, is consumed by the transaction that writes the node's row.
+    pub(crate) async fn admit(
+        &self,
+        candidate: Candidate,
+        token: Option<&TokenHash>,
+    ) -> Result<Answer, Refusal> {
+        let mut number = None;
+        for _ in 0..ADMISSIONS_MAX {
+            let txn = self.gateway.own_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(going_down)?;
+            if let Some(token) = token
+                && !use_token(&txn, token, candidate.row.birth).await?
+            {
+                txn.rollback();
+                return Ok(Answer::Denied(Denial::Token));
+            }
+            let known = rows(&txn, keys::node_span()).await?;
+            let row = match recognise(&candidate, &known) {
+                Ok(Some(row)) => row,
+                Ok(None) => {
+                    let number = match number {
+                        Some(number) => number,
+                        None => *number.insert(self.new_number(&known).await?),
+                    };
+                    let place = Place {
+                        node: NodeId(number),
+                        store: StoreId(number),
+                    };
+                    let row = candidate.row.clone();
+                    NodeRow { place, ..row }
+                }
+                Err(denial) => {
+                    txn.rollback();
+                    return Ok(Answer::Denied(denial));
+                }
+            };
+            let is_new = known.iter().all(|known| known.place != row.place);
+            if is_new {
+                let key = keys::node_key(row.place.node.0);
+                txn.put(key.into(), encode_row(&row)?)?;
+            }
+            if txn.has_writes() {
+                match txn.commit().await {
+                    Ok(_) => {}
+                    Err(error) if error.is_retryable() => continue,
+                    Err(error) => return Err(error.into()),
+                }
+            } else {
+                txn.rollback();
+            }
+            if is_new {
+                tracing::info!("{} at {} has joined the cluster", row.place.node, row.rpc);
+            }
+            return self.welcome(row).map(Answer::Joined);
+        }
+        let message = "too many nodes join at this moment".into();
+        Err(Error::Unavailable { message }.into())
+    }
+
+    /// Allocates a node id.
+    async fn new_number(&self, known: &[NodeRow]) -> Result<u64, Error> {
+        let highest = known.iter().map(|row| row.place.node.0).max();
+        let first = highest.unwrap_or_default().max(self.router.me.place.node.0) + 1;
+        self.gateway.next_number(keys::next_node_key(), first).await
+    }
+
+    /// Builds the response to a successful join.
+    fn welcome(&self, row: NodeRow) -> Result<Joined, Refusal> {
+        let node = row.place.node;
+        let mut view = self.router.book.view();
+        if view.system.is_empty() {
+            let system = self.router.system().ok_or(Refusal::Elsewhere(None))?;
+            view = self.view_of(&system);
+        }
+        // The new node needs at least one peer address, even if the view is still incomplete.
+        view.revision = view.revision.max((0, 1));
+        let own = self.router.row.lock().clone();
+        for row in [own, row] {
+            let known = view.nodes.iter().map(|known| known.row.place.node);
+            if !known.into_iter().any(|known| known == row.place.node) {
+                view.nodes.push(NodeStatus {
+                    row,
+                    alive: true,
+                    stopping: false,
+                    usage: Default::default(),
+                    replicas: 0,
+                    leads: 0,
+                });
+            }
+        }
+        Ok(Joined {
+            cluster: self.cluster.load(Ordering::Relaxed),
+            node,
+            view,
+        })
+    }
+
+    /// The cluster as the leader of range 1 sees it.
+    pub(super) fn view_of(&self, system: &Arc<crate::range::Replica>) -> View {
+        let membership = system.group().status().membership;
+        let members = membership
+            .members
+            .iter()
+            .map(|(replica, place)| pontoon_raft::Peer {
+                replica: *replica,
+                place: *place,
+            });
+        let now = self.runtime.monotonic();
+        let view = self
+            .roll
+            .view(self.router.me.place.node, members.collect(), now);
+        View {
+            system_position: membership.position,
+            ..view
+        }
+    }
+}
+
+/// The row of a node that has joined before; `None` if it is new.
+fn recognise(candidate: &Candidate, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
+    let mut born = known.iter();
+    match born.find(|row| row.birth == candidate.row.birth) {
+        Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),
+        Some(row) => Ok(Some(row.clone())),
+        None if candidate.row.place == Place::default() => Ok(None),
+        None => Err(Denial::Foreign),
+    }
+}
+
+async fn rows(txn: &Txn, span: Span) -> Result<Vec<NodeRow>, Error> {
+    let mut scan = txn.scan(span, ScanOptions::default());
+    let mut found = Vec::new();
+    while let Some(batch) = scan.next_batch().await? {
+        for n in 0..batch.len() {
+            found.push(decode_row(batch.row(n).1)?);
+        }
+    }
+    Ok(found)
+}

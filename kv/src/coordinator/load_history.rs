@@ -1,0 +1,122 @@
+//! [`Used`]: carries a range's load statistics across leader changes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pontoon_raft::NodeId;
+
+use crate::cluster::RangeReport;
+use crate::range::User;
+
+/// The time that a new leader needs to measure its range's request rate.
+const MEASURED_AFTER: Duration = Duration::from_secs(5);
+/// A new leader's main request source is trusted after this many requests, or after `FORGOTTEN_AFTER`.
+const KNOWN_AFTER: u64 = 300;
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+
+/// The last complete measurement of each range's request rate and main request source. Without it,
+/// a node that has just gained leaderships would look idle and be given too many, and a leader that
+/// was moved to its request source would be moved away again.
+#[derive(Debug, Default)]
+pub(super) struct Used(BTreeMap<u64, Known>);
+
+#[derive(Debug)]
+struct Known {
+    leader: NodeId,
+    since: Duration,
+    requests: u64,
+    user: Option<User>,
+}
+
+impl Used {
+    /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
+    pub(super) fn note(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
+        self.0.retain(|range, _| ranges.contains_key(range));
+        for (number, range) in ranges {
+            let leader = range.leader.place.node;
+            let known = self.0.entry(*number).or_insert(Known {
+                leader,
+                since: now,
+                requests: 0,
+                user: None,
+            });
+            if known.leader != leader {
+                (known.leader, known.since) = (leader, now);
+            }
+            let passed = now.saturating_sub(known.since);
+            if passed < MEASURED_AFTER {
+                range.requests = range.requests.max(known.requests);
+            } else {
+                known.requests = range.requests;
+            }
+            let asked = range.user.map_or(0, |user| user.of);
+            if asked < KNOWN_AFTER && passed < FORGOTTEN_AFTER {
+                range.user = known.user.or(range.user);
+            } else {
+                known.user = range.user;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use bytes::Bytes;
+    use pontoon_raft::{Membership, Peer, Place, ReplicaId};
+
+    use super::*;
+    use crate::keys::Span;
+    use crate::range::Descriptor;
+
+    pub(crate) fn report(leader: u64, requests: u64) -> RangeReport {
+        RangeReport {
+            descriptor: Descriptor {
+                frozen: None,
+                range: 7,
+                generation: 1,
+                span: Span {
+                    start: Bytes::new(),
+                    end: Bytes::new(),
+                },
+            },
+            membership: Membership::default(),
+            settled: true,
+            leader: Peer {
+                replica: ReplicaId(leader),
+                place: Place {
+                    node: NodeId(leader),
+                    ..Place::default()
+                },
+            },
+            behind: Vec::new(),
+            bytes: 0,
+            requests,
+            user: Some(User {
+                node: NodeId(leader),
+                requests,
+                of: requests,
+            }),
+            term: 1,
+        }
+    }
+
+    #[test]
+    fn a_new_leader_is_used_as_the_old_one_was_until_it_has_measured() {
+        let mut used = Used::default();
+        let mut seen = |seconds, leader, requests| {
+            let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
+            used.note(&mut ranges, Duration::from_secs(seconds));
+            (ranges[&7].requests, ranges[&7].user.unwrap().node.0)
+        };
+        assert_eq!(seen(10, 1, 3_000), (3_000, 1));
+        assert_eq!(seen(15, 1, 4_000), (4_000, 1));
+        assert_eq!(seen(16, 2, 0), (4_000, 1));
+        let unmeasured = "nobody has measured in between";
+        assert_eq!(seen(17, 3, 100), (4_000, 1), "{unmeasured}");
+        assert_eq!(seen(18, 3, 5_000), (5_000, 3));
+        assert_eq!(seen(22, 3, 900), (900, 3));
+        assert_eq!(seen(23, 1, 0), (900, 3));
+        assert_eq!(seen(82, 1, 10), (10, 3), "it may be a pause");
+        assert_eq!(seen(83, 1, 10), (10, 1));
+    }
+}

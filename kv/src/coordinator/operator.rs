@@ -1,0 +1,178 @@
+//! The coordinator's handling of operator requests to change ranges.
+//!
+//! A leadership transfer or a merge is one change, executed immediately. A move takes several
+//! steps, planned with all others ([`crate::placement`]), so its request is kept until it completes
+//! or becomes invalid. After a move or a transfer the range is pinned for a while: rebalancing
+//! skips it.
+//!
+//! None of this is durable. A new coordinator has no requests, and completes or reverts a partial
+//! move like any other change.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{self, BoxFuture};
+use pontoon_raft::NodeId;
+
+use crate::cluster::{Alteration, Call, Change, Move, RangeReport, RangeWish, Wanted};
+use crate::coordinator::Coordinator;
+use crate::error::Error;
+use crate::placement::{self, Picture, Wishes};
+use crate::range::Refusal;
+
+/// How long a range that an operator has placed stays pinned.
+const HELD: Duration = Duration::from_secs(600);
+/// Timeout for a requested move.
+const MOVE_MAX: Duration = Duration::from_secs(3_600);
+
+/// Pending operator moves and pinned ranges.
+#[derive(Debug, Default)]
+pub(super) struct Wanting {
+    /// Pending moves by range: source, target and request time.
+    moves: BTreeMap<u64, (NodeId, NodeId, Duration)>,
+    /// Pinned ranges, and when each was pinned.
+    held: BTreeMap<u64, Duration>,
+}
+
+impl Wanting {
+    /// The pending moves, as changes.
+    pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
+        self.moves.iter().map(|(range, (from, to, _))| Move {
+            range: *range,
+            what: Alteration::Add(*to),
+            why: format!("an operator wants it in place of the one on {from}"),
+        })
+    }
+
+    /// Drops completed and invalid requests, and adds the remaining ones to the planner's input.
+    fn heed(&mut self, picture: &mut Picture, wishes: &Wishes, now: Duration) {
+        let Self { moves, held } = self;
+        moves.retain(|number, (from, to, since)| {
+            let found = picture.ranges.iter();
+            let mut found = found.filter(|range| range.descriptor.range == *number);
+            let Some(range) = found.next().filter(|range| range.settled) else {
+                return now.saturating_sub(*since) < MOVE_MAX;
+            };
+            let (from, to) = (*from, *to);
+            if placement::is_fulfilled(range, (from, to)) {
+                held.insert(*number, now);
+                return false;
+            }
+            let wanted = Wanted::Move { from, to };
+            let why = match now.saturating_sub(*since) < MOVE_MAX {
+                true => placement::objection(picture, wishes, range, &wanted),
+                false => Some("it takes too long".to_owned()),
+            };
+            if let Some(why) = &why {
+                tracing::warn!("the move of range {number} from {from} to {to} is given up: {why}");
+            }
+            why.is_none()
+        });
+        held.retain(|_, since| now.saturating_sub(*since) < HELD);
+        let wanted = moves
+            .iter()
+            .map(|(range, (from, to, _))| (*range, (*from, *to)));
+        picture.wanted_moves = wanted.collect();
+        picture.held = held.keys().copied().collect();
+    }
+}
+
+fn refuse(message: impl Into<String>) -> Refusal {
+    Refusal::Error(Error::Unavailable {
+        message: message.into(),
+    })
+}
+
+impl Coordinator {
+    /// Adds operator requests to the planner's input.
+    pub(super) fn heed_operators(&self, picture: &mut Picture, now: Duration) {
+        let wishes = &self.router.config.placement;
+        self.roll
+            .wanting(|wanting| wanting.heed(picture, wishes, now));
+    }
+
+    /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
+    ///
+    /// Invariant: the range changes only if it still has the membership that the operator saw.
+    pub(crate) async fn want_range(&self, wish: RangeWish) -> Result<(), Refusal> {
+        let (system, leadership) = self.router.coordinating()?;
+        let (number, now) = (wish.range, self.runtime.monotonic());
+        // Refresh the local report without waiting for a heartbeat.
+        self.roll.note(self.store.report(), now);
+        let mut picture = self.picture(now);
+        let known = self.metadata.metadata(&system, leadership.term).await?;
+        (_, picture.wanted_splits, picture.rules) = known;
+        self.heed_operators(&mut picture, now);
+        let mut ranges = picture.ranges.iter();
+        let range = ranges.find(|range| range.descriptor.range == number);
+        let range = range.ok_or_else(|| refuse(format!("no node leads a range {number}")))?;
+        let changes = picture.changing.contains(&number) || !range.settled;
+        if changes || picture.wanted_moves.contains_key(&number) {
+            let message = format!("range {number} is being changed at this moment; try it again");
+            return Err(refuse(message));
+        }
+        if range.membership.position != wish.membership {
+            let message = format!("the members of range {number} have changed; look at it again");
+            return Err(refuse(message));
+        }
+        let wishes = &self.router.config.placement;
+        if let Some(why) = placement::objection(&picture, wishes, range, &wish.what) {
+            return Err(refuse(why));
+        }
+        tracing::debug!(range = number, what = ?wish.what, "an operator wants a range changed");
+        let what = match wish.what {
+            Wanted::Move { from, to } => {
+                // Begins with the next plan, which is made within seconds.
+                let wanted = (from, to, now);
+                self.roll
+                    .wanting(|wanting| wanting.moves.insert(number, wanted));
+                return Ok(());
+            }
+            Wanted::Lead(node) => {
+                let members = range.membership.members.iter();
+                let mut on_node = members.filter(|(_, place)| place.node == node);
+                let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
+                self.roll
+                    .wanting(|wanting| wanting.held.insert(number, now));
+                Alteration::Lead(*replica)
+            }
+            Wanted::Absorb(right) => Alteration::Absorb(right),
+        };
+        let done = self.change_for_operator(range, what, now).await;
+        if done.is_err() {
+            self.roll.wanting(|wanting| wanting.held.remove(&number));
+        }
+        done
+    }
+
+    /// Executes a range change immediately, tracked like a planned step.
+    fn change_for_operator(
+        &self,
+        range: &RangeReport,
+        what: Alteration,
+        now: Duration,
+    ) -> BoxFuture<'static, Result<(), Refusal>> {
+        let Some(strong) = self.myself.upgrade() else {
+            return future::ready(Err(refuse("the node is going down"))).boxed();
+        };
+        let (number, leader) = (range.descriptor.range, range.leader.place.node);
+        let begun = Move {
+            range: number,
+            what: what.clone(),
+            why: "an operator wants it".to_owned(),
+        };
+        let change = Change {
+            range: number,
+            membership: range.membership.position,
+            what,
+        };
+        self.roll.begin_change(begun, now);
+        async move {
+            let done = strong.router.have_done(leader, Call::Change(change)).await;
+            strong.roll.end_change(number);
+            done.map(|_| ())
+        }
+        .boxed()
+    }
+}

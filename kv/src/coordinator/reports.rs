@@ -1,0 +1,448 @@
+//! [`Roll`]: the coordinator's in-memory state, built from node heartbeats.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pontoon_raft::{NodeId, Peer, ReplicaId};
+
+use crate::cluster::{Move, NodeRow, NodeState, NodeStatus, Opening, RangeReport, Report, View};
+use crate::coordinator::load_history::Used;
+use crate::coordinator::operator::Wanting;
+use crate::placement;
+
+/// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
+const FAILURES_APART: Duration = Duration::from_secs(45);
+/// A leadership transfer that no report confirms within this time has failed.
+const TRANSFER_MAX: Duration = Duration::from_secs(5);
+
+/// A leadership transfer that no report confirms yet.
+#[derive(Debug)]
+struct Transfer {
+    to: NodeId,
+    /// The term of the old leader.
+    term: u64,
+    began: Duration,
+}
+
+/// The node reports and range changes of one term of range 1.
+#[derive(Debug, Default)]
+pub(crate) struct Roll {
+    heard: Mutex<Heard>,
+}
+
+#[derive(Debug, Default)]
+struct Heard {
+    /// The coordinator's term; state from earlier terms is discarded.
+    term: u64,
+    /// When this node began coordinating in the term.
+    since: Duration,
+    /// Counts all updates; part of the view's revision.
+    changes: u64,
+    /// Counts the updates that affect planning.
+    news: u64,
+    rows: BTreeMap<NodeId, NodeRow>,
+    reports: BTreeMap<NodeId, (Report, Duration)>,
+    /// Range changes in progress, with their start times.
+    changing: BTreeMap<u64, (Move, Duration)>,
+    /// Leadership transfers, by range.
+    transfers: BTreeMap<u64, Transfer>,
+    /// The first and the last of the consecutive failures to change a range.
+    failures: BTreeMap<u64, (Duration, Duration)>,
+    /// Orphaned replicas, which are not members of their range, and when each was first seen.
+    strays: BTreeMap<Stray, Duration>,
+    /// Members that are missing from their nodes, and since when.
+    missing: BTreeMap<Stray, Duration>,
+    /// Members that their nodes have removed permanently.
+    lost: BTreeSet<(u64, ReplicaId)>,
+    /// Each range's descriptor generation, and when it was first seen.
+    bounds: BTreeMap<u64, (u64, Duration)>,
+    /// The load of each range.
+    used: Used,
+    /// Operator requests for ranges.
+    wanting: Wanting,
+}
+
+impl Roll {
+    /// Resets the state if `term` has changed.
+    pub(super) fn begin(&self, term: u64, now: Duration) {
+        let mut heard = self.heard.lock();
+        if heard.term != term {
+            *heard = Heard {
+                term,
+                since: now,
+                ..Heard::default()
+            };
+        }
+    }
+
+    /// Records a heartbeat.
+    pub(super) fn note(&self, report: Report, now: Duration) {
+        let mut heard = self.heard.lock();
+        heard.changes += 1;
+        let node = report.row.place.node;
+        let known = heard.reports.get(&node);
+        let holds = known.is_some_and(|(known, _)| known.still_holds(&report));
+        heard.news += u64::from(!holds);
+        heard.reports.insert(node, (report, now));
+    }
+
+    /// Whether the node rows have been loaded in this term.
+    pub(super) fn knows_nodes(&self) -> bool {
+        !self.heard.lock().rows.is_empty()
+    }
+
+    /// Whether a node has sent a heartbeat in this term.
+    pub(super) fn has_heard_of(&self, node: NodeId) -> bool {
+        self.heard.lock().reports.contains_key(&node)
+    }
+
+    /// The time since a node's last heartbeat or, without one, since this term's state was created.
+    pub(super) fn silence_of(&self, node: NodeId, now: Duration) -> Duration {
+        let heard = self.heard.lock();
+        let report = heard.reports.get(&node);
+        now.saturating_sub(report.map_or(heard.since, |(_, at)| *at))
+    }
+
+    /// A counter that increases when planner input changes: node reports, range changes or lost
+    /// members. Elapsed time and disk usage do not affect it.
+    pub(super) fn news(&self) -> u64 {
+        self.heard.lock().news
+    }
+
+    /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
+    pub(super) fn take_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
+        let mut heard = self.heard.lock();
+        heard.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
+        heard.changes += 1;
+        let differs = |(node, row): (&NodeId, &NodeRow)| {
+            let (report, _) = heard.reports.get(node)?;
+            let now = NodeRow {
+                state: row.state,
+                ..report.row.clone()
+            };
+            (now != *row && row.state != NodeState::Gone).then_some(now)
+        };
+        heard.rows.iter().filter_map(differs).collect()
+    }
+
+    /// Builds the cluster view.
+    pub(super) fn view(&self, me: NodeId, system: Vec<Peer>, now: Duration) -> View {
+        let heard = self.heard.lock();
+        let statuses = heard.statuses(now).into_iter().map(|(status, _)| status);
+        // Include decommissioned nodes, so that every node can reject them.
+        let gone = heard.rows.values();
+        let gone = gone.filter(|row| row.state == NodeState::Gone);
+        let gone = gone.map(|row| NodeStatus {
+            row: row.clone(),
+            alive: false,
+            stopping: false,
+            usage: Default::default(),
+            replicas: 0,
+            leads: 0,
+        });
+        let mut nodes: Vec<_> = statuses.chain(gone).collect();
+        nodes.sort_by_key(|status| status.row.place.node);
+        View {
+            coordinator: me,
+            revision: (heard.term, heard.changes),
+            nodes,
+            system,
+            system_position: None,
+        }
+    }
+
+    /// Builds the planner's input.
+    pub(super) fn picture(&self, now: Duration) -> placement::Picture {
+        let mut heard = self.heard.lock();
+        heard
+            .changing
+            .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_MAX);
+        // A deposed leader may still report a range; the highest term wins.
+        let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
+        for (report, at) in heard.reports.values() {
+            if now.saturating_sub(*at) > SILENCE {
+                continue;
+            }
+            for range in &report.leads {
+                let newer = |known: &RangeReport| known.term < range.term;
+                let entry = ranges.entry(range.descriptor.range);
+                entry
+                    .and_modify(|known| {
+                        if newer(known) {
+                            *known = range.clone();
+                        }
+                    })
+                    .or_insert_with(|| range.clone());
+            }
+        }
+        heard.used.note(&mut ranges, now);
+        let known = &mut heard.bounds;
+        known.retain(|range, _| ranges.contains_key(range));
+        let mut steady = BTreeMap::new();
+        for report in ranges.values() {
+            let generation = report.descriptor.generation;
+            let since = known
+                .entry(report.descriptor.range)
+                .or_insert((generation, now));
+            if since.0 != generation {
+                *since = (generation, now);
+            }
+            steady.insert(report.descriptor.range, now.saturating_sub(since.1));
+        }
+        placement::Picture {
+            next_leaders: heard.next_leaders(&ranges, now),
+            steady,
+            nodes: heard.statuses(now),
+            ranges: ranges.into_values().collect(),
+            changing: heard.changing.keys().copied().collect(),
+            lost: heard.lost.clone(),
+            ..placement::Picture::default()
+        }
+    }
+
+    /// Runs `of` on the operator requests, under the lock.
+    pub(super) fn wanting<T>(&self, of: impl FnOnce(&mut Wanting) -> T) -> T {
+        of(&mut self.heard.lock().wanting)
+    }
+
+    /// Records that a member's node has removed it permanently.
+    pub(super) fn lose(&self, member: (u64, ReplicaId)) {
+        let mut heard = self.heard.lock();
+        heard.news += 1;
+        heard.lost.insert(member);
+    }
+
+    /// Records the start of a range change.
+    pub(super) fn begin_change(&self, change: Move, now: Duration) {
+        let mut heard = self.heard.lock();
+        heard.news += 1;
+        heard.changing.insert(change.range, (change, now));
+    }
+
+    /// Records the start of a leadership transfer, which reports show only a heartbeat after its end.
+    pub(super) fn begin_transfer(&self, range: &RangeReport, to: ReplicaId, now: Duration) {
+        if let Some(place) = range.membership.members.get(&to) {
+            let transfer = Transfer {
+                to: place.node,
+                term: range.term,
+                began: now,
+            };
+            let transfers = &mut self.heard.lock().transfers;
+            transfers.insert(range.descriptor.range, transfer);
+        }
+    }
+
+    /// The changes in progress, and the moves that operators have requested.
+    pub(super) fn moves(&self) -> Vec<Move> {
+        let heard = self.heard.lock();
+        let begun = heard.changing.values().map(|(of, _)| of.clone());
+        let wanted = heard.wanting.moves();
+        begun.chain(wanted).collect()
+    }
+
+    /// Notes whether a change of a range has succeeded; returns for how long it has been failing.
+    pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
+        let failures = &mut self.heard.lock().failures;
+        let first = match failures.remove(&range) {
+            _ if is_done => return Duration::ZERO,
+            Some((first, last)) if now <= last + FAILURES_APART => first,
+            _ => now,
+        };
+        failures.insert(range, (first, now));
+        now.saturating_sub(first)
+    }
+
+    /// Records the end of a range change.
+    pub(super) fn end_change(&self, range: u64) {
+        let mut heard = self.heard.lock();
+        heard.news += 1;
+        heard.changing.remove(&range);
+    }
+
+    /// Orphaned replicas: held by a node, but absent from their range's membership for a grace period.
+    pub(super) fn strays(&self, picture: &placement::Picture, now: Duration) -> Vec<Stray> {
+        let members: BTreeMap<u64, BTreeSet<ReplicaId>> = picture
+            .ranges
+            .iter()
+            .filter(|range| range.settled)
+            .map(|range| {
+                let members = range.membership.members.keys().copied().collect();
+                (range.descriptor.range, members)
+            })
+            .collect();
+        let mut heard = self.heard.lock();
+        // An unresponsive node is not asked to close anything; it reports its replicas when it returns.
+        let reports = heard.reports.iter();
+        let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= SILENCE);
+        let held = recent.flat_map(|(node, (report, _))| {
+            let held = report.replicas.iter();
+            held.map(|(range, replica, placed)| ((*node, *range, *replica), *placed))
+        });
+        let unknown = |(stray, _): &(Stray, bool)| {
+            let (_, range, replica) = stray;
+            let known = members.get(range);
+            // A change in progress may be about to make it a member.
+            known.is_some_and(|known| !known.contains(replica)) && !picture.changing.contains(range)
+        };
+        let now_strays: BTreeMap<Stray, bool> = held.filter(unknown).collect();
+        heard
+            .strays
+            .retain(|stray, _| now_strays.contains_key(stray));
+        for stray in now_strays.keys() {
+            heard.strays.entry(*stray).or_insert(now);
+        }
+        let old = |(stray, placed): &(&Stray, &bool)| {
+            let since = heard.strays.get(*stray).copied().unwrap_or(now);
+            let patience = if **placed { LEFT } else { STRAY };
+            now.saturating_sub(since) >= patience
+        };
+        let strays = now_strays.iter().filter(old);
+        strays.map(|(stray, _)| *stray).collect()
+    }
+}
+
+impl Roll {
+    /// Members that have been missing from their live nodes for a grace period. This happens when a
+    /// replica catches up by snapshot and so skips a split.
+    pub(super) fn missing(
+        &self,
+        picture: &placement::Picture,
+        now: Duration,
+    ) -> Vec<(NodeId, Opening)> {
+        let mut heard = self.heard.lock();
+        let mut missing = BTreeMap::new();
+        for range in picture.ranges.iter().filter(|range| range.settled) {
+            let number = range.descriptor.range;
+            for (replica, place) in &range.membership.members {
+                let Some((report, at)) = heard.reports.get(&place.node) else {
+                    continue;
+                };
+                let silent = now.saturating_sub(*at) > SILENCE;
+                if !silent && !report.holds(number, *replica) {
+                    let opening = Opening {
+                        descriptor: range.descriptor.clone(),
+                        replica: *replica,
+                    };
+                    missing.insert((place.node, number, *replica), opening);
+                }
+            }
+        }
+        heard
+            .missing
+            .retain(|missed, _| missing.contains_key(missed));
+        for missed in missing.keys() {
+            heard.missing.entry(*missed).or_insert(now);
+        }
+        let old = |missed: &Stray| {
+            let since = heard.missing.get(missed);
+            since.is_some_and(|since| now.saturating_sub(*since) >= MISSING)
+        };
+        let found = missing.into_iter().filter(|(missed, _)| old(missed));
+        found.map(|((node, ..), opening)| (node, opening)).collect()
+    }
+}
+
+/// An orphaned or missing replica: node, range and replica id.
+pub(super) type Stray = (NodeId, u64, ReplicaId);
+
+/// The heartbeat timeout, after which a node counts as down.
+pub(super) const SILENCE: Duration = Duration::from_millis(4_000);
+/// A range change that takes longer than this may be retried.
+const CHANGE_MAX: Duration = Duration::from_secs(60);
+/// The grace period of an initialized orphaned replica. Its node makes the final check before
+/// closing it.
+const LEFT: Duration = Duration::from_secs(5);
+/// The grace period of an empty orphaned replica; by then the change that was to add it has failed.
+const STRAY: Duration = Duration::from_secs(70);
+/// A member that is missing from its node for this long is created there.
+const MISSING: Duration = Duration::from_secs(3);
+
+impl Heard {
+    /// Drops the transfers that are over, and returns the targets of the others.
+    fn next_leaders(
+        &mut self,
+        ranges: &BTreeMap<u64, RangeReport>,
+        now: Duration,
+    ) -> BTreeMap<u64, NodeId> {
+        self.transfers.retain(|range, transfer| {
+            let is_reported = ranges.get(range).is_some_and(|of| of.term > transfer.term);
+            !is_reported && now < transfer.began + TRANSFER_MAX
+        });
+        let transfers = self.transfers.iter();
+        transfers.map(|(range, of)| (*range, of.to)).collect()
+    }
+
+    /// Each node's status and the time since its last heartbeat.
+    fn statuses(&self, now: Duration) -> Vec<(NodeStatus, Duration)> {
+        let status = |row: &NodeRow| {
+            let report = self.reports.get(&row.place.node);
+            let last = report.map_or(self.since, |(_, at)| *at);
+            let silent = now.saturating_sub(last);
+            let report = report.map(|(report, _)| report);
+            let status = NodeStatus {
+                row: row.clone(),
+                alive: silent <= SILENCE,
+                stopping: report.is_some_and(|report| report.stopping),
+                usage: report.map(|report| report.usage).unwrap_or_default(),
+                replicas: report.map_or(0, |report| report.replicas.len() as u64),
+                leads: report.map_or(0, |report| report.leads.len() as u64),
+            };
+            (status, silent)
+        };
+        let rows = self.rows.values();
+        rows.filter(|row| row.state != NodeState::Gone)
+            .map(status)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::load_history::tests::report;
+
+    #[test]
+    fn a_success_or_a_pause_ends_a_series_of_failures() {
+        let roll = Roll::default();
+        let note = |is_done, now| roll.note_outcome(7, is_done, Duration::from_secs(now));
+        assert_eq!(note(false, 10), Duration::ZERO);
+        assert_eq!(note(false, 45).as_secs(), 35);
+        assert_eq!(note(false, 80).as_secs(), 70);
+        assert_eq!(note(false, 140), Duration::ZERO);
+        assert_eq!(note(true, 141), Duration::ZERO);
+        assert_eq!(note(false, 142), Duration::ZERO);
+    }
+
+    #[test]
+    fn of_two_leaders_the_newer_one_counts() {
+        let now = Duration::from_secs(1);
+        for (old, new) in [(1, 2), (2, 1)] {
+            let roll = Roll::default();
+            roll.begin(1, now);
+            for (leader, term) in [(old, 4), (new, 5)] {
+                let mut row = NodeRow::default();
+                row.place.node = NodeId(leader);
+                let leads = vec![RangeReport {
+                    term,
+                    ..report(leader, 0)
+                }];
+                let heard = Report {
+                    row,
+                    leads,
+                    usage: Default::default(),
+                    replicas: Vec::new(),
+                    stopping: false,
+                };
+                roll.note(heard, now);
+            }
+            let picture = roll.picture(now);
+            let leaders: Vec<u64> = picture
+                .ranges
+                .iter()
+                .map(|of| of.leader.place.node.0)
+                .collect();
+            assert_eq!(leaders, [new]);
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! The coordinator, which runs on the leader of range 1: it tracks heartbeats and drives replica
+//! placement.
+
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use pontoon_raft::NodeId;
+
+use crate::cluster::{
+    Alteration, Answer, Call, Move, NodeRow, NodeState, Opening, Overview, RangeReport, Report,
+    View,
+};
+use crate::coordinator::Coordinator;
+use crate::error::Error;
+use crate::placement::{self, Step};
+use crate::range::{Refusal, plain};
+use crate::routing::mismatch;
+
+/// The interval between coordinator rounds.
+const EVERY: Duration = Duration::from_millis(500);
+/// The replanning interval when no input has changed: nodes still time out, and disks fill up.
+const PLANNED_ANEW: Duration = Duration::from_secs(2);
+/// Timeout for a cluster overview request.
+const LOOK: Duration = Duration::from_secs(3);
+/// The maximum number of range changes started per round.
+const BEGUN_MAX: usize = 8;
+
+/// A change is logged after failing this long. Late reports and restarts cause shorter failure streaks.
+const FAILING_LOGGED: Duration = Duration::from_secs(60);
+
+/// Runs coordinator rounds until the node is dropped.
+pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
+    let mut planned = None;
+    loop {
+        {
+            let Some(coordinator) = coordinator.upgrade() else {
+                return;
+            };
+            if let Err(error) = coordinator.look_around(&mut planned).await {
+                tracing::debug!(%error, "the coordinator cannot work");
+            }
+        }
+        let Some(strong) = coordinator.upgrade() else {
+            return;
+        };
+        let (runtime, every) = (strong.runtime.clone(), strong.router.every(EVERY));
+        drop(strong);
+        runtime.sleep(every).await;
+    }
+}
+
+/// The input versions and the time of the last plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Planned {
+    term: u64,
+    /// The count of metadata writes.
+    stirred: u64,
+    news: u64,
+    at: Duration,
+}
+
+impl Planned {
+    /// Whether a plan made now would be the same.
+    fn holds(&self, now: &Self) -> bool {
+        let at = self.at;
+        now.at.saturating_sub(at) < PLANNED_ANEW && *self == Self { at, ..*now }
+    }
+}
+
+impl Coordinator {
+    /// Records a heartbeat and returns the current cluster view.
+    pub(crate) fn hear_report(&self, report: Report) -> Result<View, Refusal> {
+        let (system, leadership) = self.router.coordinating()?;
+        let now = self.runtime.monotonic();
+        self.roll.begin(leadership.term, now);
+        self.roll.note(report, now);
+        Ok(self.view_of(&system))
+    }
+
+    /// One round of the coordinator.
+    async fn look_around(&self, planned: &mut Option<Planned>) -> Result<(), Error> {
+        let Some(system) = self.router.system() else {
+            return Ok(());
+        };
+        let Some(leadership) = system.leadership() else {
+            return Ok(());
+        };
+        let now = self.runtime.monotonic();
+        self.roll.begin(leadership.term, now);
+        // Later reports of this node arrive as ordinary heartbeats.
+        if !self.roll.has_heard_of(self.router.me.place.node) {
+            self.roll.note(self.store.report(), now);
+        }
+        // Sample the counter before reading the metadata, so that no write is missed.
+        let stirred = system.state().stirred.count();
+        let (mut rows, splits, rules) = self.metadata.metadata(&system, leadership.term).await?;
+        if !rows.iter().any(|row| row.place == self.router.me.place) {
+            // The bootstrap node never joins, so it writes its own row.
+            let own = self.router.row.lock().clone();
+            self.write_rows(std::slice::from_ref(&own)).await?;
+            rows.push(own);
+        }
+        let changed: Vec<NodeRow> = self.roll.take_rows(rows);
+        if !changed.is_empty() {
+            self.write_rows(&changed).await?;
+        }
+        let view = self.view_of(&system);
+        self.learn(view).await;
+        if self.router.peers.is_none() {
+            return Ok(());
+        }
+        let plan = Planned {
+            term: leadership.term,
+            stirred,
+            news: self.roll.news(),
+            at: now,
+        };
+        if planned.as_ref().is_some_and(|before| before.holds(&plan)) {
+            return Ok(());
+        }
+        *planned = Some(plan);
+        let mut picture = self.picture(now);
+        (picture.wanted_splits, picture.rules) = (splits, rules);
+        self.heed_operators(&mut picture, now);
+        for (node, range, replica) in self.roll.strays(&picture, now) {
+            tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
+            let known = picture
+                .ranges
+                .iter()
+                .find(|of| of.descriptor.range == range);
+            let call = Call::Close {
+                range,
+                replica,
+                membership: known.and_then(|known| known.membership.position),
+            };
+            self.have(node, call, None);
+        }
+        for (node, opening) in self.roll.missing(&picture, now) {
+            let (range, replica) = (opening.descriptor.range, opening.replica);
+            tracing::debug!(%node, range, %replica, "opening a member that is not there");
+            self.have_opened(node, opening);
+        }
+        let steps = placement::plan(&picture, &self.router.config.placement);
+        for step in steps.into_iter().take(BEGUN_MAX) {
+            // The message omits the range so that the log rate-limits it to once a minute.
+            if let Some(taker) = step.mends_on() {
+                tracing::info!(
+                    "{taker} gets replicas that ranges lack; pontoon_internal.moves lists them"
+                );
+            }
+            let Step { node, change, why } = step;
+            let range = change.range;
+            let mut reports = picture.ranges.iter();
+            if let Some(report) = reports.find(|of| of.descriptor.range == range) {
+                let what = change.what.describe(&report.membership);
+                tracing::debug!("range {range} {what}: {why}");
+                if let Alteration::Lead(to) = change.what {
+                    self.roll.begin_transfer(report, to, now);
+                }
+            }
+            let begun = Move {
+                range,
+                what: change.what.clone(),
+                why: why.to_owned(),
+            };
+            self.roll.begin_change(begun, now);
+            self.have(node, Call::Change(change), Some(range));
+        }
+        Ok(())
+    }
+
+    /// The planner's input.
+    pub(super) fn picture(&self, now: Duration) -> placement::Picture {
+        let notices = self.store.full_notices().into_iter();
+        placement::Picture {
+            were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
+            ..self.roll.picture(now)
+        }
+    }
+
+    /// Returns the cluster overview from the coordinator, which may be another node.
+    pub async fn overview(&self) -> Result<Overview, Refusal> {
+        let Ok((system, leadership)) = self.router.coordinating() else {
+            return match self.router.ask_coordinator(Call::Look, LOOK).await? {
+                Answer::Overview(overview) => Ok(overview),
+                _ => Err(mismatch()),
+            };
+        };
+        // Refresh the local report without waiting for a heartbeat.
+        let now = self.runtime.monotonic();
+        self.roll.begin(leadership.term, now);
+        self.roll.note(self.store.report(), now);
+        // A new coordinator must load the node rows first, or it would report an empty cluster.
+        while !self.roll.knows_nodes() {
+            if self.runtime.monotonic() - now >= LOOK {
+                return Err(Refusal::Elsewhere(None));
+            }
+            self.runtime.sleep(self.router.every(EVERY) / 10).await;
+        }
+        let mut picture = self.picture(now);
+        let start = |range: &RangeReport| range.descriptor.span.start.clone();
+        picture.ranges.sort_by_key(start);
+        let wishes = &self.router.config.placement;
+        let stuck = |range: &RangeReport| {
+            let why = placement::stuck(&picture, wishes, range)?;
+            Some((range.descriptor.range, why))
+        };
+        Ok(Overview {
+            view: self.view_of(&system),
+            stuck: picture.ranges.iter().filter_map(stuck).collect(),
+            ranges: picture.ranges,
+            moves: self.roll.moves(),
+        })
+    }
+
+    /// Persists the lifecycle state that an operator sets for a node.
+    pub(crate) async fn want(&self, node: NodeId, state: NodeState) -> Result<(), Error> {
+        let rows = self.node_rows().await?;
+        let row = rows.into_iter().find(|row| row.place.node == node);
+        let row = row.filter(|row| row.state != NodeState::Gone);
+        let Some(row) = row else {
+            return Err(Error::Unavailable {
+                message: format!("there is no {node} in the cluster"),
+            });
+        };
+        self.write_rows(&[NodeRow { state, ..row }]).await?;
+        if (node, state) == (self.router.id(), NodeState::Active) {
+            // This also cancels a drain.
+            self.router.stopping.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Sends a request to a node in the background.
+    pub(super) fn have(&self, node: NodeId, call: Call, range: Option<u64>) {
+        let Some(strong) = self.myself.upgrade() else {
+            return;
+        };
+        self.runtime.spawn(async move {
+            let done = strong.router.have_done(node, call).await;
+            let now = strong.runtime.monotonic();
+            // A change that was planned from an outdated report has not failed.
+            let is_over = matches!(done, Ok(_) | Err(Refusal::Elsewhere(_) | Refusal::Moved));
+            let failing = range.map(|range| strong.roll.note_outcome(range, is_over, now));
+            match (done.map_err(plain), range.zip(failing)) {
+                (Ok(_), _) => {}
+                (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {
+                    tracing::warn!(
+                        "a change of range {range} on {node} has failed for over a minute, and is tried \
+                         again: {}. See: pontoon range status {range}",
+                        error.reason()
+                    );
+                }
+                (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
+            }
+            if let Some(range) = range {
+                strong.roll.end_change(range);
+            }
+        });
+    }
+
+    /// Asks a node, in the background, to create a missing member. If the node has removed that
+    /// replica permanently, marks it as lost.
+    fn have_opened(&self, node: NodeId, opening: Opening) {
+        let Some(strong) = self.myself.upgrade() else {
+            return;
+        };
+        self.runtime.spawn(async move {
+            let member = (opening.descriptor.range, opening.replica);
+            match strong.router.have_done(node, Call::Open(opening)).await {
+                Ok(Answer::Closed) => strong.roll.lose(member),
+                Ok(_) => {}
+                Err(refusal) => {
+                    let error = plain(refusal);
+                    tracing::debug!(%node, %error, "not done, it will be tried again");
+                }
+            }
+        });
+    }
+
+    /// The time since this node, as the coordinator, received a heartbeat from `node`.
+    pub(crate) fn silence_heard(&self, node: NodeId) -> Result<Duration, Refusal> {
+        let (_, leadership) = self.router.coordinating()?;
+        let now = self.runtime.monotonic();
+        self.roll.begin(leadership.term, now);
+        Ok(self.roll.silence_of(node, now))
+    }
+}

@@ -1,0 +1,40 @@
+//! [`Coordinator`]: a node's part in cluster coordination.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+
+use crate::coordinator::Roll;
+use crate::metadata::MetadataWatch;
+use crate::routing::Router;
+use crate::shell::Runtime;
+use crate::store::Store;
+use crate::txn::Gateway;
+
+/// Sends this node's heartbeats, and coordinates the cluster while the node leads range 1.
+pub struct Coordinator {
+    /// For tasks that outlive the call that starts them.
+    pub(crate) myself: Weak<Self>,
+    pub(crate) runtime: Runtime,
+    pub(crate) router: Arc<Router>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) metadata: Arc<MetadataWatch>,
+    pub(crate) store: Arc<Store>,
+    /// The cluster id; 0 until it is assigned.
+    pub(crate) cluster: AtomicU64,
+    pub(crate) roll: Roll,
+}
+
+impl Coordinator {
+    pub(crate) fn new(store: &Arc<Store>, cluster: u64) -> Arc<Self> {
+        Arc::new_cyclic(|myself| Self {
+            myself: Weak::clone(myself),
+            runtime: store.runtime.clone(),
+            router: Arc::clone(&store.router),
+            gateway: Arc::clone(&store.gateway),
+            metadata: Arc::clone(&store.metadata),
+            store: Arc::clone(store),
+            cluster: AtomicU64::new(cluster),
+            roll: Roll::default(),
+        })
+    }
+}

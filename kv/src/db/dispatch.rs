@@ -1,0 +1,118 @@
+//! Passes each request from another node to the component that handles it.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use crate::cluster::{Answer, Call};
+use crate::db::node::Node;
+use crate::error::Error;
+use crate::oracle::Moment;
+use crate::range::Refusal;
+use crate::routing::CallHandler;
+use crate::txn::whole_ms;
+
+/// Timeout for draining a node's leaderships.
+const DRAIN_PATIENCE: Duration = Duration::from_secs(10);
+
+impl Node {
+    /// Handles a request from another node.
+    pub async fn answer(&self, call: Call) -> Result<Answer, Refusal> {
+        match call {
+            Call::Range {
+                range,
+                from,
+                request,
+            } => self
+                .router
+                .serve(range, from, request)
+                .await
+                .map(Answer::Range),
+            Call::Now { count } => {
+                self.router.coordinates()?;
+                Ok(Answer::Now(self.store.oracle.next_block(count).await?))
+            }
+            Call::Announce => {
+                self.router.coordinates()?;
+                let announced = self.store.oracle.announced().await?;
+                Ok(Answer::Now(Moment::alone(announced)))
+            }
+            Call::Join(candidate) => self.coordinator.admit(candidate, None).await,
+            // The layer that signs certificates intercepts this request and calls `admit_by_token`.
+            Call::JoinByToken { .. } => Err(Refusal::Error(Error::Unavailable {
+                message: "the nodes of this cluster have no certificates".into(),
+            })),
+            Call::KeepToken { hash, ttl_ms } => {
+                self.coordinator.keep_token(&hash, ttl_ms).await?;
+                Ok(Answer::Done)
+            }
+            Call::Heartbeat(report) => self.coordinator.hear_or_pass_on(report).await,
+            Call::PassedOn(report) => self.coordinator.hear_report(report).map(Answer::View),
+            Call::Open(opening) => {
+                let opened = self.store.open_member(&opening).await?;
+                Ok(opened.map_or(Answer::Closed, Answer::Opened))
+            }
+            Call::Close {
+                range,
+                replica,
+                membership,
+            } => {
+                self.store.close_member(range, replica, membership).await?;
+                Ok(Answer::Done)
+            }
+            Call::Change(change) => self.store.change(change).await.map(|()| Answer::Done),
+            Call::Settle(frozen) => {
+                self.store.settle_frozen(&frozen.descriptor()).await?;
+                Ok(Answer::Done)
+            }
+            Call::IsAbsorbed { range } => Ok(Answer::Absorbed(self.store.is_absorbed(range)?)),
+            Call::Look => self.coordinator.overview().await.map(Answer::Overview),
+            Call::Watch(asked) => self.metadata.watch_here(&asked).await.map(Answer::Watched),
+            Call::Want { node, state } => {
+                self.coordinator.want(node, state).await?;
+                Ok(Answer::Done)
+            }
+            Call::WantRange(wish) => {
+                self.coordinator.want_range(wish).await?;
+                Ok(Answer::Done)
+            }
+            Call::OpenTxns(txns) => {
+                let open = txns.into_iter().filter(|txn| self.gateway.is_open(*txn));
+                Ok(Answer::OpenTxns(open.collect()))
+            }
+            Call::OldestRead => Ok(Answer::OldestRead(self.gateway.active.oldest())),
+            Call::BlockersOf(owner) => {
+                Ok(Answer::Blocked(self.gateway.blockers_of_own(&owner).await))
+            }
+            Call::SilenceOf(node) => {
+                let silence = self.coordinator.silence_heard(node)?;
+                Ok(Answer::Silence(whole_ms(silence)))
+            }
+            Call::SettledBefore(at) => Ok(Answer::Settled(self.store.settled_before(at).await)),
+            Call::Discard { span, at } => {
+                Ok(Answer::Discarded(self.store.discard_here(span, at).await?))
+            }
+            Call::Full(node) | Call::Exhausted(node) => {
+                self.store
+                    .note_full(node, matches!(call, Call::Exhausted(_)));
+                Ok(Answer::Done)
+            }
+            Call::Locks => Ok(Answer::Locks(self.gateway.locks_here())),
+            Call::Inherit { range, locks } => {
+                let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
+                replica.state().inherit(locks);
+                Ok(Answer::Done)
+            }
+            Call::Drain => {
+                let left = self.store.drain(DRAIN_PATIENCE).await;
+                Ok(Answer::Drained(left as u64))
+            }
+        }
+    }
+}
+
+impl CallHandler for Node {
+    fn handle(&self, call: Call) -> BoxFuture<'_, Result<Answer, Refusal>> {
+        Box::pin(self.answer(call))
+    }
+}

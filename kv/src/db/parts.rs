@@ -1,0 +1,211 @@
+//! [`NodeParts`]: the dependencies of a node, and the components that are built from them.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pontoon_raft::{
+    Clock, Host, HostConfig, HostEvents, LogEngine, Peer, SnapshotSpool, Transport,
+};
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::cluster::{Book, NodeRow, Peers, Search};
+use crate::config::DbConfig;
+use crate::error::Error;
+use crate::metadata::MetadataWatch;
+use crate::oracle::TimestampSource;
+use crate::range::{COMMAND_BYTES_MAX, Descriptor, HeldRanges, News, finish_installing};
+use crate::routing::{AwayRanges, ClusterTimestamps, OracleService, Router};
+use crate::shell::{Runtime, Scratch, Volume};
+use crate::storage::{Engine, Reserve, Room};
+use crate::store::{FullNodes, Opening, Store, open_error};
+use crate::txn::Gateway;
+
+/// A node's role in bootstrapping the cluster's initial ranges.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Founding {
+    /// It initializes them with these members. One node of a new cluster does this.
+    Found(Vec<Peer>),
+    /// It is one of the members, and waits for the leader to contact it.
+    Member,
+    /// It takes no part in the bootstrap.
+    Nothing,
+}
+
+/// The dependencies from which a node is built.
+pub struct NodeParts {
+    /// Settings.
+    pub config: DbConfig,
+    /// The storage engine.
+    pub engine: Arc<dyn Engine>,
+    /// The Raft log storage.
+    pub log: Arc<dyn LogEngine>,
+    /// Storage for incoming snapshots.
+    pub spool: Arc<dyn SnapshotSpool>,
+    /// The transport for Raft messages.
+    pub transport: Arc<dyn Transport>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// Receives fatal storage errors.
+    pub events: Arc<dyn HostEvents>,
+    /// All randomness of the node comes from it.
+    pub seed: u64,
+    /// This node's replica identity in the initial ranges.
+    pub me: Peer,
+    /// The node's role in the bootstrap.
+    pub founding: Founding,
+    /// The node's row; its place is taken from `me`.
+    pub row: NodeRow,
+    /// The cluster id; 0 if it is not assigned yet.
+    pub cluster: u64,
+    /// The cached cluster view.
+    pub book: Arc<Book>,
+    /// The RPC client for other nodes; `None` on a standalone node.
+    pub peers: Option<Arc<dyn Peers>>,
+    /// Scratch space to which large transactions spill.
+    pub scratch: Arc<dyn Scratch>,
+    /// The file system to monitor and its free-space reserve; `None` for unlimited space.
+    pub disk: Option<(Arc<dyn Volume>, Reserve)>,
+}
+
+impl NodeParts {
+    /// Opens the Raft host and completes interrupted snapshot installations.
+    pub(super) async fn open_storage(
+        &self,
+        runtime: &Runtime,
+        news: UnboundedSender<News>,
+    ) -> Result<Opening, Error> {
+        let mut host_config = HostConfig::new(self.me.place);
+        host_config.timing = self.config.timing;
+        host_config.quiesce_after_ms = self.config.quiesce_after_ms;
+        if let Some(half @ 1..) = self.config.quiesce_after_ms.checked_div(2) {
+            host_config.supervise_ms = host_config.supervise_ms.min(half);
+        }
+        // Allow for keys and headers on top of the values that the limit counts.
+        let command_bytes = self.config.txn_bytes_max.saturating_mul(2).max(1 << 20);
+        host_config.command_bytes_max = command_bytes.min(COMMAND_BYTES_MAX);
+        host_config.log_bytes_kept = self.config.log_bytes_kept;
+        let host = Host::open(
+            host_config,
+            Arc::clone(&self.log),
+            Arc::clone(&self.spool),
+            Arc::clone(&self.transport),
+            Arc::clone(&self.clock),
+            Arc::clone(&self.events),
+            self.seed,
+        );
+        let host = host.map_err(|error| open_error(&error))?;
+        // Writes of a killed process may still be unsynced; sync them before relying on them.
+        let engine = Arc::clone(&self.engine);
+        let spool = Arc::clone(&self.spool);
+        let settle = move || {
+            engine
+                .persist()
+                .and_then(|()| finish_installing(&*engine, &*spool))
+        };
+        runtime.try_blocking(settle).await?;
+        let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
+        let room = Arc::new(Room::new(reserve.unwrap_or_default()));
+        Ok(Opening {
+            host,
+            engine: Arc::clone(&self.engine),
+            me: self.me,
+            found: match &self.founding {
+                Founding::Found(members) => Some(members.clone()),
+                Founding::Member | Founding::Nothing => None,
+            },
+            patience: Duration::from_millis(self.config.patience_ms),
+            runtime: runtime.clone(),
+            room,
+            news,
+            before_replica: self.config.before_replica,
+        })
+    }
+
+    /// The ranges of a new cluster, if this node is one of their members.
+    pub(super) fn initial_ranges(&self) -> Vec<Descriptor> {
+        match &self.founding {
+            Founding::Nothing => Vec::new(),
+            Founding::Found(_) | Founding::Member => self.config.founding_ranges(),
+        }
+    }
+
+    pub(super) fn router(
+        &self,
+        runtime: &Runtime,
+        ranges: HeldRanges,
+        oracle: &Arc<OracleService>,
+    ) -> Arc<Router> {
+        let search = Arc::new(Search::default());
+        let timestamps: Arc<dyn TimestampSource> = match &self.peers {
+            Some(peers) => Arc::new(ClusterTimestamps::new(
+                Arc::clone(oracle),
+                Arc::clone(peers),
+                (Arc::clone(&self.book), Arc::clone(&search)),
+                self.me.place.node,
+                runtime.clone(),
+                Duration::from_millis(self.config.patience_ms),
+            )),
+            None => Arc::clone(oracle) as Arc<dyn TimestampSource>,
+        };
+
+        Arc::new_cyclic(|myself| Router {
+            myself: Weak::clone(myself),
+            local: OnceLock::new(),
+            config: self.config.clone(),
+            runtime: runtime.clone(),
+            me: self.me,
+            row: Mutex::new(NodeRow {
+                place: self.me.place,
+                ..self.row.clone()
+            }),
+            stopping: AtomicBool::new(false),
+            peers: self.peers.clone(),
+            ranges,
+            away: AwayRanges::default(),
+            book: Arc::clone(&self.book),
+            search,
+            timestamps,
+            #[cfg(test)]
+            early_timestamps: AtomicBool::default(),
+            #[cfg(test)]
+            skip_settling: AtomicBool::default(),
+            #[cfg(test)]
+            planted: Default::default(),
+            #[cfg(test)]
+            subscribes_late: AtomicBool::default(),
+            #[cfg(test)]
+            closes_late_ms: std::sync::atomic::AtomicU64::default(),
+        })
+    }
+
+    pub(super) fn store(
+        &self,
+        router: &Arc<Router>,
+        opening: Opening,
+        oracle: Arc<OracleService>,
+    ) -> Arc<Store> {
+        let volume_bytes = self
+            .disk
+            .as_ref()
+            .and_then(|(volume, _)| volume.total_bytes());
+        Arc::new(Store {
+            runtime: router.runtime.clone(),
+            router: Arc::clone(router),
+            gateway: Gateway::new(router, Arc::clone(&self.engine), Arc::clone(&self.scratch)),
+            metadata: MetadataWatch::new(router),
+            host: opening.host.clone(),
+            oracle,
+            volume_bytes: volume_bytes.unwrap_or_default(),
+            events: Arc::clone(&self.events),
+            log: Arc::clone(&self.log),
+            room: Arc::clone(&opening.room),
+            reclaim: Arc::default(),
+            full_nodes: FullNodes::default(),
+            opening,
+            changing: tokio::sync::Mutex::default(),
+            engine: Arc::clone(&self.engine),
+        })
+    }
+}

@@ -1,0 +1,115 @@
+//! Splits and merges that the layer above asks for, and the pins that keep a split.
+
+use bytes::Bytes;
+
+use crate::cluster::{Alteration, Call, Change};
+use crate::db::Db;
+use crate::error::Error;
+use crate::keys::{self, Span};
+use crate::range::{Refusal, plain};
+use crate::txn::{ScanOptions, Txn, TxnOptions};
+
+impl Db {
+    /// Splits at `key` and pins the boundary, so that the ranges are not merged however small they are.
+    pub async fn want_split(&self, key: &Bytes) -> Result<(), Error> {
+        self.split_at(key).await?;
+        let txn = self.begin(TxnOptions::default()).await?;
+        let wanted = Bytes::from(keys::wanted_split_key(key));
+        // A transaction that only reads needs no commit.
+        if txn.get(&wanted).await?.is_none() {
+            txn.put(wanted, Bytes::from_static(b"1"))?;
+            txn.commit().await?;
+        }
+        Ok(())
+    }
+
+    /// Unpins the split keys within `span`, and returns them.
+    pub async fn unwant_splits(&self, span: &Span) -> Result<Vec<Bytes>, Error> {
+        self.unwant_splits_if(span, |_| true).await
+    }
+
+    /// Like [`Self::unwant_splits`], for the keys that match `ends`.
+    pub async fn unwant_splits_if(
+        &self,
+        span: &Span,
+        ends: fn(&Bytes) -> bool,
+    ) -> Result<Vec<Bytes>, Error> {
+        let txn = self.begin(TxnOptions::default()).await?;
+        let mut wanted = wanted_splits(&txn, span).await?;
+        wanted.retain(ends);
+        for key in &wanted {
+            txn.delete(keys::wanted_split_key(key).into())?;
+        }
+        if wanted.is_empty() {
+            txn.rollback();
+        } else {
+            txn.commit().await?;
+        }
+        Ok(wanted)
+    }
+
+    /// Splits the range that holds `key`, so that a new one starts there. Does nothing if a range
+    /// already starts there.
+    ///
+    /// # Errors
+    /// [`Error::KeyTooLong`]
+    pub async fn split_at(&self, key: &Bytes) -> Result<(), Error> {
+        self.node().store.split_at(key).await
+    }
+
+    /// Merges the range that starts at `key` into its left neighbour. Does nothing if no range
+    /// starts there.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if they cannot be merged now: their replicas are on different nodes
+    /// or being moved, or their combined size is too large.
+    pub async fn merge_at(&self, key: &Bytes) -> Result<(), Error> {
+        let node = self.node();
+        let before = Span {
+            start: keys::user_span().start,
+            end: key.clone(),
+        };
+        if before.start >= before.end {
+            return Ok(());
+        }
+        let merged = || async {
+            let right = node.router.route(key)?;
+            if right.span().start != *key {
+                return Ok(());
+            }
+            let (left, _) = node.router.route_part(&before, true)?;
+            let change = Change {
+                range: left.range(),
+                membership: None,
+                what: Alteration::Absorb(right.range()),
+            };
+            let leader = node.router.led_by(&left).or_else(|| left.whom());
+            let leader = leader.unwrap_or(node.id());
+            match node.router.have_done(leader, Call::Change(change)).await {
+                Err(Refusal::Elsewhere(Some(other))) => {
+                    left.ask_another(other.place.node);
+                    Err(Refusal::Moved)
+                }
+                done => done.map(|_| ()),
+            }
+        };
+        node.router.while_ranges_move(merged).await.map_err(plain)
+    }
+}
+
+/// The pinned split keys within `span`.
+async fn wanted_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
+    let rows = Span {
+        start: keys::wanted_split_key(&span.start).into(),
+        end: keys::wanted_split_key(&span.end).into(),
+    };
+    let mut scan = txn.scan(rows, ScanOptions::default());
+    let mut found = Vec::new();
+    while let Some(batch) = scan.next_batch().await? {
+        let keys = batch
+            .iter()
+            .map(|(key, _)| key.get(1..).unwrap_or_default());
+        found.extend(keys.map(Bytes::copy_from_slice));
+    }
+    Ok(found)
+}

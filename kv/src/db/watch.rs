@@ -1,0 +1,61 @@
+//! The client side of a metadata watch, which outlasts changes of the coordinator.
+
+use std::time::Duration;
+
+use crate::cluster::{Topic, Watched, Watching};
+use crate::db::Db;
+use crate::error::Error;
+use crate::metadata::WAIT_MAX;
+use crate::range::plain;
+use crate::timestamp::Timestamp;
+
+/// The retry delay when no coordinator is found.
+const AGAIN: Duration = Duration::from_millis(50);
+
+impl Db {
+    /// Returns the changes to the cluster metadata after `since`; zero requests a snapshot. Waits
+    /// up to `wait` for a change, which may take several requests to the coordinator.
+    ///
+    /// Cancellation: dropping the future only discards the response.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no coordinator is found within `patience_ms`.
+    pub async fn watch(
+        &self,
+        topics: &[Topic],
+        mut since: Timestamp,
+        wait: Duration,
+    ) -> Result<Watched, Error> {
+        let node = self.node();
+        let patience = Duration::from_millis(node.router.config.patience_ms.max(1));
+        let until = node.router.runtime.monotonic() + wait;
+        let mut lost_at = node.router.runtime.monotonic() + patience;
+        loop {
+            let left = until.saturating_sub(node.router.runtime.monotonic());
+            let asked = Watching {
+                topics: topics.to_vec(),
+                since,
+                wait_ms: u32::try_from(left.min(WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
+            };
+            match node.metadata.watch(asked).await {
+                Ok(watched) => {
+                    let now = node.router.runtime.monotonic();
+                    if watched.tells() || now >= until {
+                        return Ok(watched);
+                    }
+                    since = watched.revision;
+                    lost_at = now + patience;
+                }
+                Err(refusal) => match plain(refusal) {
+                    error @ Error::Unavailable { .. }
+                        if node.router.runtime.monotonic() < lost_at =>
+                    {
+                        tracing::debug!(%error, "a watch looks for the coordinator");
+                        node.router.runtime.sleep(AGAIN).await;
+                    }
+                    error => return Err(error),
+                },
+            }
+        }
+    }
+}

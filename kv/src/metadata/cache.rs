@@ -1,0 +1,196 @@
+//! [`Known`]: a node's copy of the cluster metadata, updated by a watch.
+//!
+//! The coordinator plans from this copy, and every node learns range addresses from the watch. Lag
+//! is harmless: a misrouted request is rejected, and the sender looks the range up.
+//!
+//! Invariant: the copy equals the metadata at its revision; a response is applied only if it starts
+//! at that revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::cluster::{
+    Address, Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, Watched, WatchedKind, Watching,
+};
+use crate::error::Error;
+use crate::keys::Span;
+use crate::metadata::MetadataWatch;
+use crate::range::{Replica, plain};
+use crate::timestamp::Timestamp;
+
+/// The topics that every node watches.
+const TOPICS: [Topic; 4] = [Topic::Nodes, Topic::Ranges, Topic::Splits, Topic::Rules];
+/// How long a watch request may wait for a change.
+const WAIT_MS: u32 = 10_000;
+/// The pause between watch requests, which batches changes and delays retries. The coordinator
+/// reads the metadata locally and only pauses.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A node's copy of the cluster metadata.
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    /// The copy includes all commits up to this revision.
+    revision: Timestamp,
+    /// The term and the metadata write count at which this node, as the coordinator, read the copy.
+    stirred: Option<(u64, u64)>,
+    nodes: BTreeMap<Bytes, NodeRow>,
+    splits: BTreeSet<Bytes>,
+    rules: BTreeMap<u32, Rule>,
+}
+
+impl Known {
+    /// Applies the changes after `since` and returns the updated range addresses. Does nothing if a
+    /// concurrent request has moved the copy to another revision. `stirred` is the term and write
+    /// count, sampled before a local read.
+    fn take_over(
+        &mut self,
+        since: Timestamp,
+        watched: Watched,
+        stirred: Option<(u64, u64)>,
+    ) -> Result<Vec<Address>, Error> {
+        if since != self.revision {
+            return Ok(Vec::new());
+        }
+        // If a row fails to decode, the whole copy is discarded.
+        let mut known = std::mem::take(self);
+        if watched.kind != WatchedKind::Changes {
+            known = Self::default();
+        }
+        // Another page of changes may follow.
+        let all = watched.kind != WatchedKind::Changes || watched.events.is_empty();
+        known.stirred = stirred.filter(|_| all);
+        let mut addresses = Vec::new();
+        for event in watched.events {
+            addresses.extend(known.apply(event)?);
+        }
+        known.revision = watched.revision;
+        *self = known;
+        Ok(addresses)
+    }
+
+    fn apply(&mut self, event: WatchEvent) -> Result<Option<Address>, Error> {
+        match event.row()? {
+            Some(Metadata::Node(row)) => {
+                self.nodes.insert(event.key, row);
+            }
+            Some(Metadata::Split(key)) => {
+                self.splits.insert(key);
+            }
+            Some(Metadata::Rule(rule)) => {
+                self.rules.insert(event.table()?, rule);
+            }
+            Some(Metadata::Range(address)) => return Ok(Some(address)),
+            Some(Metadata::Setting(_)) => {}
+            None if event.topic == Topic::Nodes => {
+                self.nodes.remove(&event.key);
+            }
+            None if event.topic == Topic::Splits => {
+                self.splits.remove(&event.key);
+            }
+            None if event.topic == Topic::Rules => {
+                self.rules.remove(&event.table()?);
+            }
+            None => {}
+        }
+        Ok(None)
+    }
+}
+
+/// Watches the cluster metadata until the node is dropped.
+pub(crate) async fn follow(metadata: Weak<MetadataWatch>) {
+    loop {
+        let Some(strong) = metadata.upgrade() else {
+            return;
+        };
+        if strong.router.peers.is_none() {
+            // A standalone node leads every range and reads the metadata locally.
+            return;
+        }
+        let runtime = strong.runtime.clone();
+        if strong.router.coordinating().is_err()
+            && let Err(error) = strong.learn_changes().await
+        {
+            tracing::debug!(%error, "the metadata of the cluster cannot be watched");
+        }
+        drop(strong);
+        runtime.sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+impl MetadataWatch {
+    /// The node keys and split keys in the local copy.
+    pub(crate) fn known_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
+        let known = self.known.lock();
+        let splits = known.splits.iter().cloned();
+        (known.nodes.keys().cloned().collect(), splits.collect())
+    }
+}
+
+impl MetadataWatch {
+    /// How long replaced versions of a range are kept, in milliseconds.
+    pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
+        let known = self.known.lock();
+        let rules = known.rules.iter();
+        let rules = rules.filter(|(_, rule)| rule.retention_ms.is_some());
+        let rules: Rules = rules.map(|(table, rule)| (*table, rule.clone())).collect();
+        rules.retention_ms(span, self.router.config.retention_ms)
+    }
+
+    /// Waits for changes and applies them.
+    async fn learn_changes(&self) -> Result<(), Error> {
+        let asked = self.next_question(WAIT_MS);
+        let since = asked.since;
+        let watched = self.watch(asked).await.map_err(plain)?;
+        self.take_over(since, watched, None)
+    }
+
+    fn next_question(&self, wait_ms: u32) -> Watching {
+        Watching {
+            topics: TOPICS.to_vec(),
+            since: self.known.lock().revision,
+            wait_ms,
+        }
+    }
+
+    fn take_over(
+        &self,
+        since: Timestamp,
+        watched: Watched,
+        stirred: Option<(u64, u64)>,
+    ) -> Result<(), Error> {
+        let addresses = self.known.lock().take_over(since, watched, stirred);
+        for address in addresses? {
+            self.router.learn_address(address);
+        }
+        Ok(())
+    }
+
+    /// Returns the node rows, requested split keys and placement rules, on the leader of range 1 in
+    /// `term`. Reads the store only if metadata was written since the last read.
+    pub(crate) async fn metadata(
+        &self,
+        system: &Arc<Replica>,
+        term: u64,
+    ) -> Result<(Vec<NodeRow>, BTreeSet<Bytes>, Rules), Error> {
+        loop {
+            // Sample the counter before the read: see `watch_here`.
+            let stirred = Some((term, system.state().stirred.count()));
+            {
+                let known = self.known.lock();
+                if known.stirred == stirred {
+                    let rows = known.nodes.values().cloned().collect();
+                    let rules = known.rules.iter();
+                    let rules = rules.map(|(table, rule)| (*table, rule.clone()));
+                    return Ok((rows, known.splits.clone(), rules.collect()));
+                }
+            }
+            let asked = self.next_question(0);
+            let watched = self.watch_here(&asked).await.map_err(plain)?;
+            self.take_over(asked.since, watched, stirred)?;
+        }
+    }
+}

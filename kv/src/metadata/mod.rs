@@ -1,0 +1,13 @@
+//! Watches of the cluster metadata: node rows, range addresses, pinned splits and placement rules.
+//!
+//! The leader of range 1 serves watches (`serve`). Every node keeps a copy that a watch updates (`cache`).
+
+mod cache;
+mod serve;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+pub(crate) use cache::{Known, follow};
+pub(crate) use serve::WAIT_MAX;
+pub use watch::MetadataWatch;

@@ -1,0 +1,165 @@
+//! Watches of the cluster metadata, served by the coordinator (`docs/internals/watches.md`).
+//!
+//! The coordinator keeps no state per watcher: a request carries the last seen revision, and
+//! changes are read from MVCC history. So a slow watcher blocks nothing, a watch survives
+//! coordinator failover, and requests are idempotent.
+//!
+//! Invariant: a response contains every commit between the request's revision and its own, once and
+//! in order, and no commit that is not applied.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::cluster::{Answer, Call, Topic, WatchEvent, Watched, WatchedKind, Watching};
+use crate::keys::Span;
+use crate::metadata::MetadataWatch;
+use crate::mvcc::Change;
+use crate::range::{Refusal, Replica, Told};
+use crate::routing::{Wish, mismatch};
+use crate::timestamp::Timestamp;
+
+/// The longest that one request waits for a change.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often a waiting request checks that this node is still the coordinator.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Added to a request's wait to give its RPC timeout.
+const ANSWER: Duration = Duration::from_secs(2);
+/// The maximum number of changes per response, unless one commit has more.
+pub(super) const CHANGES_MAX: usize = 1_000;
+/// The delay of the injected late-subscription fault.
+#[cfg(test)]
+const LATE: Duration = Duration::from_millis(20);
+
+impl MetadataWatch {
+    /// Sends one watch request to the coordinator, which may be this node.
+    ///
+    /// # Errors
+    /// [`Refusal::Elsewhere`] if the target is not the coordinator, with a hint if it has one.
+    pub(crate) async fn watch(&self, asked: Watching) -> Result<Watched, Refusal> {
+        if self.router.coordinating().is_ok() {
+            return self.watch_here(&asked).await;
+        }
+        let patience = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX) + ANSWER;
+        match self
+            .router
+            .ask_coordinator(Call::Watch(asked), patience)
+            .await?
+        {
+            Answer::Watched(watched) => Ok(watched),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Serves a watch on the coordinator. Returns as soon as there are events, or when the wait ends.
+    pub(crate) async fn watch_here(&self, asked: &Watching) -> Result<Watched, Refusal> {
+        let wait = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
+        let until = self.runtime.monotonic() + wait;
+        loop {
+            let (system, _) = self.router.coordinating()?;
+            // Sample the counter first: the read sees earlier writes, and later ones end the wait.
+            let stirred = system.state().stirred.count();
+            let watched = self.read_metadata(&system, asked).await?;
+            if watched.tells() || self.runtime.monotonic() >= until {
+                return Ok(watched);
+            }
+            #[cfg(test)]
+            let stirred = match self.router.subscribes_late.load(Ordering::Relaxed) {
+                true => {
+                    self.runtime.sleep(LATE).await;
+                    system.state().stirred.count()
+                }
+                false => stirred,
+            };
+            self.wait_for_stir(&system, stirred, until).await?;
+        }
+    }
+
+    /// Waits for a metadata write or the deadline. Fails if this node stops coordinating or is
+    /// draining.
+    async fn wait_for_stir(
+        &self,
+        system: &Replica,
+        seen: u64,
+        until: Duration,
+    ) -> Result<(), Refusal> {
+        loop {
+            let left = until.saturating_sub(self.runtime.monotonic());
+            let look = left.min(LOOK_EVERY);
+            let stirred = system.state().stirred.beyond(seen);
+            let heard = self.runtime.timeout(look, stirred).await;
+            if heard.is_some() || look == left {
+                return Ok(());
+            }
+            self.router.coordinating()?;
+            if self.router.stopping.load(Ordering::Relaxed) {
+                return Err(Refusal::Elsewhere(None));
+            }
+        }
+    }
+
+    async fn read_metadata(&self, system: &Replica, asked: &Watching) -> Result<Watched, Refusal> {
+        let spans: Vec<Span> = asked.topics.iter().map(|topic| topic.span()).collect();
+        let told = loop {
+            let at = match self.router.timestamps.try_now() {
+                Some(now) => now,
+                None => self.router.timestamps.now().await?,
+            };
+            let told = system.changes(&spans, asked.since, at, CHANGES_MAX).await;
+            match told {
+                Ok(told) => break (told, at),
+                Err(Refusal::Intent(foreign)) => {
+                    let wish = Wish {
+                        upto: at,
+                        force: false,
+                    };
+                    self.router.settle(&foreign, wish).await?;
+                }
+                Err(refusal) => {
+                    // Usually the leader has changed meanwhile.
+                    self.router.coordinating()?;
+                    return Err(refusal);
+                }
+            }
+        };
+        Ok(match told {
+            (Told::Changes(changes, upto), _) => {
+                debug_assert!(asked.since <= upto, "Invariant: revisions do not go back");
+                Watched {
+                    revision: upto,
+                    kind: WatchedKind::Changes,
+                    events: changes.into_iter().filter_map(event).collect(),
+                }
+            }
+            (Told::Rows(rows), at) => Watched {
+                revision: at,
+                kind: match asked.since {
+                    Timestamp::ZERO => WatchedKind::Rows,
+                    _ => WatchedKind::Compacted,
+                },
+                events: rows.into_iter().filter_map(event).collect(),
+            },
+        })
+    }
+}
+
+fn event(change: Change) -> Option<WatchEvent> {
+    let topic = Topic::of(&change.key)?;
+    // A topic's span is a one-byte key prefix.
+    let prefix = topic.span().start.len();
+    Some(WatchEvent {
+        revision: change.commit,
+        topic,
+        key: Bytes::copy_from_slice(change.key.get(prefix..)?),
+        value: change.value,
+        old: change.old,
+    })
+}
+
+impl Watched {
+    /// Whether the response carries more than a new revision.
+    pub(crate) fn tells(&self) -> bool {
+        !self.events.is_empty() || self.kind != WatchedKind::Changes
+    }
+}

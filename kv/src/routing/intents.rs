@@ -1,0 +1,391 @@
+//! Intent resolution: for intents that block a request, that belong to finished transactions, or
+//! that are abandoned. The same background task releases abandoned row locks.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::error::Error;
+use crate::keys::{Span, after};
+use crate::mvcc::Outcome as Ending;
+#[cfg(test)]
+use crate::range::planted::Fault;
+use crate::range::{Foreign, Push, ReadEntry, Refusal, Replica, Status, Trace, plain};
+use crate::routing::Router;
+use crate::timestamp::Timestamp;
+
+/// The maximum backoff between status checks of a blocking intent's transaction.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// The initial backoff; most intents are about to be resolved.
+const ASK_AGAIN_FIRST: Duration = Duration::from_millis(2);
+/// The maximum number of log entries that one resolve request proposes.
+const ENTRIES_AT_ONCE: usize = 16;
+/// The age at which the sweep handles an intent or a transaction record.
+const LEFT: Duration = Duration::from_secs(10);
+/// The maximum number of transactions, and of records, per range and sweep.
+const LOOKED_AT_MAX: usize = 256;
+
+/// How a blocked request pushes the transaction of an intent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wish {
+    /// The request needs all commits up to this timestamp; with [`Timestamp::MAX`], the intent must
+    /// be resolved.
+    pub(crate) upto: Timestamp,
+    /// Aborts the transaction unless it has committed.
+    pub(crate) force: bool,
+}
+
+impl Router {
+    /// Waits until an intent no longer blocks the request. Resolves the intent if its transaction
+    /// has ended, and aborts the transaction if its heartbeat has expired or `wish` forces that.
+    pub(crate) async fn settle(&self, foreign: &Foreign, wish: Wish) -> Result<(), Error> {
+        let mut again = ASK_AGAIN_FIRST;
+        loop {
+            let routed = || async { self.route(&foreign.key) };
+            let route = self.while_ranges_move(routed).await.map_err(plain)?;
+            // A follower's state may be stale.
+            let leading = route.held().filter(|held| held.leadership().is_some());
+            if let Some(held) = leading
+                && !held.state().intents.has(&foreign.key, foreign.start)?
+            {
+                return Ok(());
+            }
+            if self.make_way(foreign, wish, 1).await? {
+                return Ok(());
+            }
+            match leading {
+                Some(held) => {
+                    let gone = held.state().intents.gone(foreign);
+                    self.runtime.timeout(again, gone).await;
+                }
+                None => self.runtime.sleep(again).await,
+            }
+            again = (again * 2).min(ASK_AGAIN);
+        }
+    }
+
+    /// Pushes an intent's transaction once and, if possible, unblocks the request: resolves its
+    /// intents from this key on, in at most `entries` log entries, or tells the range that it
+    /// commits after `wish.upto`. Returns whether it did either.
+    async fn make_way(&self, foreign: &Foreign, wish: Wish, entries: usize) -> Result<bool, Error> {
+        let Foreign {
+            key,
+            start,
+            primary,
+        } = foreign;
+        let only_reads = wish.upto < Timestamp::MAX;
+        let push = match (wish.force, only_reads) {
+            (false, _) => Push::Ask,
+            (true, true) => Push::EndUnlessOpen,
+            (true, false) => Push::End,
+        };
+        let status = self.push(primary, *start, push).await.map_err(certain)?;
+        let ending = match status.of_met() {
+            // Invariant: the transaction takes its commit timestamp after this response, and `upto`
+            // was issued before the request.
+            Status::Open if only_reads => None,
+            Status::Ended(Ending::Committed(at)) if wish.upto < at => None,
+            Status::Ended(ending) => Some(ending),
+            Status::Pending | Status::Open | Status::Scattered { .. } | Status::Forgotten => {
+                return Ok(false);
+            }
+        };
+        let Some(ending) = ending else {
+            let passed = self.pass(key, *start, wish.upto).await;
+            return passed.map(|()| true).map_err(certain);
+        };
+        let resolved = || async {
+            let route = self.route(key)?;
+            let from_here = Span {
+                start: key.clone(),
+                end: route.span().end,
+            };
+            let what = (from_here, entries);
+            self.resolve(&route, (primary, *start), ending, what).await
+        };
+        let resolved = self.while_ranges_move(resolved).await;
+        resolved.map_err(|refusal| certain(plain(refusal)))?;
+        Ok(true)
+    }
+
+    /// Recovers an async commit: probes its keys to determine the outcome, and records that.
+    ///
+    /// Invariant: an intent that a probe finds stays until the transaction is decided, and a
+    /// missing one can never be written afterwards. So all recoveries reach the same outcome.
+    pub(crate) async fn gather(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        from: Timestamp,
+        others: &[Bytes],
+    ) -> Result<Status, Error> {
+        let mut commit = from;
+        #[cfg(test)]
+        let others = match self.planted.has(Fault::LooksNowhere) {
+            true => &[],
+            false => others,
+        };
+        for key in others {
+            match self.trace(key, start).await? {
+                Trace::Intent(from) => commit = commit.max(from),
+                Trace::Committed(at) => {
+                    commit = at;
+                    break;
+                }
+                Trace::Never => {
+                    let status = self.push_home(primary, start, Push::EndBarred).await?;
+                    return match status {
+                        Status::Ended(_) | Status::Forgotten => Ok(status),
+                        _ => Err(Error::Ambiguous),
+                    };
+                }
+            }
+        }
+        let spans = match others {
+            [first, .., last] => vec![Span {
+                start: first.clone(),
+                end: after(last),
+            }],
+            _ => others.iter().map(|key| Span::point(key)).collect(),
+        };
+        let home = Arc::from([primary.clone()]);
+        let recorded = self.record_commit(primary, (start, commit), &home, &spans);
+        recorded.await.map(Status::Ended)
+    }
+
+    /// Records a transaction as committed unless it was rolled back, and returns the outcome.
+    /// `home` holds the primary key and other keys in its range, whose intents are resolved
+    /// immediately; the intents in `spans` are resolved later.
+    pub(crate) async fn record_commit(
+        &self,
+        primary: &Bytes,
+        at: (Timestamp, Timestamp),
+        home: &Arc<[Bytes]>,
+        spans: &[Span],
+    ) -> Result<Ending, Error> {
+        let decided = || async {
+            let route = self.route(primary)?;
+            let (here, ends) = (route.span(), home.first().zip(home.last()));
+            let whole =
+                ends.is_some_and(|(first, last)| here.contains(first) && here.contains(last));
+            let keys = match whole {
+                true => Arc::clone(home),
+                false => Arc::from([primary.clone()]),
+            };
+            self.decide(&route, primary, at, keys, spans.to_vec()).await
+        };
+        self.while_ranges_move(decided).await.map_err(plain)
+    }
+
+    /// Retries `what` while ranges move, or while it is blocked by intents of transactions that may
+    /// have committed at or before `upto`.
+    pub(crate) async fn settling<T, F>(
+        &self,
+        upto: Timestamp,
+        mut what: impl FnMut() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let mut until = None;
+        loop {
+            match what().await {
+                Ok(done) => return Ok(done),
+                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                    self.wait_for_ranges(&mut until).await?;
+                }
+                Err(Refusal::Intent(foreign)) => {
+                    let force = false;
+                    self.settle(&foreign, Wish { upto, force }).await?;
+                }
+                Err(refusal) => return Err(plain(refusal)),
+            }
+        }
+    }
+
+    /// Validates the read set of transaction `own`, range by range: no key that it read may have
+    /// been written since, up to `upto`.
+    ///
+    /// Invariant: every part of every read is checked in the range that holds it.
+    pub(crate) async fn validate(
+        &self,
+        reads: &[ReadEntry],
+        own: Timestamp,
+        upto: Timestamp,
+        force: bool,
+    ) -> Result<(), Error> {
+        let mut left: Vec<ReadEntry> = reads.to_vec();
+        let mut until = None;
+        while let Some(next) = left.first() {
+            let Ok(route) = self.route(next.span.first_key()) else {
+                self.wait_for_ranges(&mut until).await?;
+                continue;
+            };
+            let (here, elsewhere) = part(left.clone(), &route.span());
+            match self.validate_in(&route, &here, own, upto).await {
+                Ok(()) if here.is_empty() => self.wait_for_ranges(&mut until).await?,
+                Ok(()) => left = elsewhere,
+                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                    self.wait_for_ranges(&mut until).await?;
+                }
+                Err(Refusal::Intent(foreign)) => {
+                    let force = force && own < foreign.start;
+                    self.settle(&foreign, Wish { upto, force }).await?;
+                }
+                Err(refusal) => return Err(plain(refusal)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`
+    /// and, if it committed, deletes its record.
+    pub(crate) async fn conclude(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        ending: Option<Ending>,
+        spans: &[Span],
+    ) -> Result<(), Error> {
+        let ending = match ending {
+            Some(ending) => ending,
+            None => match self.push(primary, start, Push::End).await?.of_met() {
+                Status::Ended(ending) => ending,
+                // `Push::End` always ends the transaction.
+                _ => return Ok(()),
+            },
+        };
+        for span in spans {
+            let mut left = span.clone();
+            while left.start < left.end {
+                let resolved = || async {
+                    let (route, here) = self.route_part(&left, false)?;
+                    let (end, what) = (here.end.clone(), (here, ENTRIES_AT_ONCE));
+                    let next = self.resolve(&route, (primary, start), ending, what);
+                    Ok(next.await?.unwrap_or(end))
+                };
+                left.start = self.while_ranges_move(resolved).await.map_err(plain)?;
+            }
+        }
+        if let Ending::Committed(_) = ending {
+            self.forget(primary, start).await?;
+        }
+        Ok(())
+    }
+
+    /// Sweeps all local ranges for abandoned intents and transaction records.
+    pub(crate) async fn clear_all(&self, looks: &mut Looks) -> Result<(), Error> {
+        let mut replicas = self.replicas();
+        replicas.retain(|replica| {
+            let state = replica.state();
+            !state.intents.is_empty() || state.records.load(Ordering::Acquire) > 0
+        });
+        if replicas.is_empty() {
+            looks.0.clear();
+            return Ok(());
+        }
+        let before = looks.note(self.runtime.monotonic(), self.timestamps.now().await?);
+        for replica in replicas {
+            if let Err(error) = self.clear(&replica, before).await {
+                let range = replica.state().range;
+                tracing::debug!(range, %error, "intents that are left have to wait");
+            }
+        }
+        Ok(())
+    }
+
+    /// Cleans up the intents and records of transactions started before `before`, if this node
+    /// leads the range.
+    async fn clear(&self, replica: &Replica, before: Timestamp) -> Result<(), Error> {
+        if !replica.leads() || replica.state().is_frozen() {
+            return Ok(());
+        }
+        let gone = Wish {
+            upto: Timestamp::MAX,
+            force: false,
+        };
+        for foreign in replica.state().intents.older_than(before, LOOKED_AT_MAX)? {
+            // If the transaction is still live, the next sweep checks it again.
+            self.make_way(&foreign, gone, ENTRIES_AT_ONCE).await?;
+        }
+        let safe_point = replica.state().safe_point();
+        for (primary, start, record) in replica.records(LOOKED_AT_MAX)? {
+            match record.outcome {
+                Ending::Committed(_) if start < before => {
+                    let spans = &record.spans;
+                    self.conclude(&primary, start, Some(record.outcome), spans)
+                        .await?;
+                }
+                // Below the safe point late intents are rejected even without the record.
+                Ending::RolledBack if start < safe_point => self.forget(&primary, start).await?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The monotonic time and cluster timestamp of recent sweeps. Timestamps alone cannot measure age:
+/// they stall while the coordinator's clock is behind its predecessor's.
+#[derive(Debug, Default)]
+pub(crate) struct Looks(VecDeque<(Duration, Timestamp)>);
+
+impl Looks {
+    /// Records a sweep. Transactions started before the returned timestamp are at least [`LEFT`] old.
+    fn note(&mut self, at: Duration, now: Timestamp) -> Timestamp {
+        let Self(looks) = self;
+        looks.push_back((at, now));
+        let long_ago =
+            |look: Option<&(Duration, Timestamp)>| look.is_some_and(|l| l.0 + LEFT <= at);
+        while long_ago(looks.get(1)) {
+            looks.pop_front();
+        }
+        let first = looks.front().filter(|first| long_ago(Some(first)));
+        first.map_or(Timestamp::ZERO, |first| first.1)
+    }
+}
+
+/// Maps an ambiguous error to a definite one: an unknown result of resolving another transaction's
+/// intents does not make the caller's outcome unknown.
+pub(crate) fn certain(error: Error) -> Error {
+    match error {
+        Error::Ambiguous => Error::Unavailable {
+            message: "a range has changed leaders".into(),
+        },
+        other => other,
+    }
+}
+
+/// Splits reads into the parts inside and outside `span`.
+fn part(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
+    let (mut here, mut elsewhere) = (Vec::new(), Vec::new());
+    for ReadEntry { span: read, at } in reads {
+        here.extend(read.within(span).map(|span| ReadEntry { span, at }));
+        let rest = read.outside(span).into_iter();
+        elsewhere.extend(rest.map(|span| ReadEntry { span, at }));
+    }
+    (here, elsewhere)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_there_long_ago_is_left_whatever_the_clock_says() {
+        let (mut looks, second) = (Looks::default(), Duration::from_secs(1));
+        for n in 0..5 {
+            assert_eq!(
+                looks.note(second * n * 2, Timestamp(100 + u64::from(n))),
+                Timestamp::ZERO
+            );
+        }
+        assert_eq!(looks.note(second * 10, Timestamp(105)), Timestamp(100));
+        assert_eq!(looks.note(second * 13, Timestamp(106)), Timestamp(101));
+        assert_eq!(looks.note(second * 60, Timestamp(107)), Timestamp(106));
+        assert_eq!(looks.0.len(), 2);
+    }
+}

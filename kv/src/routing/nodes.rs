@@ -1,0 +1,132 @@
+//! Sends requests to a given node or to the coordinator, without retries.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use pontoon_raft::{Leadership, NodeId};
+
+use crate::cluster::{Answer, Call, Change, NodeState, PeerError, Whom};
+use crate::error::{Error, going_down};
+use crate::range::{Refusal, Replica, plain};
+use crate::routing::Router;
+
+/// How long a node may take to answer. It may have to wake the ranges that it leads.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Timeout for a request to another node.
+const ANSWER: Duration = Duration::from_secs(1);
+
+/// Handles the requests to a node.
+pub(crate) trait CallHandler: Send + Sync {
+    /// Executes `call` as if another node had sent it.
+    fn handle(&self, call: Call) -> BoxFuture<'_, Result<Answer, Refusal>>;
+}
+
+impl Router {
+    /// Sends a request to `node`, which may be this one.
+    pub(crate) async fn have_done(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
+        if node == self.me.place.node {
+            let local = self.local.get().and_then(Weak::upgrade);
+            return local.ok_or_else(going_down)?.handle(call).await;
+        }
+        let Some(peers) = &self.peers else {
+            return Err(Refusal::Elsewhere(None));
+        };
+        match peers.call(Whom::Node(node), call).await {
+            Ok(answer) => Ok(answer),
+            Err(PeerError::Refused(refusal)) => Err(refusal),
+            Err(error) => Err(Refusal::Error(Error::Unavailable {
+                message: error.to_string(),
+            })),
+        }
+    }
+
+    /// Sends a request to the remote coordinator, without retries.
+    pub(crate) async fn ask_coordinator(
+        &self,
+        call: Call,
+        patience: Duration,
+    ) -> Result<Answer, Refusal> {
+        let (Some(whom), Some(peers)) = (self.next_coordinator(), &self.peers) else {
+            return Err(Refusal::Elsewhere(None));
+        };
+        let called = peers.call(whom.clone(), call);
+        match self.runtime.timeout(patience, called).await {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(PeerError::Refused(refusal))) => {
+                if let Refusal::Elsewhere(leader) = &refusal {
+                    let named = leader.as_ref().map(|leader| leader.place.node);
+                    self.search.sent_on(&whom, named);
+                }
+                Err(refusal)
+            }
+            _ => {
+                self.search.failed(&whom);
+                Err(Refusal::Elsewhere(None))
+            }
+        }
+    }
+
+    pub(crate) async fn ask_node(&self, node: NodeId, call: Call) -> Option<Answer> {
+        let called = self.peers.as_ref()?.call(Whom::Node(node), call);
+        self.runtime.timeout(ANSWER, called).await?.ok()
+    }
+
+    /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
+    pub(crate) async fn ask_all(&self, call: Call) -> Vec<Option<Answer>> {
+        let view = self.view();
+        let rows = view.nodes.iter().map(|node| &node.row);
+        let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
+        let nodes = others.map(|row| row.place.node).chain([self.id()]);
+        let ask = async |node| {
+            let asked = self.have_done(node, call.clone());
+            self.runtime.timeout(ANSWER_TIME_MAX, asked).await?.ok()
+        };
+        join_all(nodes.map(ask)).await
+    }
+
+    /// The next remote node to try as the coordinator.
+    pub(crate) fn next_coordinator(&self) -> Option<Whom> {
+        let system = self.system();
+        let leader = system.and_then(|system| system.group().leader_hint());
+        let (hint, me) = (leader.map(|leader| leader.place.node), self.me.place.node);
+        self.search.next(hint, &self.book, Some(me))
+    }
+
+    /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
+    pub(crate) fn coordinates(&self) -> Result<(), Refusal> {
+        let Some(system) = self.system() else {
+            return Err(Refusal::Elsewhere(None));
+        };
+        if system.leadership().is_some() {
+            return Ok(());
+        }
+        let leader = system.group().leader_hint();
+        match leader.filter(|leader| leader.place.node != self.me.place.node) {
+            Some(leader) => Err(Refusal::Elsewhere(Some(leader))),
+            // An election is pending; the request handler waits for its outcome.
+            None => Ok(()),
+        }
+    }
+
+    /// The replica of range 1 and its leadership, if this node coordinates.
+    ///
+    /// # Errors
+    /// [`Refusal::Elsewhere`], with the coordinator if it is known.
+    pub(crate) fn coordinating(&self) -> Result<(Arc<Replica>, Leadership), Refusal> {
+        let system = self.system().ok_or(Refusal::Elsewhere(None))?;
+        if let Some(leadership) = system.leadership() {
+            return Ok((system, leadership));
+        }
+        let leader = system.group().leader_hint();
+        let other = leader.filter(|leader| leader.place.node != self.me.place.node);
+        Err(Refusal::Elsewhere(other))
+    }
+
+    /// Applies a range change immediately, on `leader`. For tests and operators.
+    pub async fn alter(&self, change: Change, leader: NodeId) -> Result<(), Error> {
+        let done = self.have_done(leader, Call::Change(change)).await;
+        done.map(|_| ()).map_err(plain)
+    }
+}

@@ -1,0 +1,91 @@
+//! [`Router`]: a node's identity, and what it knows of the ranges and nodes to which it sends requests.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pontoon_raft::{NodeId, Peer};
+
+use crate::cluster::{Book, NodeRow, Peers, Roles, Search, View};
+use crate::config::DbConfig;
+use crate::oracle::TimestampSource;
+use crate::range::{HeldRanges, Replica, SYSTEM_RANGE};
+use crate::routing::{AwayRanges, CallHandler};
+use crate::shell::Runtime;
+
+/// Sends requests to range leaders and to other nodes.
+pub struct Router {
+    /// For tasks that outlive the call that starts them.
+    pub(crate) myself: Weak<Self>,
+    /// Handles the requests that this node sends to itself.
+    pub(crate) local: OnceLock<Weak<dyn CallHandler>>,
+    pub(crate) config: DbConfig,
+    pub(crate) runtime: Runtime,
+    pub(crate) me: Peer,
+    /// This node's identity, addresses and roles.
+    pub(crate) row: Mutex<NodeRow>,
+    /// The node is about to stop.
+    pub(crate) stopping: AtomicBool,
+    pub(crate) peers: Option<Arc<dyn Peers>>,
+    pub(crate) ranges: HeldRanges,
+    /// The range cache: addresses of remote ranges that have been looked up.
+    pub(crate) away: AwayRanges,
+    pub(crate) book: Arc<Book>,
+    pub(crate) search: Arc<Search>,
+    pub(crate) timestamps: Arc<dyn TimestampSource>,
+    /// Injected fault that the simulator must detect: multi-range commits take their timestamps
+    /// before their intents are written.
+    #[cfg(test)]
+    pub(crate) early_timestamps: AtomicBool,
+    /// Injected fault: ranges are merged before they are frozen on all nodes.
+    #[cfg(test)]
+    pub(crate) skip_settling: AtomicBool,
+    /// Selects one of the remaining injected faults.
+    #[cfg(test)]
+    pub(crate) planted: crate::range::planted::Planted,
+    /// Injected fault: a metadata watch subscribes to changes only after its read.
+    #[cfg(test)]
+    pub(crate) subscribes_late: AtomicBool,
+    /// Not a fault: delays the closing of a merged-away range.
+    #[cfg(test)]
+    pub(crate) closes_late_ms: std::sync::atomic::AtomicU64,
+}
+
+/// The interval of periodic cluster tasks on a standalone node.
+const EVERY_ALONE: Duration = Duration::from_secs(2);
+
+impl Router {
+    /// The node id.
+    pub fn id(&self) -> NodeId {
+        self.me.place.node
+    }
+
+    /// This node's roles.
+    pub fn roles(&self) -> Roles {
+        self.row.lock().roles
+    }
+
+    /// The cluster as this node knows it.
+    pub fn view(&self) -> View {
+        self.book.view()
+    }
+
+    /// The replica of range 1, if it is on this node.
+    pub(crate) fn system(&self) -> Option<Arc<Replica>> {
+        self.ranges.of(SYSTEM_RANGE)
+    }
+
+    /// The replicas on this node, ordered by range id.
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.ranges.all()
+    }
+
+    /// The interval of a periodic task: `usual`, or a longer one on a standalone node.
+    pub(crate) fn every(&self, usual: Duration) -> Duration {
+        match self.peers {
+            Some(_) => usual,
+            None => EVERY_ALONE,
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! [`RangeVoters`]: the voters of each range, from this node's local state.
+
+use pontoon_raft::NodeId;
+
+use crate::keys::Span;
+use crate::range::Replica;
+use crate::routing::Router;
+
+/// The voters of one range.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RangeVoters {
+    /// The range.
+    pub range: u64,
+    /// Its keys.
+    pub span: Span,
+    /// One set of voters, or two in a joint configuration; a write needs a majority of each.
+    pub configs: Vec<Vec<NodeId>>,
+}
+
+/// [`RangeVoters::configs`] as a replica knows them.
+pub(crate) fn voters_of(replica: &Replica) -> Vec<Vec<NodeId>> {
+    let membership = replica.group().status().membership;
+    let node = |voter| membership.members.get(voter).map(|place| place.node);
+    let configs = membership.configs.iter();
+    configs
+        .map(|voters| voters.iter().filter_map(node).collect())
+        .collect()
+}
+
+impl Router {
+    /// The ranges with a replica here, and the others by their last known addresses, in key order.
+    /// An address does not tell learners from voters.
+    pub fn range_voters(&self) -> Vec<RangeVoters> {
+        let replicas = self.replicas().into_iter();
+        let placed = replicas.filter(|replica| replica.state().is_placed());
+        let mut ranges: Vec<RangeVoters> = placed
+            .map(|replica| RangeVoters {
+                range: replica.state().range,
+                span: replica.state().descriptor().span,
+                configs: voters_of(&replica),
+            })
+            .collect();
+        let away = self.away.addresses().into_iter().filter(|address| {
+            let held = self.ranges.at(&address.descriptor.span.start);
+            held.is_none_or(|replica| !replica.state().is_placed())
+        });
+        ranges.extend(away.map(|address| RangeVoters {
+            range: address.descriptor.range,
+            span: address.descriptor.span,
+            configs: vec![address.members.iter().map(|peer| peer.place.node).collect()],
+        }));
+        ranges.sort_by(|a, b| a.span.start.cmp(&b.span.start));
+        ranges
+    }
+}

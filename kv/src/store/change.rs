@@ -1,0 +1,158 @@
+//! Executes changes of a range's membership, leader and bounds on its leader.
+//!
+//! Invariant: a change applies only to the membership that it was planned for.
+//! Invariant: a new replica's id has never been used before, in any range.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pontoon_raft::{Group, MemberChange, Membership, MembershipError, NodeId, Peer, ReplicaId};
+
+use crate::cluster::{Alteration, Answer, Call, Change, Opening, PeerError, Whom};
+use crate::error::Error;
+use crate::keys;
+use crate::range::{Refusal, Replica, plain};
+use crate::store::Store;
+
+/// How long a node may take to open a replica.
+const OPENING: Duration = Duration::from_secs(10);
+/// Timeout for a change of voters.
+const CHANGING: Duration = Duration::from_secs(30);
+
+fn refuse(message: impl Into<String>) -> Refusal {
+    Refusal::Error(Error::Unavailable {
+        message: message.into(),
+    })
+}
+
+impl Store {
+    /// Applies a change to a range that this node leads.
+    pub(crate) async fn change(&self, change: Change) -> Result<(), Refusal> {
+        let Some(replica) = self.router.ranges.of(change.range) else {
+            return Err(Refusal::Moved);
+        };
+        if !replica.leads() {
+            return Err(Refusal::Elsewhere(replica.group().leader_hint()));
+        }
+        // The range may have been quiescent, and a proposal needs a lease.
+        replica.lead().await?;
+        let Ok(_one) = replica.state().reshaping.try_lock() else {
+            return Err(refuse("the range is being changed"));
+        };
+        // Invariant: the membership of a range that is frozen for a merge does not change.
+        if replica.state().is_frozen() {
+            return Err(refuse("the range is about to become a part of another"));
+        }
+        let only_if = change.membership;
+        let group = replica.group();
+        let before = group.status().membership;
+        let changed = match change.what {
+            Alteration::Add(node) => {
+                {
+                    let peer = self.prepare_member(&replica, node).await?;
+                    group.change_members(MemberChange::AddLearner(peer), only_if)
+                }
+                .await
+            }
+            Alteration::Voters(voters) => {
+                let changed = group.change_members(MemberChange::Voters(voters), only_if);
+                self.runtime
+                    .timeout(CHANGING, changed)
+                    .await
+                    .unwrap_or(Err(MembershipError::Ambiguous))
+            }
+            Alteration::Remove(learner) => {
+                let gone = BTreeSet::from([learner]);
+                let changed = group.change_members(MemberChange::RemoveLearners(gone), only_if);
+                changed.await
+            }
+            Alteration::Lead(to) => self.hand_over(&replica, to).await,
+            Alteration::Absorb(right) => return self.absorb(&replica, right, only_if).await,
+            Alteration::Split(key) => {
+                return Ok(Box::pin(self.split_at(&key)).await?);
+            }
+        };
+        changed.map_err(|error| match error {
+            MembershipError::NotLeader { hint } => Refusal::Elsewhere(hint),
+            error => refuse(error.to_string()),
+        })?;
+        self.close_those_who_left(&before, group);
+        Ok(())
+    }
+
+    /// Asks the nodes of removed members to close their replicas. If a request is lost, the
+    /// coordinator repeats it later.
+    fn close_those_who_left(&self, before: &Membership, group: &Group) {
+        let status = group.status();
+        if !status.membership_committed {
+            return;
+        }
+        for (replica, place) in &before.members {
+            if !status.membership.members.contains_key(replica) {
+                let call = Call::Close {
+                    range: group.id().0,
+                    replica: *replica,
+                    membership: status.membership.position,
+                };
+                let (router, to) = (Arc::clone(&self.router), place.node);
+                self.runtime.spawn(async move {
+                    if let Err(refusal) = router.have_done(to, call).await {
+                        tracing::debug!(%to, ?refusal, "could not close a removed replica");
+                    }
+                });
+            }
+        }
+    }
+
+    /// Asks `node` to create an empty replica.
+    async fn prepare_member(&self, replica: &Replica, node: NodeId) -> Result<Peer, Refusal> {
+        let status = replica.group().status();
+        if status.purged.is_none() {
+            // The replica would get the log from its first entry instead of a snapshot, and so miss
+            // the range's initial data.
+            return Err(refuse(
+                "the log of the range reaches back to its beginning yet",
+            ));
+        }
+        let place = self
+            .router
+            .book
+            .place(node)
+            .ok_or_else(|| refuse(format!("nobody knows where {node} is")))?;
+        if !self.router.book.holds_data(node) {
+            return Err(refuse(format!("{node} does not have the role data")));
+        }
+        // The lowest ids belong to the bootstrap replicas, whose nodes are all known.
+        let first = 1 + self.router.book.highest_node().0.max(FOUNDERS_MAX);
+        let number = self
+            .gateway
+            .next_number(keys::next_replica_key(), first)
+            .await?;
+        let opening = Opening {
+            descriptor: replica.state().descriptor(),
+            replica: ReplicaId(number),
+        };
+        if node == self.router.me.place.node {
+            return Err(refuse(format!("{node} has a replica already")));
+        }
+        let peers = self
+            .router
+            .peers
+            .as_ref()
+            .ok_or_else(|| refuse("there is no other node"))?;
+        let called = peers.call(Whom::Node(node), Call::Open(opening));
+        match self.runtime.timeout(OPENING, called).await {
+            Some(Ok(Answer::Opened(replica))) => Ok(Peer { replica, place }),
+            Some(Ok(_)) => Err(refuse(format!("{node} gives an odd answer"))),
+            Some(Err(PeerError::Refused(refusal))) => {
+                Err(refuse(format!("{node}: {}", plain(refusal).reason())))
+            }
+            Some(Err(error)) => Err(refuse(format!("{node}: {error}"))),
+            None => Err(refuse(format!("{node} does not answer"))),
+        }
+    }
+}
+
+/// The maximum number of members at cluster bootstrap.
+const FOUNDERS_MAX: u64 = 100;

@@ -1,0 +1,61 @@
+//! A node's part in discarding a key span; [`crate::Db::discard`] drives the steps.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+
+use crate::error::Error;
+use crate::keys::Span;
+use crate::range::{Body, Replica, holds_bytes, plain};
+use crate::store::Store;
+use crate::timestamp::Timestamp;
+
+impl Store {
+    pub(crate) async fn holds_bytes(&self, span: Span, least: usize) -> Result<bool, Error> {
+        let engine = Arc::clone(&self.engine);
+        let look = move || holds_bytes(&*engine, &span, least);
+        self.runtime
+            .blocking(look)
+            .await
+            .unwrap_or(Err(Error::Cancelled))
+    }
+
+    /// Answers [`Call::SettledBefore`].
+    pub(crate) async fn settled_before(&self, at: Timestamp) -> Vec<Span> {
+        let mut replicas = self.router.replicas();
+        replicas.retain(|replica| replica.leads());
+        let spans = replicas
+            .iter()
+            .map(|replica| self.span_if_settled(replica, at));
+        join_all(spans).await.into_iter().flatten().collect()
+    }
+
+    async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
+        let before = replica.state().descriptor();
+        // Once this returns, all acknowledged intents are applied.
+        replica.close_upto(&*self.router.timestamps).await.ok()?;
+        let intents = replica.state().intents.older_than(at, 1).ok()?;
+        let is_same = replica.state().descriptor().generation == before.generation;
+        (intents.is_empty() && is_same).then_some(before.span)
+    }
+
+    /// Answers [`Call::Discard`].
+    pub(crate) async fn discard_here(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
+        let mut is_raised = true;
+        for replica in self.router.replicas() {
+            let state = replica.state();
+            if !span.covers(&state.descriptor().span) || state.safe_point() >= at {
+                continue;
+            }
+            is_raised = false;
+            if replica.leads() {
+                replica.propose(Body::SafePoint(at)).await.map_err(plain)?;
+            }
+        }
+        if self.holds_bytes(span.clone(), 1).await? {
+            self.reclaim.ask_to_erase(span, at);
+            return Ok(false);
+        }
+        Ok(is_raised)
+    }
+}

@@ -1,0 +1,78 @@
+//! Samples free disk space a few times a second, so that commits are rejected before the disk is full.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::shell::Volume;
+use crate::storage::{BallastMove, Room, Sample};
+use crate::store::Store;
+
+/// The sampling interval.
+const EVERY: Duration = Duration::from_millis(100);
+/// The sampling interval while there is too much free space to fill in that time.
+const EVERY_FAR: Duration = Duration::from_millis(1_000);
+/// The free space above the floor at which the longer interval applies.
+const FAR_BYTES: u64 = 8 << 30;
+
+/// Samples the disk until the node is dropped.
+pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
+    loop {
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let runtime = strong.runtime.clone();
+        strong.look_at_disk(&volume).await;
+        let stats = strong.room.stats();
+        let above = |free: u64| free.saturating_sub(stats.floor_bytes);
+        let far = stats.free_bytes.is_some_and(|free| above(free) > FAR_BYTES);
+        drop(strong);
+        runtime.sleep(if far { EVERY_FAR } else { EVERY }).await;
+    }
+}
+
+impl Store {
+    /// Samples the disk, then adjusts the ballast file, log truncation and full-disk notices.
+    pub(crate) async fn look_at_disk(&self, volume: &Arc<dyn Volume>) {
+        let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
+        let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
+        let reclaims = self.reclaim.is_running();
+        let look = move || {
+            let needs = engine.prepare_disk();
+            let Some(free) = volume.free_bytes() else {
+                return;
+            };
+            let sample = Sample {
+                free,
+                ballast: volume.ballast_bytes(),
+                headroom: needs.headroom_bytes,
+                busy: needs.busy,
+                reclaims,
+                starved: needs.starved || log.stats().waits_for_room,
+            };
+            move_ballast(&room, &*volume, room.observe(sample));
+        };
+        // Returns `None` only when the runtime is shutting down.
+        let _ = self.runtime.blocking(look).await;
+        self.host.keep_logs_short(self.room.stats().is_short);
+        if self.room.is_low() {
+            self.reclaim.ask_to_trim();
+        }
+        self.exchange_full_notices();
+    }
+}
+
+fn move_ballast(room: &Room, volume: &dyn Volume, what: BallastMove) {
+    let bytes = match what {
+        BallastMove::Keep => return,
+        BallastMove::GiveUp => 0,
+        BallastMove::TakeBack => room.reserve().ballast,
+    };
+    match volume.set_ballast(bytes) {
+        Ok(()) if bytes == 0 => {
+            tracing::warn!("the disk is full: the node uses the last of its reserve")
+        }
+        Ok(()) => tracing::debug!(bytes, "made the ballast file"),
+        // Without the ballast, commits leave that much more free; the next sample retries.
+        Err(error) => tracing::debug!(%error, bytes, "could not change the ballast file"),
+    }
+}

@@ -1,0 +1,99 @@
+//! Drains a node: transfers its leaderships before shutdown, so that no request waits for an election.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use pontoon_raft::{MembershipError, ReplicaId};
+
+use crate::cluster::{Call, Request};
+use crate::range::{Replica, Unlock};
+use crate::routing::Route;
+use crate::store::Store;
+
+/// The pause between rounds of transfers.
+const AGAIN: Duration = Duration::from_millis(50);
+
+impl Store {
+    /// Transfers each range that this node leads to the most up-to-date other live voter, if there
+    /// is one. Gives up after `patience`, and returns the number of ranges that remain to be
+    /// transferred.
+    pub async fn drain(&self, patience: Duration) -> usize {
+        self.router.stopping.store(true, Ordering::Relaxed);
+        let until = self.runtime.monotonic() + patience;
+        loop {
+            let led: Vec<_> = self
+                .router
+                .replicas()
+                .into_iter()
+                .filter_map(|replica| Some((self.heir(&replica)?, replica)))
+                .collect();
+            if led.is_empty() || self.runtime.monotonic() >= until {
+                return led.len();
+            }
+            let handed = led.iter().map(|(heir, replica)| async {
+                let transferred = self.hand_over(replica, *heir).await;
+                if let Err(error) = transferred {
+                    let range = replica.state().range;
+                    tracing::debug!(range, %error, "the range could not be handed over");
+                }
+            });
+            let handed = futures::future::join_all(handed);
+            let left = until.saturating_sub(self.runtime.monotonic());
+            self.runtime.timeout(left, handed).await;
+            self.runtime.sleep(AGAIN).await;
+        }
+    }
+
+    /// Transfers a range's leadership and row locks to another replica. Locks acquired during the
+    /// transfer are lost, as when a leader dies; locks released during it are released on the new
+    /// leader too.
+    pub(crate) async fn hand_over(
+        &self,
+        replica: &Arc<Replica>,
+        to: ReplicaId,
+    ) -> Result<(), MembershipError> {
+        let (group, table) = (replica.group(), &replica.state().locks);
+        let place = group.status().membership.members.get(&to).copied();
+        let Some(place) = place.filter(|_| !table.is_empty()) else {
+            return group.transfer_leader(to).await;
+        };
+        let (range, locks) = (replica.state().range, table.all());
+        let given = locks.owners();
+        let inherited = self
+            .router
+            .ask_node(place.node, Call::Inherit { range, locks });
+        if inherited.await.is_none() {
+            tracing::debug!(node = %place.node, "does not take row locks over");
+        }
+        group.transfer_leader(to).await?;
+        for txn in given.difference(&table.all().owners()) {
+            let (txn, what) = (*txn, Unlock::All);
+            let route = Route::Held(Arc::clone(replica));
+            self.router.tell(&route, Request::Unlock { txn, what });
+        }
+        Ok(())
+    }
+
+    /// The best target for a leadership transfer, if this node leads the range.
+    fn heir(&self, replica: &Arc<Replica>) -> Option<ReplicaId> {
+        if !replica.leads() {
+            return None;
+        }
+        let status = replica.group().status();
+        let voters = status.membership.voters();
+        let others = voters
+            .into_iter()
+            .filter(|voter| *voter != replica.group().replica());
+        let alive = others.filter(|voter| {
+            let place = status.membership.members.get(voter);
+            place.is_some_and(|place| self.router.book.is_alive(place.node))
+        });
+        alive.max_by_key(|voter| {
+            let place = status.membership.members.get(voter);
+            // A node without the `data` role would have to transfer leadership again.
+            let stays = place.is_some_and(|place| self.router.book.holds_data(place.node));
+            (stays, status.matched.get(voter).copied().flatten())
+        })
+    }
+}

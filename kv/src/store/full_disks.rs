@@ -1,0 +1,141 @@
+//! Full disks in a cluster: a full node notifies all others, and each applies [`FullDisks`] to its
+//! replicas.
+//!
+//! The notice is a separate RPC, since a coordinator of an older release could not decode a
+//! heartbeat that carries it. Range 1 is exempt: it is small, and every statement needs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pontoon_raft::NodeId;
+
+use crate::cluster::{Call, Whom};
+use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
+use crate::range::SYSTEM_RANGE;
+use crate::routing::voters_of;
+use crate::store::Store;
+
+/// The interval between a full node's notices, and the timeout of each.
+const EVERY: Duration = Duration::from_millis(500);
+
+/// The time of each node's last full-disk notice, and whether its reserve was exhausted.
+#[derive(Debug, Default)]
+pub(crate) struct FullNodes(Mutex<BTreeMap<NodeId, (Duration, bool)>>);
+
+impl Store {
+    /// The last notices of all nodes that were full lately, this one included.
+    pub(crate) fn full_notices(&self) -> BTreeMap<NodeId, FullNotice> {
+        let now = self.runtime.monotonic();
+        let mut heard = self.full_nodes.0.lock();
+        heard.retain(|_, (at, _)| now.saturating_sub(*at) < SPARED_FOR);
+        let notice = |(at, is_exhausted): (Duration, bool)| FullNotice {
+            age: now.saturating_sub(at),
+            is_exhausted,
+        };
+        heard
+            .iter()
+            .map(|(of, last)| (*of, notice(*last)))
+            .collect()
+    }
+
+    /// Answers [`Call::Full`] and [`Call::Exhausted`].
+    pub(crate) fn note_full(&self, node: NodeId, is_exhausted: bool) {
+        let last = (self.runtime.monotonic(), is_exhausted);
+        self.full_nodes.0.lock().insert(node, last);
+        self.heed_full_disks();
+    }
+
+    /// Runs after each sample of the local disk: sends a notice if one is due, and expires old ones.
+    pub(crate) fn exchange_full_notices(&self) {
+        let Some(peers) = &self.router.peers else {
+            return;
+        };
+        let (me, room, notices) = (self.router.id(), self.room.stats(), self.full_notices());
+        let is_told =
+            |last: &FullNotice| last.age < EVERY && last.is_exhausted == room.is_exhausted;
+        if !self.is_full() || notices.get(&me).is_some_and(is_told) {
+            if !notices.is_empty() {
+                self.heed_full_disks();
+            }
+            return;
+        }
+        self.note_full(me, room.is_exhausted);
+        let call = match room.is_exhausted {
+            true => Call::Exhausted(me),
+            false => Call::Full(me),
+        };
+        for other in self
+            .router
+            .book
+            .alive()
+            .into_iter()
+            .filter(|node| *node != me)
+        {
+            let (runtime, sent) = (
+                self.runtime.clone(),
+                peers.call(Whom::Node(other), call.clone()),
+            );
+            // A notice that is lost is followed by the next.
+            self.runtime.spawn(async move {
+                runtime.timeout(EVERY, sent).await;
+            });
+        }
+    }
+
+    /// Whether this node reports itself as full. Low space counts too: a leader that rejects large
+    /// commits never reaches its free-space floor, so its replicas would never move.
+    fn is_full(&self) -> bool {
+        let room = self.room.stats();
+        room.refuses || (room.is_short && self.router.book.data_nodes() > 1)
+    }
+
+    fn full_disks(&self) -> FullDisks {
+        FullDisks {
+            view: self.router.view(),
+            notices: self.full_notices(),
+        }
+    }
+
+    fn heed_full_disks(&self) {
+        let disks = self.full_disks();
+        let is_any_full = disks.notices.values().any(FullNotice::holds);
+        let replicas = self.router.replicas().into_iter();
+        for replica in replicas.filter(|of| of.state().range != SYSTEM_RANGE) {
+            let configs = match is_any_full {
+                true => voters_of(&replica),
+                false => Vec::new(),
+            };
+            // The local disk is checked directly, which is more accurate than its notice.
+            let obstacle = disks
+                .obstacle(&configs)
+                .filter(|node| *node != self.router.id());
+            let number = obstacle.unwrap_or_default().0;
+            replica.state().full_voter.store(number, Ordering::Relaxed);
+            replica
+                .group()
+                .pause_following(disks.pauses(self.router.id(), &configs));
+        }
+    }
+
+    /// The nodes whose disks are full, this one included.
+    pub fn full_nodes(&self) -> BTreeSet<NodeId> {
+        let notices = self.full_notices().into_iter();
+        let told = notices.filter_map(|(node, notice)| notice.holds().then_some(node));
+        let own = self.is_full().then(|| self.router.id());
+        told.filter(|node| *node != self.router.id())
+            .chain(own)
+            .collect()
+    }
+
+    /// Whether a range refuses rows because of a full disk.
+    pub fn refuses_rows(&self) -> bool {
+        if self.router.peers.is_none() {
+            return self.room.stats().refuses;
+        }
+        let disks = self.full_disks();
+        let mut ranges = self.router.range_voters().into_iter();
+        ranges.any(|of| of.range != SYSTEM_RANGE && disks.obstacle(&of.configs).is_some())
+    }
+}

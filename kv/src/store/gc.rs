@@ -1,0 +1,198 @@
+//! The MVCC garbage collection task: advances the safe point of the ranges that this node leads,
+//! and removes obsolete versions below the safe point from every local replica.
+//!
+//! Versions that an open transaction on any node may read are kept, however old it is: each pass
+//! asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored; if one of
+//! their transactions needs removed history, its read fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::cluster::{Answer, Call};
+use crate::error::Error;
+use crate::mvcc;
+use crate::range::{Body, RangeState, Replica, plain};
+use crate::store::Store;
+use crate::timestamp::Timestamp;
+
+/// Entries scanned per step, during which applies may be blocked.
+const STEP_ENTRIES: usize = 512;
+
+/// The garbage collection state of a range.
+#[derive(Debug, Default)]
+struct Passed {
+    /// The range's change count at the last pass.
+    changes: u64,
+    /// When it was first found quiescent with changes since that pass.
+    rests_since: Option<Duration>,
+    /// When a pass last found changes, until the versions that they replaced expire.
+    changed_at: Option<Duration>,
+}
+
+impl Passed {
+    /// Whether there may be garbage. A quiescent range is woken only when its changes are older
+    /// than the retention `kept`.
+    fn is_due(&mut self, replica: &Replica, now: Duration, kept: Duration) -> bool {
+        let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
+        if changed && replica.group().is_quiescent() {
+            return now.saturating_sub(*self.rests_since.get_or_insert(now)) >= kept;
+        }
+        self.rests_since = None;
+        if changed {
+            self.changed_at = Some(now);
+            return true;
+        }
+        let expired = self
+            .changed_at
+            .take_if(|at| now.saturating_sub(*at) >= kept);
+        expired.is_some()
+    }
+}
+
+/// Runs garbage collection passes until the node is dropped.
+pub(super) async fn keep_clean(store: Weak<Store>) {
+    let mut passed: BTreeMap<u64, Passed> = BTreeMap::new();
+    loop {
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let every = Duration::from_millis(strong.router.config.gc_interval_ms.max(1));
+        let runtime = strong.runtime.clone();
+        drop(strong);
+        runtime.sleep(every).await;
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        // Removal writes tombstones before it frees any space.
+        if strong.room.is_tight() {
+            continue;
+        }
+        let replicas = strong.router.replicas();
+        let mut elsewhere = None;
+        let held: BTreeSet<u64> = replicas
+            .iter()
+            .map(|replica| replica.state().range)
+            .collect();
+        passed.retain(|range, _| held.contains(range));
+        for replica in replicas {
+            let kept = strong
+                .metadata
+                .retention_ms(&replica.state().descriptor().span);
+            let kept = Duration::from_millis(kept);
+            let passed = passed.entry(replica.state().range).or_default();
+            if !passed.is_due(&replica, strong.runtime.monotonic(), kept) {
+                continue;
+            }
+            // A follower does not advance the safe point, so it need not ask other nodes.
+            let elsewhere = match elsewhere {
+                Some(known) => known,
+                None if !replica.leads() => Timestamp::ZERO,
+                None => *elsewhere.insert(strong.oldest_read_elsewhere().await),
+            };
+            if let Err(error) = strong.collect(&replica, elsewhere).await {
+                tracing::debug!(%error, "garbage collection has to wait");
+            }
+            // Advancing the safe point counts as a change too.
+            passed.changes = replica.state().changes.load(Ordering::Acquire);
+            passed.rests_since = None;
+        }
+    }
+}
+
+impl Store {
+    /// The oldest timestamp that a transaction of another node reads at, or [`Timestamp::MAX`].
+    pub(crate) async fn oldest_read_elsewhere(&self) -> Timestamp {
+        let view = self.router.view();
+        let others = view.nodes.iter().filter(|node| node.alive);
+        let others = others.map(|node| node.row.place.node);
+        let asked = others
+            .filter(|node| *node != self.router.id())
+            .map(|node| self.router.ask_node(node, Call::OldestRead));
+        let mut oldest = Timestamp::MAX;
+        for answer in futures::future::join_all(asked).await {
+            if let Some(Answer::OldestRead(Some(there))) = answer {
+                oldest = oldest.min(there);
+            }
+        }
+        oldest
+    }
+
+    /// Advances a range's safe point, at most to `elsewhere`, if this node leads it, and removes
+    /// the garbage below the safe point. Returns the number of removed entries.
+    pub(crate) async fn collect(
+        &self,
+        replica: &Replica,
+        elsewhere: Timestamp,
+    ) -> Result<usize, Error> {
+        if replica.leads() && !replica.state().is_frozen() {
+            // In this order: a transaction that begins between the two reads above `now`.
+            let now = self.router.timestamps.now().await?;
+            let oldest = self.gateway.active.oldest();
+            let kept = self
+                .metadata
+                .retention_ms(&replica.state().descriptor().span);
+            let kept = now.millis().saturating_sub(kept);
+            // Invariant: the safe point never passes an active read timestamp.
+            let oldest = oldest.unwrap_or(now).min(elsewhere);
+            let safe_point = Timestamp::from_millis(kept).min(oldest);
+            if safe_point > replica.state().safe_point() {
+                let proposed = replica.propose(Body::SafePoint(safe_point)).await;
+                proposed.map_err(plain)?;
+            }
+        }
+        let mut from = None;
+        let mut removed = 0;
+        loop {
+            let (state, start) = (Arc::clone(replica.state()), from.take());
+            let step = self.runtime.blocking(move || step(&state, start)).await;
+            let Some(step) = step else { return Ok(removed) };
+            let (count, next) = step?;
+            removed += count;
+            if next.is_none() {
+                return Ok(removed);
+            }
+            from = next;
+        }
+    }
+}
+
+/// Removes garbage among the next entries; returns the count and the resume key.
+fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>), Error> {
+    // Scan without the lock first: most steps find nothing and need not block applies.
+    let found = find_garbage(state, from.as_deref())?;
+    if found.batch.is_empty() {
+        return Ok((0, found.next));
+    }
+    // Invariant: only garbage found under the lock is removed.
+    let _gate = state.writes.lock();
+    let found = find_garbage(state, from.as_deref())?;
+    let removed = found.batch.len();
+    if removed > 0 {
+        state.engine.write(found.batch)?;
+    }
+    Ok((removed, found.next))
+}
+
+fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgress, Error> {
+    // A frozen range's rows may pass to another range by a merge at any moment.
+    let descriptor = state.descriptor();
+    if descriptor.frozen.is_some() {
+        return Ok(mvcc::GcProgress::default());
+    }
+    let span = descriptor.span;
+    let bounds = (&*span.start, &*span.end);
+    let safe_point = state.safe_point();
+    #[cfg(test)]
+    let safe_point = match state
+        .planted
+        .has(crate::range::planted::Fault::CollectsEarly)
+    {
+        true => Timestamp::MAX,
+        false => safe_point,
+    };
+    mvcc::collect(&*state.engine, bounds, from, safe_point, STEP_ENTRIES)
+}

@@ -1,0 +1,140 @@
+//! [`Store`]: the storage of a node's replicas, and its durability.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use pontoon_raft::{Host, HostEvents, LogEngine, LogPosition, StorageError};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::JoinHandle;
+
+use crate::error::Error;
+use crate::metadata::MetadataWatch;
+use crate::range::{News, Replica, SYSTEM_RANGE};
+use crate::routing::{OracleService, Router};
+use crate::shell::{Runtime, Volume};
+use crate::storage::{Engine, Room};
+use crate::store::reclaim::Reclaim;
+use crate::store::replicas::Opening;
+use crate::store::{FullNodes, disk, gc, memory, merges, reclaim, sizes, splits, vacate};
+use crate::txn::Gateway;
+
+/// Owns the engine, the Raft host and the life cycle of a node's replicas.
+pub struct Store {
+    pub(crate) runtime: Runtime,
+    pub(crate) router: Arc<Router>,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) metadata: Arc<MetadataWatch>,
+    pub(crate) host: Host,
+    pub(crate) oracle: Arc<OracleService>,
+    /// Size of the file system; 0 if unknown.
+    pub(crate) volume_bytes: u64,
+    pub(crate) events: Arc<dyn HostEvents>,
+    pub(crate) log: Arc<dyn LogEngine>,
+    pub(crate) room: Arc<Room>,
+    pub(crate) reclaim: Arc<Reclaim>,
+    pub(crate) full_nodes: FullNodes,
+    pub(crate) opening: Opening,
+    /// Held while a replica is opened or closed.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Dropped last: it holds the lock on the data directory, which also contains the log.
+    pub(crate) engine: Arc<dyn Engine>,
+}
+
+impl Store {
+    /// Starts the periodic jobs of the replicas, and the one that handles their `events`.
+    pub(crate) fn start_tasks(
+        self: &Arc<Self>,
+        events: UnboundedReceiver<News>,
+    ) -> Vec<JoinHandle<()>> {
+        let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
+        let mut tasks = vec![
+            runtime.spawn(Arc::clone(&self.oracle).keep_filled()),
+            runtime.spawn(keep_durable(store())),
+            runtime.spawn(gc::keep_clean(store())),
+            runtime.spawn(memory::maintain_memtables(store())),
+            runtime.spawn(reclaim::erase_discarded(store())),
+            runtime.spawn(splits::hear_news(store(), events)),
+            runtime.spawn(sizes::keep_small(store())),
+            runtime.spawn(merges::keep_decided(store())),
+        ];
+        if !self.router.roles().data {
+            tasks.push(runtime.spawn(vacate::tell_what_is_left(store())));
+        }
+        tasks
+    }
+
+    /// Samples the free space of `volume`, and starts the jobs that monitor and reclaim it.
+    pub(crate) async fn start_disk_tasks(
+        self: &Arc<Self>,
+        volume: Arc<dyn Volume>,
+    ) -> [JoinHandle<()>; 3] {
+        self.look_at_disk(&volume).await;
+        let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
+        [
+            runtime.spawn(disk::watch(store(), volume)),
+            runtime.spawn(reclaim::trim_files(store())),
+            runtime.spawn(reclaim::while_short(store())),
+        ]
+    }
+
+    /// The Raft host, to which the transport of other nodes delivers.
+    pub fn host(&self) -> &Host {
+        &self.host
+    }
+
+    /// The oracle of this node; it answers while the node leads range 1.
+    pub fn oracle(&self) -> &Arc<OracleService> {
+        &self.oracle
+    }
+
+    /// Registers a new local replica with the oracle if it belongs to range 1.
+    pub(crate) fn found_system(&self, replica: &Arc<Replica>) {
+        if replica.state().range == SYSTEM_RANGE {
+            self.oracle.found(Arc::clone(replica));
+        }
+    }
+
+    /// Syncs the applied state and reports the durable positions to the Raft groups.
+    pub(crate) async fn persist(&self) -> Result<(), Error> {
+        let replicas = self.router.replicas();
+        let applied = |replica: &Arc<Replica>| replica.state().applied().position;
+        let positions: Vec<_> = replicas.iter().map(applied).collect();
+        self.sync_engine().await?;
+        for (replica, position) in replicas.into_iter().zip(positions) {
+            replica.state().set_durable(position);
+        }
+        Ok(())
+    }
+}
+
+/// Syncs the applied state periodically, so that the Raft logs can be truncated.
+async fn keep_durable(store: Weak<Store>) {
+    let mut last = BTreeMap::new();
+    loop {
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let (runtime, every) = (
+            strong.runtime.clone(),
+            strong.router.config.persist_interval_ms,
+        );
+        let replicas = strong.router.replicas();
+        let applied = replicas.iter().map(|replica| {
+            let state = replica.state();
+            (state.range, state.applied().position)
+        });
+        let now: BTreeMap<u64, Option<LogPosition>> = applied.collect();
+        if now != last {
+            match strong.persist().await {
+                Ok(()) => last = now,
+                Err(error) => {
+                    strong.events.fatal(StorageError::new(error.to_string()));
+                    return;
+                }
+            }
+        }
+        drop(strong);
+        runtime.sleep(Duration::from_millis(every.max(1))).await;
+    }
+}

@@ -1,0 +1,272 @@
+//! Range merges: the right range is frozen, then merged into its left neighbour ([`crate::range`]).
+//!
+//! The leader of the left range drives the merge. If it fails or dies midway, the frozen range
+//! determines the outcome itself, and resumes serving if the merge was aborted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use pontoon_raft::{LogPosition, Membership, NodeId};
+
+use crate::cluster::{Answer, Call, Whom};
+use crate::error::Error;
+use crate::keys;
+use crate::range::{
+    Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Replica, SYSTEM_RANGE, plain,
+};
+use crate::routing::Route;
+use crate::store::Store;
+
+/// Timeout for each member to freeze its replica durably.
+const SETTLING: Duration = Duration::from_secs(2);
+/// The poll interval while waiting for the local replica to freeze.
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
+/// The interval between checks for ranges that stay frozen or leaderless.
+const EVERY: Duration = Duration::from_millis(500);
+/// The leader of a range that is frozen for this long queries the outcome of the merge.
+const ASKED_AFTER: Duration = Duration::from_secs(1);
+/// The same delay for the other replicas, since the range may have no leader.
+const ASKED_BY_ALL_AFTER: Duration = Duration::from_secs(4);
+/// A replica that is leaderless for this long asks whether its range was merged away.
+const LOST_AFTER: Duration = Duration::from_secs(10);
+
+fn refuse(message: impl Into<String>) -> Refusal {
+    Refusal::Error(Error::Unavailable {
+        message: message.into(),
+    })
+}
+
+/// Identifies the merge attempt of a frozen range.
+fn attempt(of: &Descriptor) -> Option<Renounce> {
+    of.frozen.as_ref().map(|frozen| Renounce {
+        start: frozen.start.clone(),
+        right: of.range,
+        generation: of.generation,
+    })
+}
+
+fn nodes(membership: &Membership) -> BTreeSet<NodeId> {
+    let places = membership.members.values();
+    places.map(|place| place.node).collect()
+}
+
+impl Store {
+    /// Merges the range `right` into `left`, which this node leads. `only_if` identifies the
+    /// membership that the merge was planned for. The caller excludes other changes of `left`.
+    pub(super) async fn absorb(
+        &self,
+        left: &Replica,
+        right: u64,
+        only_if: Option<LogPosition>,
+    ) -> Result<(), Refusal> {
+        let members = left.steady_members()?;
+        let span = left.state().descriptor().span;
+        let position = members.position.filter(|position| {
+            // A manual merge has no expected membership and accepts the current one.
+            only_if.is_none_or(|only_if| only_if == *position)
+        });
+        let position = position.ok_or_else(|| refuse("the members of the range have changed"))?;
+        let other = self.router.ranges.of(right);
+        let Some(other) = other.filter(|other| other.state().descriptor().span.start == span.end)
+        else {
+            return Err(refuse(format!(
+                "range {right} is not behind it, or not here"
+            )));
+        };
+        if left.state().range == SYSTEM_RANGE || span.end >= keys::user_span().end {
+            return Err(refuse("the range has to stay as it is"));
+        }
+        // Reported sizes may be stale, and are zero after a restart.
+        let bytes = self.bytes_of(left).await? + self.bytes_of(&other).await?;
+        if bytes > self.router.config.split_bytes / 2 {
+            return Err(refuse(format!("{bytes} bytes are too many for one range")));
+        }
+        let frozen = Frozen {
+            into: left.state().range,
+            start: span.start,
+        };
+        let route = Route::Held(other);
+        // The freeze may take effect although its response is lost; the range then unfreezes itself.
+        let absorbable = self.router.freeze(&route, &frozen).await?;
+        let absorbed = self.absorb_frozen(left, &absorbable, &members, position);
+        let absorbed = absorbed.await;
+        if let (Err(_), Some(attempt)) = (&absorbed, attempt(&absorbable.descriptor())) {
+            self.decide_on(&route, &attempt)
+                .await
+                .map_err(Refusal::Error)?;
+        }
+        absorbed?;
+        let left = left.state().range;
+        tracing::debug!("range {right} is merged into range {left}");
+        Ok(())
+    }
+
+    async fn absorb_frozen(
+        &self,
+        left: &Replica,
+        right: &Absorbable,
+        members: &Membership,
+        position: LogPosition,
+    ) -> Result<(), Refusal> {
+        let nodes_of_both = nodes(members);
+        if nodes(&right.membership) != nodes_of_both {
+            return Err(refuse("the replicas of the ranges are on different nodes"));
+        }
+        let settle = |node| {
+            let call = Call::Settle(right.clone());
+            let settled = self.router.have_done(node, call);
+            self.runtime.timeout(SETTLING, settled)
+        };
+        #[cfg(test)]
+        let nodes_of_both = match self
+            .router
+            .skip_settling
+            .load(std::sync::atomic::Ordering::Relaxed)
+        {
+            true => BTreeSet::new(),
+            false => nodes_of_both,
+        };
+        for settled in join_all(nodes_of_both.into_iter().map(settle)).await {
+            settled.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
+        }
+        left.absorb(right, position).await
+    }
+
+    /// Waits until a range is frozen here with these bounds and its left neighbour is initialized,
+    /// and makes that durable.
+    pub(crate) async fn settle_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
+        let Some(replica) = self.router.ranges.of(wanted.range) else {
+            return Err(refuse(format!("range {} is not here", wanted.range)));
+        };
+        let has_left = || {
+            let left = wanted
+                .frozen
+                .as_ref()
+                .and_then(|of| self.router.ranges.of(of.into));
+            left.is_some_and(|left| left.state().is_placed())
+        };
+        let frozen = async {
+            while replica.state().descriptor() != *wanted || !has_left() {
+                self.runtime.sleep(LOOK_AGAIN).await;
+            }
+        };
+        if self.runtime.timeout(SETTLING, frozen).await.is_none() {
+            return Err(refuse(format!("range {} is behind", wanted.range)));
+        }
+        Ok(self.sync_engine().await?)
+    }
+
+    /// Determines the outcome of a frozen range's merge, and unfreezes the range if the merge is
+    /// aborted.
+    async fn decide_on(&self, route: &Route, attempt: &Renounce) -> Result<Fate, Error> {
+        let fate = self.router.fate(attempt).await?;
+        if fate == Fate::Renounced {
+            // Invariant: a range is unfrozen only after its merge was aborted.
+            let thawed = self.router.thaw(route, attempt.generation).await;
+            thawed.map_err(plain)?;
+        }
+        Ok(fate)
+    }
+
+    /// Recovers a replica that has been frozen for too long.
+    async fn see_to_frozen(&self, replica: &Arc<Replica>, of: &Descriptor) -> Result<(), Error> {
+        let (Some(attempt), Some(frozen)) = (attempt(of), &of.frozen) else {
+            return Ok(());
+        };
+        if !replica.leads() {
+            if self.router.fate(&attempt).await? == Fate::Absorbed
+                && self.router.ranges.of(frozen.into).is_none()
+            {
+                // The local replica of the left range, which would have applied the merge, was removed.
+                self.close_absorbed_elsewhere(of.range).await?;
+            }
+            return Ok(());
+        }
+        let route = Route::Held(Arc::clone(replica));
+        self.decide_on(&route, &attempt).await.map(|_| ())
+    }
+
+    /// Recovers a replica that has been leaderless for too long: asks the other members whether the
+    /// range was merged away meanwhile.
+    async fn see_to_lost(&self, replica: &Replica) -> Result<(), Error> {
+        let (Some(peers), range) = (&self.router.peers, replica.state().range) else {
+            return Ok(());
+        };
+        for node in nodes(&replica.group().status().membership) {
+            if node == self.router.me.place.node {
+                continue;
+            }
+            let asked = peers.call(Whom::Node(node), Call::IsAbsorbed { range });
+            let answer = self.runtime.timeout(SETTLING, asked).await;
+            if let Some(Ok(Answer::Absorbed(true))) = answer {
+                return self.close_absorbed_elsewhere(range).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// When a condition was first seen, per range.
+#[derive(Default)]
+struct Since(BTreeMap<u64, (u64, Duration)>);
+
+impl Since {
+    /// Returns how long the condition has held in the range's current generation.
+    fn note(&mut self, of: &Descriptor, now: Duration) -> Duration {
+        let entry = self.0.entry(of.range).or_insert((of.generation, now));
+        if entry.0 != of.generation {
+            *entry = (of.generation, now);
+        }
+        now.saturating_sub(entry.1)
+    }
+
+    fn forget(&mut self, range: u64) {
+        self.0.remove(&range);
+    }
+}
+
+/// Recovers from interrupted merges until the node is dropped.
+pub(super) async fn keep_decided(store: Weak<Store>) {
+    let (mut frozen, mut lost) = (Since::default(), Since::default());
+    loop {
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let runtime = strong.runtime.clone();
+        drop(strong);
+        runtime.sleep(EVERY).await;
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let now = runtime.monotonic();
+        for replica in strong.router.replicas() {
+            let descriptor = replica.state().descriptor();
+            let mut seen = Ok(());
+            if descriptor.frozen.is_some() {
+                let patience = match replica.leads() {
+                    true => ASKED_AFTER,
+                    false => ASKED_BY_ALL_AFTER,
+                };
+                if frozen.note(&descriptor, now) >= patience {
+                    seen = strong.see_to_frozen(&replica, &descriptor).await;
+                }
+            } else {
+                frozen.forget(descriptor.range);
+            }
+            let group = replica.group();
+            if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
+                if lost.note(&descriptor, now) >= LOST_AFTER {
+                    seen = seen.and(strong.see_to_lost(&replica).await);
+                }
+            } else {
+                lost.forget(descriptor.range);
+            }
+            if let Err(error) = seen {
+                let range = descriptor.range;
+                tracing::debug!(range, %error, "what became of a range is not known yet");
+            }
+        }
+    }
+}

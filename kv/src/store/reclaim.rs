@@ -1,0 +1,172 @@
+//! Background jobs that return space to the file system: unused files when free space runs low,
+//! expired history when it is nearly gone, and discarded keys.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::error::Error;
+use crate::keys::Span;
+use crate::range::erase;
+use crate::store::Store;
+use crate::timestamp::Timestamp;
+
+/// The interval between garbage collections while space is short.
+const COLLECT_EVERY: Duration = Duration::from_secs(10);
+/// The minimum pause after a collection, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 3;
+/// The time that the disk monitor needs to take a sample and, if necessary, release the ballast file.
+const BALLAST_GOES_WITHIN: Duration = Duration::from_millis(500);
+
+/// State shared by the jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Reclaim {
+    /// Spans to erase, with the safe point that their replicas must have reached.
+    asked: Mutex<BTreeMap<Span, Timestamp>>,
+    wake: Notify,
+    trim: Notify,
+    /// Number of running jobs.
+    running: AtomicUsize,
+    /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
+    shrinking: Mutex<()>,
+}
+
+impl Reclaim {
+    /// Schedules the removal of a span's versions from the replicas that are ready by then.
+    pub(super) fn ask_to_erase(&self, span: Span, at: Timestamp) {
+        self.asked.lock().insert(span, at);
+        self.wake.notify_one();
+    }
+
+    /// Schedules the removal of unused Raft log and engine files.
+    pub(super) fn ask_to_trim(&self) {
+        self.trim.notify_one();
+    }
+
+    /// Whether a job runs, which may use the ballast.
+    pub(super) fn is_running(&self) -> bool {
+        self.running.load(Ordering::Acquire) > 0
+    }
+}
+
+/// Removes unused files on request, until the node is dropped. The log and the engine otherwise
+/// free them during later writes, which a full disk rejects.
+pub(super) async fn trim_files(store: Weak<Store>) {
+    while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
+        reclaim.trim.notified().await;
+        let Some(store) = store.upgrade() else { return };
+        store.log.shrink();
+        let engine = Arc::clone(&store.engine);
+        if let Some(Err(error)) = store.runtime.blocking(move || engine.release_stale()).await {
+            tracing::warn!("the room of unused files is not freed yet: {error}");
+        }
+    }
+}
+
+/// Erases discarded spans on request, until the node is dropped.
+pub(super) async fn erase_discarded(store: Weak<Store>) {
+    while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
+        reclaim.wake.notified().await;
+        let Some(store) = store.upgrade() else { return };
+        let asked = std::mem::take(&mut *reclaim.asked.lock());
+        match store.with_room(store.erase(asked)).await {
+            Err(Error::DiskFull) => tracing::warn!(
+                "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
+                 gone. Remove other files, or enlarge the disk."
+            ),
+            Err(error) => tracing::warn!("the room of dropped tables is not freed yet: {error}"),
+            Ok(()) => {}
+        }
+    }
+}
+
+/// Frees expired history while space is short, until the node is dropped.
+pub(super) async fn while_short(store: Weak<Store>) {
+    let mut pause = COLLECT_EVERY;
+    while let Some(runtime) = store.upgrade().map(|store| store.runtime.clone()) {
+        runtime.sleep(pause).await;
+        let Some(store) = store.upgrade() else { return };
+        let began = runtime.monotonic();
+        // Another process that has used up the reserve would use the ballast's space too.
+        let room = store.room.stats();
+        if room.is_short && !(room.is_exhausted && store.room.is_tight()) {
+            match store.with_room(store.free_expired()).await {
+                // The full disk is logged already.
+                Ok(()) | Err(Error::DiskFull) => {}
+                Err(error) => {
+                    tracing::warn!("the room of expired history is not freed yet: {error}")
+                }
+            }
+        }
+        pause = COLLECT_EVERY.max(runtime.monotonic().saturating_sub(began) * PAUSE_FACTOR);
+    }
+}
+
+impl Store {
+    /// Runs a job that writes before it frees space, releasing the ballast file if necessary.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] when even that is too little.
+    async fn with_room(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        if self.room.is_tight_without_ballast() {
+            return Err(Error::DiskFull);
+        }
+        self.reclaim.running.fetch_add(1, Ordering::AcqRel);
+        if self.room.stats().refuses {
+            self.runtime.sleep(BALLAST_GOES_WITHIN).await;
+        }
+        let done = match self.room.is_tight() {
+            true => Err(Error::DiskFull),
+            false => job.await,
+        };
+        self.reclaim.running.fetch_sub(1, Ordering::AcqRel);
+        done
+    }
+
+    async fn erase(&self, asked: BTreeMap<Span, Timestamp>) -> Result<(), Error> {
+        let replicas = self.router.replicas();
+        let erase_all = move || {
+            let mut has_erased = false;
+            for (span, at) in &asked {
+                let states = replicas.iter().map(|replica| replica.state());
+                for state in states.filter(|state| span.covers(&state.descriptor().span)) {
+                    has_erased |= erase(state, span, *at)?;
+                }
+            }
+            Ok::<_, Error>(has_erased)
+        };
+        if self
+            .runtime
+            .blocking(erase_all)
+            .await
+            .unwrap_or(Ok(false))?
+        {
+            self.shrink().await?;
+        }
+        Ok(())
+    }
+
+    async fn free_expired(&self) -> Result<(), Error> {
+        let elsewhere = self.oldest_read_elsewhere().await;
+        for replica in self.router.replicas() {
+            if let Err(error) = self.collect(&replica, elsewhere).await {
+                tracing::debug!(%error, "garbage collection has to wait");
+            }
+        }
+        self.shrink().await
+    }
+
+    async fn shrink(&self) -> Result<(), Error> {
+        let (engine, room) = (Arc::clone(&self.engine), Arc::clone(&self.room));
+        let reclaim = Arc::clone(&self.reclaim);
+        let shrink = move || {
+            let _alone = reclaim.shrinking.lock();
+            engine.shrink(room.spare_bytes())
+        };
+        self.runtime.blocking(shrink).await.unwrap_or(Ok(()))
+    }
+}

@@ -1,0 +1,499 @@
+//! The lifecycle of a node's replicas: opens stored, split-off and newly added replicas, and closes
+//! and deletes those that have left their range.
+//!
+//! Invariant: a closed replica id is never reopened on this node: its tombstone is durable before
+//! any of the replica's data is removed.
+
+use std::sync::Arc;
+#[cfg(test)]
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use pontoon_raft::{
+    GroupId, Host, LogEngine, LogPosition, Membership, MembershipError, OpenError, Peer, ReplicaId,
+    StateMachine, StorageError,
+};
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::cluster::Opening as Wanted;
+use crate::error::Error;
+use crate::keys::{Malformed, Span, meta};
+use crate::range::{
+    Beginning, Descriptor, HeldRanges, NONE_EVER, News, RangeMachine, RangeState, Refusal, Replica,
+    SYSTEM_RANGE, awaits_local_merge, remove_rows, remove_with_files, snapshot_bounds,
+};
+use crate::shell::Runtime;
+use crate::storage::{Engine, Room, Space, WriteBatch};
+use crate::store::Store;
+
+/// The dependencies for opening a replica.
+#[derive(Clone)]
+pub(crate) struct Opening {
+    pub(crate) host: Host,
+    pub(crate) engine: Arc<dyn Engine>,
+    /// This node's replica identity in the cluster's initial ranges.
+    pub(crate) me: Peer,
+    /// The members with which to bootstrap those ranges.
+    pub(crate) found: Option<Vec<Peer>>,
+    pub(crate) patience: Duration,
+    pub(crate) runtime: Runtime,
+    pub(crate) room: Arc<Room>,
+    pub(crate) news: UnboundedSender<News>,
+    pub(crate) before_replica: fn(),
+}
+
+impl Opening {
+    /// Opens the stored replicas and those of `founding`. Also returns the closed ranges that have left data or
+    /// a log behind.
+    pub(crate) async fn open_stored(
+        &self,
+        log: &dyn LogEngine,
+        founding: Vec<Descriptor>,
+    ) -> Result<(HeldRanges, Vec<u64>), Error> {
+        let ranges = HeldRanges::default();
+        // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
+        let stored = stored(&*self.engine)?;
+        let stored = stored.into_iter().map(|stored| match stored {
+            Stored::Placed(descriptor) => Beginning::Empty(descriptor),
+            Stored::Waits(descriptor) => Beginning::Awaits(descriptor),
+        });
+        // Must precede opening any replica, which may immediately replay a split or a merge.
+        let mut left = logs_left(&*self.engine, log)?;
+        for beginning in stored.chain(founding.into_iter().map(Beginning::Empty)) {
+            let (Beginning::Empty(of) | Beginning::Awaits(of)) = &beginning;
+            let range = of.range;
+            if ranges.of(range).is_some() {
+                continue;
+            }
+            match open(self, beginning).await? {
+                Some(replica) => ranges.insert(replica),
+                None => left.push(range),
+            }
+        }
+        Ok((ranges, left))
+    }
+}
+
+/// The stored state of a replica.
+pub(super) enum Stored {
+    /// Initialized, with the descriptor of its range.
+    Placed(Descriptor),
+    /// Newly added, and waiting for a snapshot with these bounds.
+    Waits(Descriptor),
+}
+
+/// The replicas in the store, ordered by range id, including any whose removal was interrupted.
+pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<Stored>, Error> {
+    let (from, to) = meta::ranges();
+    let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
+    let mut found: Vec<Stored> = Vec::new();
+    while let Some((key, value)) = rows.next()? {
+        match meta::of_range(&key) {
+            Some((_, meta::DESCRIPTOR)) => found.push(Stored::Placed(Descriptor::decode(&value)?)),
+            Some((range, meta::JOINED)) => {
+                let placed =
+                    |stored: &Stored| matches!(stored, Stored::Placed(d) if d.range == range);
+                if !found.last().is_some_and(placed) {
+                    found.push(Stored::Waits(joined(&value)?.1));
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(found)
+}
+
+/// Decodes the value at [`meta::joined`]: the replica id, and the descriptor that it waits for.
+fn joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
+    let replica = stored.try_get_u64().map_err(|_| Malformed)?;
+    Ok((ReplicaId(replica), Descriptor::decode(stored)?))
+}
+
+/// The range's tombstone: the highest replica id that was closed permanently on this node.
+fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
+    let stored = engine.get(Space::Meta, &meta::closed(range))?;
+    let number = stored.map(|mut stored| stored.try_get_u64().map_err(|_| Malformed));
+    Ok(number.transpose()?.map(ReplicaId))
+}
+
+/// The ranges that were merged away but still have a Raft log.
+pub(super) fn logs_left(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
+    let mut left = Vec::new();
+    for (group, _) in log.groups() {
+        if closed(engine, group.0)? == Some(ReplicaId(NONE_EVER)) {
+            left.push(group.0);
+        }
+    }
+    Ok(left)
+}
+
+fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
+    let membership = Membership::decode(stored).map_err(|_| Error::Storage {
+        message: "the members that a range was founded with are damaged in the store".into(),
+    })?;
+    let voters = membership.voters().into_iter();
+    Ok(voters
+        .filter_map(|replica| membership.peer(replica))
+        .collect())
+}
+
+/// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
+/// split-off range because it was only a learner of the parent.
+pub(super) async fn open(
+    with: &Opening,
+    beginning: Beginning,
+) -> Result<Option<Arc<Replica>>, Error> {
+    let (Beginning::Empty(descriptor) | Beginning::Awaits(descriptor)) = &beginning;
+    let range = descriptor.range;
+    let engine = &with.engine;
+    let stored = engine.get(Space::Meta, &meta::joined(range))?;
+    let joined = stored.map(|stored| joined(&stored)).transpose()?;
+    let founders = engine.get(Space::Meta, &meta::founders(range))?;
+    // All replicas of a split-off range store the same initial members, so any of them can
+    // initialize the group.
+    let founders = founders.as_ref().map(members_of).transpose()?;
+    let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == with.me.place).copied();
+    let replica = match (&joined, &founders) {
+        (Some((replica, _)), _) => *replica,
+        // Invariant: a replica's id is assigned by its range.
+        (None, Some(members)) => match own(members) {
+            Some(own) => own.replica,
+            None => return Ok(None),
+        },
+        (None, None) => with.me.replica,
+    };
+    if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
+        return Ok(None);
+    }
+    let state = RangeState::open(Arc::clone(engine), beginning, with.news.clone())?;
+    // The caller has synced the engine. Otherwise a purged log would appear to be purged beyond the
+    // durable position.
+    state.set_durable(state.applied().position);
+    let shared = Arc::clone(&state);
+    let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
+        Ok(Box::new(RangeMachine::new(Arc::clone(&shared))?))
+    };
+    (with.before_replica)();
+    let group = if joined.is_some() {
+        let state = Arc::clone(&state);
+        let admits = move |first: &Bytes| {
+            snapshot_bounds(first).is_some_and(|descriptor| state.admits(&descriptor))
+        };
+        let opened = with
+            .host
+            .open_joining(GroupId(range), replica, machine, admits);
+        opened.await
+    } else {
+        with.host.open_group(GroupId(range), replica, machine).await
+    };
+    let group = group.map_err(|error| open_error(&error))?;
+    if range == SYSTEM_RANGE {
+        // Its leader is the coordinator, which every node contacts twice a second.
+        group.stay_awake();
+    }
+    let members = if joined.is_some() {
+        None
+    } else {
+        founders.or_else(|| with.found.clone())
+    };
+    if let Some(members) = members {
+        match group.initialize(members).await {
+            Ok(()) | Err(MembershipError::Refused { .. }) => {}
+            Err(error) => {
+                return Err(Error::Unavailable {
+                    message: error.to_string(),
+                });
+            }
+        }
+    }
+    let (runtime, room) = (with.runtime.clone(), Arc::clone(&with.room));
+    let replica = Replica::new(group, state, runtime, with.patience, room);
+    Ok(Some(Arc::new(replica)))
+}
+
+impl Store {
+    /// Opens a range that was split off from a local one, unless it is already open.
+    pub(super) async fn open_child(&self, child: Descriptor) -> Result<(), Error> {
+        let _one = self.changing.lock().await;
+        let range = child.range;
+        if self.router.ranges.of(range).is_some() {
+            return Ok(());
+        }
+        // Invariant: a replica joins its Raft group only once its initial data is durable.
+        // Otherwise a power failure could leave a log without the underlying rows, and the parent
+        // might catch up by a later snapshot instead of replaying the split.
+        self.sync_engine().await?;
+        match open(&self.opening, Beginning::Empty(child)).await? {
+            Some(opened) => self.router.ranges.insert(opened),
+            None => self.clear_store(range).await?,
+        }
+        Ok(())
+    }
+
+    /// Registers a replica's key span after its snapshot is installed.
+    pub(super) async fn place(&self, range: u64) {
+        // Wait until it has finished opening; before that it is not in `ranges`.
+        let _one = self.changing.lock().await;
+        if let Some(replica) = self.router.ranges.of(range) {
+            self.router.ranges.insert(replica);
+        }
+    }
+
+    /// Creates an empty replica for the leader to fill, and returns its id; `None` if the id has a
+    /// tombstone. An existing empty replica is reused under its own id, because the change that
+    /// created it may still add it to the range.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if an earlier replica of the range is not removed yet, or another
+    /// local range still holds some of the keys.
+    pub(crate) async fn open_member(&self, wanted: &Wanted) -> Result<Option<ReplicaId>, Refusal> {
+        let Wanted {
+            descriptor,
+            replica,
+        } = wanted;
+        let range = descriptor.range;
+        let refuse = |message: String| Refusal::Error(Error::Unavailable { message });
+        let _one = self.changing.lock().await;
+        if let Some(held) = self.router.ranges.of(range) {
+            let here = held.group().replica();
+            if !held.state().is_placed() {
+                self.claim_instead(&held, descriptor).await?;
+                return Ok(Some(here));
+            }
+            if here == *replica {
+                return Ok(Some(here));
+            }
+            return Err(refuse(format!(
+                "an earlier replica of range {range} is not removed yet"
+            )));
+        }
+        if closed(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
+            return Ok(None);
+        }
+        self.check_unclaimed(descriptor)?;
+        // Remove the leftovers of any earlier replica.
+        self.clear_store(range).await?;
+        self.remember_joined(*replica, descriptor).await?;
+        // The id must be durable before the replica votes or acknowledges entries.
+        self.sync_engine().await?;
+        let beginning = Beginning::Awaits(descriptor.clone());
+        if let Some(opened) = open(&self.opening, beginning).await? {
+            tracing::debug!(range, %replica, "holds a new replica");
+            self.found_system(&opened);
+            self.router.ranges.insert(opened);
+        }
+        Ok(Some(*replica))
+    }
+
+    /// Stores a new replica's id and the descriptor that it waits for.
+    async fn remember_joined(
+        &self,
+        replica: ReplicaId,
+        descriptor: &Descriptor,
+    ) -> Result<(), Error> {
+        let mut stored = Vec::with_capacity(64);
+        stored.put_u64(replica.0);
+        stored.extend_from_slice(&descriptor.encode());
+        let mut batch = WriteBatch::default();
+        let key = meta::joined(descriptor.range);
+        batch.put(Space::Meta, key, Bytes::from(stored));
+        self.write_engine(batch).await
+    }
+
+    /// Fails if another local range holds or waits for some of the descriptor's keys.
+    fn check_unclaimed(&self, descriptor: &Descriptor) -> Result<(), Error> {
+        let Descriptor { range, span, .. } = descriptor;
+        let open = self.router.ranges.overlapping(*range, span);
+        // The child of an applied split is in the store before it is open.
+        let mut others = stored_except(&*self.engine, *range)?;
+        let stored = others.find(|other| other.span.common(span).is_some());
+        match open.or(stored.map(|other| other.range)) {
+            Some(other) => Err(Error::Unavailable {
+                message: format!("keys of range {range} are held for range {other} yet"),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
+    ///
+    /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
+    async fn claim_instead(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
+        let known = held.state().awaited();
+        let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
+            return Ok(());
+        };
+        let mut claim = descriptor.clone();
+        claim.span.end = claim.span.end.max(known.span.end);
+        self.check_unclaimed(&claim)?;
+        self.remember_joined(held.group().replica(), &claim).await?;
+        self.sync_engine().await?;
+        held.state().await_instead(claim);
+        Ok(())
+    }
+
+    /// Closes a range after its merge was applied locally, which leaves only its log.
+    pub(super) async fn close_absorbed(&self, range: u64) -> Result<(), Error> {
+        #[cfg(test)]
+        {
+            let late = self.router.closes_late_ms.load(Ordering::Relaxed);
+            self.runtime.sleep(Duration::from_millis(late)).await;
+        }
+        let _one = self.changing.lock().await;
+        self.router.ranges.remove(range);
+        // Invariant: a range's log is removed only once the merge is durable. Until then the merge
+        // entry may be replayed, and needs the range intact.
+        self.sync_engine().await?;
+        self.destroy_log(range).await?;
+        // Remove metadata that the replica wrote meanwhile. Its rows now belong to the left range.
+        self.clear_store(range).await
+    }
+
+    /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
+    /// apply that merge.
+    pub(super) async fn close_absorbed_elsewhere(&self, range: u64) -> Result<(), Error> {
+        let _one = self.changing.lock().await;
+        if awaits_local_merge(&*self.engine.snapshot(), range)? {
+            return Ok(());
+        }
+        self.close(range, ReplicaId(NONE_EVER)).await
+    }
+
+    async fn destroy_log(&self, range: u64) -> Result<(), Error> {
+        let destroyed = self.host.destroy_group(GroupId(range)).await;
+        destroyed.map_err(|error| Error::Storage {
+            message: error.to_string(),
+        })
+    }
+
+    /// Whether this node has recorded that the range was merged away.
+    pub(crate) fn is_absorbed(&self, range: u64) -> Result<bool, Error> {
+        let closed = closed(&*self.engine, range)?;
+        Ok(closed == Some(ReplicaId(NONE_EVER)))
+    }
+
+    /// Permanently closes a replica that the membership entry at `left` excludes. Does nothing if a
+    /// newer replica is here, or if the replica is in a membership at least that recent.
+    pub(crate) async fn close_member(
+        &self,
+        range: u64,
+        replica: ReplicaId,
+        left: Option<LogPosition>,
+    ) -> Result<(), Error> {
+        let _one = self.changing.lock().await;
+        if self.is_absorbed(range)? {
+            return Ok(());
+        }
+        if let Some(held) = self.router.ranges.of(range)
+            && held.group().replica() == replica
+            && held.state().is_placed()
+        {
+            let known = held.group().status().membership;
+            if known.members.contains_key(&replica) && known.position >= left {
+                return Ok(());
+            }
+        }
+        self.close(range, replica).await
+    }
+
+    async fn close(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
+        if self
+            .router
+            .ranges
+            .of(range)
+            .is_some_and(|held| held.group().replica() > replica)
+        {
+            return Ok(());
+        }
+        if closed(&*self.engine, range)?.is_none_or(|closed| closed < replica) {
+            let mut batch = WriteBatch::default();
+            let number = Bytes::copy_from_slice(&replica.0.to_be_bytes());
+            batch.put(Space::Meta, meta::closed(range), number);
+            self.write_engine(batch).await?;
+            self.sync_engine().await?;
+        }
+        if let Some(held) = self.router.ranges.of(range) {
+            // Reads in progress must not see partially deleted data.
+            held.state().withdraw(true);
+        }
+        self.router.ranges.remove(range);
+        self.destroy_log(range).await?;
+        self.clear_store(range).await?;
+        tracing::debug!(range, %replica, "holds a replica no more");
+        Ok(())
+    }
+
+    /// Deletes a closed replica from the engine: first its rows, then its metadata.
+    async fn clear_store(&self, range: u64) -> Result<(), Error> {
+        let stored = self.engine.get(Space::Meta, &meta::descriptor(range))?;
+        if let Some(stored) = stored {
+            let span = Descriptor::decode(&stored)?.span;
+            let engine = Arc::clone(&self.engine);
+            let remove_span = match self.room.stats().is_short {
+                true => remove_with_files,
+                false => remove_rows,
+            };
+            let remove = move || {
+                let gone = unclaimed(&*engine, range, span)?;
+                gone.iter().try_for_each(|span| remove_span(&*engine, span))
+            };
+            self.runtime.try_blocking(remove).await?;
+        }
+        let mut batch = WriteBatch::default();
+        for key in meta::of_replica(range) {
+            batch.remove(Space::Meta, key);
+        }
+        self.write_engine(batch).await
+    }
+
+    /// Completes removals that a restart interrupted; `left` lists the ranges that were not opened.
+    ///
+    /// Invariant: they were in the store before any replica was opened. So a range that log replay
+    /// has split off since is not among them, though it is not open yet.
+    pub(crate) async fn clear_closed(&self, left: &[u64]) -> Result<(), Error> {
+        for range in left {
+            self.destroy_log(*range).await?;
+            self.clear_store(*range).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes to the engine on a blocking thread, since the write may stall.
+    pub(crate) async fn write_engine(&self, batch: WriteBatch) -> Result<(), Error> {
+        let engine = Arc::clone(&self.engine);
+        self.runtime.try_blocking(move || engine.write(batch)).await
+    }
+
+    /// Makes what was written to the engine survive a power failure.
+    pub(crate) async fn sync_engine(&self) -> Result<(), Error> {
+        let engine = Arc::clone(&self.engine);
+        self.runtime.try_blocking(move || engine.persist()).await
+    }
+}
+
+/// The bounds that the stored ranges other than `range` hold or wait for.
+fn stored_except(
+    engine: &dyn Engine,
+    range: u64,
+) -> Result<impl Iterator<Item = Descriptor>, Error> {
+    let stored = stored(engine)?.into_iter().map(|stored| match stored {
+        Stored::Placed(descriptor) | Stored::Waits(descriptor) => descriptor,
+    });
+    Ok(stored.filter(move |descriptor| descriptor.range != range))
+}
+
+/// The parts of a span that no stored range other than `range` holds or waits for.
+fn unclaimed(engine: &dyn Engine, range: u64, span: Span) -> Result<Vec<Span>, Error> {
+    let others = stored_except(engine, range)?;
+    Ok(others.fold(vec![span], |left, other| {
+        let parts = left.iter().flat_map(|span| span.without(&other.span));
+        parts.collect()
+    }))
+}
+
+pub(crate) fn open_error(error: &OpenError) -> Error {
+    Error::Storage {
+        message: error.to_string(),
+    }
+}

@@ -1,0 +1,113 @@
+//! [`RangeFigures`]: metrics of a node's ranges.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::cluster::{RangeReport, Report, Usage};
+use crate::placement::has_caught_up;
+use crate::range::{Replica, StoredBytes};
+use crate::storage::Space;
+use crate::store::Store;
+
+/// Metrics of a node's ranges.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RangeFigures {
+    /// Replicas on the node.
+    pub replicas: usize,
+    /// Replicas that are leaders.
+    pub leaders: usize,
+    /// Replicas of idle ranges, which send no Raft messages.
+    pub quiescent: usize,
+    /// Replicas that neither lead with a quorum nor have recent leader contact, so they take no writes.
+    pub without_quorum: usize,
+    /// Members, on any node, of the ranges that this node leads whose lag is large or unknown.
+    pub behind: usize,
+    /// Requests per second to the ranges that the node leads.
+    pub requests: u64,
+    /// Bytes of the ranges that the node leads, roughly.
+    pub bytes: u64,
+}
+
+impl Store {
+    /// The size of the data files of all replicas on this node.
+    pub fn file_bytes(&self) -> StoredBytes {
+        StoredBytes {
+            rows: self.engine.file_bytes(Space::Kv),
+            history: self.engine.file_bytes(Space::History),
+        }
+    }
+
+    /// Collects the metrics of this node's ranges.
+    pub fn range_figures(&self) -> RangeFigures {
+        let (replicas, led) = (self.router.replicas(), self.report().leads);
+        let behind = |range: &RangeReport| {
+            let members = range.membership.members.keys();
+            members
+                .filter(|member| !has_caught_up(range, **member))
+                .count()
+        };
+        let quiescent = replicas.iter().filter(|r| r.group().is_quiescent());
+        let without_quorum = replicas.iter().filter(|r| !r.group().has_leader());
+        RangeFigures {
+            replicas: replicas.len(),
+            leaders: led.len(),
+            quiescent: quiescent.count(),
+            without_quorum: without_quorum.count(),
+            behind: led.iter().map(behind).sum(),
+            requests: led.iter().map(|range| range.requests).sum(),
+            bytes: led.iter().map(|range| range.bytes).sum(),
+        }
+    }
+
+    /// Builds this node's heartbeat report.
+    pub fn report(&self) -> Report {
+        let replicas = self.router.replicas();
+        let held = |replica: &Arc<Replica>| {
+            let state = replica.state();
+            (state.range, replica.group().replica(), state.is_placed())
+        };
+        let leads = replicas.iter().filter(|replica| replica.leads());
+        Report {
+            row: self.router.row.lock().clone(),
+            usage: Usage {
+                disk_bytes: self.volume_bytes,
+                free_bytes: self.room.stats().free_bytes.unwrap_or_default(),
+                data_bytes: self.engine.disk_bytes(),
+            },
+            replicas: replicas.iter().map(held).collect(),
+            leads: leads.map(|replica| report_of(replica)).collect(),
+            stopping: self.router.stopping.load(Ordering::Relaxed),
+        }
+    }
+}
+
+/// A range as its leader reports it.
+pub(crate) fn report_of(replica: &Replica) -> RangeReport {
+    let status = replica.group().status();
+    let last = status.last.map_or(0, |last| last.index);
+    let behind = status.membership.members.keys().map(|member| {
+        let matched = status.matched.get(member).copied().flatten();
+        let behind = matched.map(|matched| last.saturating_sub(matched.index));
+        let own = *member == replica.group().replica();
+        (*member, if own { Some(0) } else { behind })
+    });
+    let behind = behind.collect();
+    let place = status.membership.members.get(&replica.group().replica());
+    let descriptor = replica.state().descriptor();
+    // A frozen range may be merged away before the report arrives.
+    let stays = descriptor.frozen.is_none();
+    RangeReport {
+        descriptor,
+        leader: pontoon_raft::Peer {
+            replica: replica.group().replica(),
+            place: place.copied().unwrap_or_default(),
+        },
+        behind,
+        settled: stays && status.membership_committed && status.membership.configs.len() == 1,
+        membership: status.membership,
+        bytes: replica.state().size(),
+        requests: replica.state().load.per_second(),
+        user: replica.state().load.user(),
+        term: status.term,
+    }
+}

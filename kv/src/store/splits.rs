@@ -1,0 +1,95 @@
+//! Range splits: requests the split, allocates the new range id, and opens the new range on every node.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::error::Error;
+use crate::keys;
+use crate::range::{Descriptor, News, Replica, plain};
+use crate::store::Store;
+
+/// The retry delay after a failure to open or close a range.
+const AGAIN: Duration = Duration::from_millis(200);
+/// How long to wait for votes in a range that was split off.
+const CAMPAIGN_AGAIN: Duration = Duration::from_millis(50);
+/// The maximum number of campaigns before falling back to the election timeout.
+const CAMPAIGNS_MAX: u32 = 10;
+
+/// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
+/// the node is dropped.
+pub(super) async fn hear_news(store: Weak<Store>, mut told: UnboundedReceiver<News>) {
+    while let Some(news) = told.recv().await {
+        loop {
+            let Some(store) = store.upgrade() else { return };
+            let heard = match &news {
+                News::Child(child, locks) => {
+                    let opened = store.open_child(child.clone()).await;
+                    if let Some(replica) = store.router.ranges.of(child.range) {
+                        replica.state().inherit(locks.clone());
+                    }
+                    opened.map(|()| store.lead_child(child))
+                }
+                News::Placed(range) => {
+                    store.place(*range).await;
+                    Ok(())
+                }
+                News::Absorbed(range) => store.close_absorbed(*range).await,
+            };
+            let Err(error) = heard else { break };
+            tracing::error!("the split or merge of a range is tried again: {error}");
+            let runtime = store.runtime.clone();
+            drop(store);
+            runtime.sleep(AGAIN).await;
+        }
+    }
+}
+
+impl Store {
+    /// Splits the range that holds `key`, so that a new one starts there. Does nothing if a range
+    /// already starts there.
+    ///
+    /// # Errors
+    /// [`Error::KeyTooLong`]
+    pub(crate) async fn split_at(&self, key: &Bytes) -> Result<(), Error> {
+        keys::check_room(key)?;
+        let split = || async {
+            let route = self.router.route(key)?;
+            if route.span().start == *key {
+                return Ok(());
+            }
+            // If a concurrent split wins, the id stays unused, which is harmless.
+            let founded = self.router.config.founding_ranges().len() as u64;
+            let child = self
+                .gateway
+                .next_number(keys::next_range_key(), founded + 1);
+            let child = child.await?;
+            self.router.split(&route, key, child).await
+        };
+        self.router.while_ranges_move(split).await.map_err(plain)
+    }
+
+    /// Campaigns in a range that was split off from one that this node leads, so that requests need
+    /// not wait for an election timeout. Retries, because the other members apply the split a
+    /// little later.
+    fn lead_child(&self, child: &Descriptor) {
+        let before = |of: &Arc<Replica>| of.state().descriptor().span.end == child.span.start;
+        let parent = self.router.replicas().into_iter().find(before);
+        let (Some(parent), Some(replica)) = (parent, self.router.ranges.of(child.range)) else {
+            return;
+        };
+        let runtime = self.runtime.clone();
+        self.runtime.spawn(async move {
+            for _ in 0..CAMPAIGNS_MAX {
+                let group = replica.group();
+                let led = replica.leads() || group.leader_hint().is_some();
+                if led || !parent.leads() || group.campaign().await.is_err() {
+                    return;
+                }
+                runtime.sleep(CAMPAIGN_AGAIN).await;
+            }
+        });
+    }
+}

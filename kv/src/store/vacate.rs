@@ -1,0 +1,37 @@
+//! Logs progress while the coordinator moves the replicas off a node that no longer has the `data`
+//! role.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use crate::store::Store;
+
+/// The poll interval.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Logs whenever the number of local replicas changes, until it is zero.
+pub(crate) async fn tell_what_is_left(store: Weak<Store>) {
+    let mut said = 0;
+    loop {
+        let Some(strong) = store.upgrade() else {
+            return;
+        };
+        let replicas = strong.router.replicas().len();
+        if replicas != said {
+            match replicas {
+                0 => tracing::info!("this node holds no replicas any more"),
+                _ => tracing::warn!(
+                    "this node does not have the role data: its replicas move to other nodes, and \
+                     /health says how many are left"
+                ),
+            }
+        }
+        if replicas == 0 {
+            return;
+        }
+        said = replicas;
+        let runtime = strong.runtime.clone();
+        drop(strong);
+        runtime.sleep(EVERY).await;
+    }
+}

@@ -1,0 +1,244 @@
+//! Row locks across ranges: distributed deadlock detection, cleanup of abandoned locks, and lock
+//! listings.
+//!
+//! ```text
+//!  T1 (node 1) --waits for row a--> leader of a: held by T2 --node 2: T2 waits for row b--> ...
+//! ```
+//!
+//! A session waits for one lock at a time, in one of its transactions. Its node knows the lock, and
+//! the range's leader knows the blockers, so each waiter can follow the wait-for graph edge by
+//! edge.
+//!
+//! Invariant: every detected cycle is a real deadlock. A transaction seen waiting at a later step
+//! was open, and could release nothing, at all earlier steps. A session's finished transactions
+//! therefore do not count as blockers, though the release of their locks may be in flight. The
+//! victim is the youngest waiter in the cycle, so all detectors choose the same one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::FutureExt;
+use pontoon_raft::NodeId;
+
+use crate::cluster::{Answer, Blocked, Call, Request, Response};
+use crate::concurrency::{LockInfo, Owner, WaitsFor};
+use crate::error::Error;
+use crate::keys::lasting_lock_name;
+use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
+
+/// Timeout for a request to another node.
+const ANSWER: Duration = Duration::from_secs(1);
+/// The maximum number of transactions that one deadlock search visits. If a search stops here,
+/// other members of the cycle find it.
+const FOLLOWED_MAX: usize = 256;
+/// The delay after startup before a node removes the session locks of its earlier runs.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+/// The maximum number of locked rows listed per range.
+const SHOWN_MAX: usize = 1_000;
+
+/// Formats a wait-for cycle as PostgreSQL does: each process waits for the next one's transaction.
+fn detail(circle: &[Owner]) -> String {
+    let mut detail = String::new();
+    let next = circle.iter().skip(1).chain(circle.first());
+    for (waiter, blocker) in circle.iter().zip(next) {
+        let line = if detail.is_empty() { "" } else { "\n" };
+        let _ = write!(
+            detail,
+            "{line}Process {} waits for ShareLock on transaction {}; blocked by process {}.",
+            waiter.session, blocker.txn.0, blocker.session
+        );
+    }
+    detail
+}
+
+impl Gateway {
+    /// Searches for a wait-for cycle through a waiting local transaction.
+    ///
+    /// # Errors
+    /// [`Error::Deadlock`] if there is one and `waiter` is its youngest transaction.
+    pub(crate) async fn look_for_deadlock(&self, waiter: Owner) -> Result<(), Error> {
+        let Some(first) = self.blockers_of(&waiter).await else {
+            return Ok(());
+        };
+        let mut seen = BTreeSet::from([waiter.txn]);
+        // Depth-first search: the current path, and the unvisited blockers at each step.
+        let mut way = vec![waiter];
+        let mut open = vec![first.by];
+        while let Some(next) = open.last_mut() {
+            let Some(blocker) = next.pop() else {
+                open.pop();
+                way.pop();
+                continue;
+            };
+            // A finished transaction's lock is already being released.
+            if blocker.is_one_with(&waiter) && self.is_open(blocker.txn) {
+                if way.iter().all(|other| other.txn <= waiter.txn) {
+                    let detail = detail(&way);
+                    return Err(Error::Deadlock { detail });
+                }
+                return Ok(());
+            }
+            if seen.len() < FOLLOWED_MAX
+                && seen.insert(blocker.txn)
+                && let Some(blocked) = self.blockers_of(&blocker).await
+            {
+                way.push(blocked.waiter);
+                open.push(blocked.by);
+            }
+        }
+        Ok(())
+    }
+
+    /// The blockers of a transaction, or of another one in its session; `None` if it is not waiting
+    /// or the lookup fails.
+    async fn blockers_of(&self, owner: &Owner) -> Option<Blocked> {
+        if owner.node == self.router.id() {
+            return self.blockers_of_own(owner).await;
+        }
+        match self
+            .router
+            .ask_node(owner.node, Call::BlockersOf(*owner))
+            .await
+        {
+            Some(Answer::Blocked(blocked)) => blocked,
+            _ => None,
+        }
+    }
+
+    /// Like `blockers_of`, for a transaction of this node.
+    pub(crate) async fn blockers_of_own(&self, owner: &Owner) -> Option<Blocked> {
+        let (waiter, what) = self.waits.of(owner).filter(|_| self.is_open(owner.txn))?;
+        let key = match what {
+            WaitsFor::Row(key) => key,
+            WaitsFor::Holders(by) => return Some(Blocked { waiter, by }),
+        };
+        let route = self.router.route(&key).ok()?;
+        let txn = waiter.txn;
+        if let Some(replica) = route.held().filter(|replica| self.router.leads(replica)) {
+            let by = replica.state().locks.blockers(txn, &key);
+            return Some(Blocked { waiter, by });
+        }
+        let request = Request::Blockers { txn, key };
+        let asked = self.router.ask_once(&route, &request, ANSWER);
+        match self.runtime.timeout(ANSWER, asked).await {
+            Some(Ok(Response::Blockers(by))) => Some(Blocked { waiter, by }),
+            _ => None,
+        }
+    }
+
+    /// Releases the locks of remote transactions that have finished or whose node does not respond,
+    /// and all locks in ranges that this node no longer leads. If a live transaction loses a lock,
+    /// commit validation detects any resulting conflict.
+    pub(super) async fn end_locks_left(&self) {
+        let mut replicas = self.router.replicas();
+        let mut guests: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
+        replicas.retain(|replica| {
+            let locks = &replica.state().locks;
+            if !replica.leads() && !locks.is_empty() {
+                locks.clear();
+            }
+            let here = locks.guests();
+            for guest in &here {
+                guests.entry(guest.node).or_default().insert(guest.txn);
+            }
+            !here.is_empty()
+        });
+        for (node, mut txns) in guests {
+            // Local transactions appear here if they acquired their locks on a previous leader.
+            if node == self.router.id() {
+                txns.retain(|txn| !self.is_open(*txn));
+            }
+            let call = Call::OpenTxns(txns.iter().copied().collect());
+            if node != self.router.id()
+                && let Some(Answer::OpenTxns(open)) = self.router.ask_node(node, call).await
+            {
+                for txn in open {
+                    txns.remove(&txn);
+                }
+            }
+            for txn in txns {
+                for replica in &replicas {
+                    replica.state().locks.dismiss(txn);
+                }
+            }
+        }
+    }
+
+    /// The contended locks in the ranges that this node leads.
+    pub(crate) fn locks_here(&self) -> Vec<LockInfo> {
+        let mut led = self.router.replicas();
+        led.retain(|replica| self.router.leads(replica));
+        let of = |replica: &Arc<crate::range::Replica>| replica.state().locks.contended(SHOWN_MAX);
+        led.iter().flat_map(of).collect()
+    }
+
+    /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
+    pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
+        let mut lasting = self.lasting_locks().boxed().await.unwrap_or_else(|error| {
+            tracing::warn!("pg_locks leaves out advisory locks: {error}");
+            Vec::new()
+        });
+        let mut locks = self.row_locks().boxed().await;
+        let is_told = |lock: &LockInfo| lock.granted && lasting_lock_name(&lock.key).is_some();
+        locks.retain(|lock| !is_told(lock));
+        lasting.append(&mut locks);
+        lasting
+    }
+
+    async fn row_locks(&self) -> Vec<LockInfo> {
+        let mut locks = self.locks_here();
+        let view = self.router.view();
+        let others = view.nodes.iter().filter(|node| node.alive);
+        let others = others.map(|node| node.row.place.node);
+        for node in others.filter(|node| *node != self.router.id()) {
+            match self.router.ask_node(node, Call::Locks).await {
+                Some(Answer::Locks(there)) => locks.extend(there),
+                _ => tracing::warn!(
+                    "pg_locks leaves out the row locks on {node}: it does not answer"
+                ),
+            }
+        }
+        locks
+    }
+}
+
+/// Removes the entries of session locks whose holders no longer exist, once after startup.
+pub(crate) async fn forget_old_ones(gateway: Weak<Gateway>) {
+    loop {
+        let Some(strong) = gateway.upgrade() else {
+            return;
+        };
+        let runtime = strong.runtime.clone();
+        drop(strong);
+        runtime.sleep(FORGOTTEN_AFTER).await;
+        let Some(strong) = gateway.upgrade() else {
+            return;
+        };
+        match strong.remove_old_entries().await {
+            Ok(()) => return,
+            Err(error) => tracing::debug!(%error, "entries of old locks stay"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_circle_is_told_in_postgresqls_words() {
+        let owner = |txn, session| Owner {
+            txn: Timestamp(txn),
+            node: NodeId(1),
+            session,
+        };
+        assert_eq!(
+            detail(&[owner(7, 12), owner(5, 11)]),
+            "Process 12 waits for ShareLock on transaction 5; blocked by process 11.\n\
+             Process 11 waits for ShareLock on transaction 7; blocked by process 12."
+        );
+    }
+}

@@ -1,0 +1,140 @@
+//! [`Gateway`]: what the transactions that run on a node share.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::concurrency::Waits;
+use crate::counter::Histogram;
+use crate::error::{Error, going_down};
+use crate::routing::{Looks, Router};
+use crate::shell::{Runtime, Scratch};
+use crate::storage::Engine;
+use crate::timestamp::Timestamp;
+use crate::txn::active::ActiveTxns;
+use crate::txn::{Entry, Touch, Txn, TxnOptions};
+
+/// The interval between sweeps for abandoned intents and transaction records.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// Registers a node's open transactions, their lock waits and its session locks.
+pub struct Gateway {
+    /// For tasks that outlive the call that starts them.
+    pub(crate) myself: Weak<Self>,
+    pub(crate) runtime: Runtime,
+    pub(crate) router: Arc<Router>,
+    /// The newest catalog change that the oracle has announced to a local transaction.
+    pub(crate) announced: AtomicU64,
+    pub(crate) active: ActiveTxns,
+    /// Open transactions that only hold locks.
+    pub(crate) holding: ActiveTxns,
+    /// The row locks that sessions of this node wait for.
+    pub(crate) waits: Waits,
+    /// Obsolete entries of session locks, to be deleted.
+    pub(crate) entries_left: Mutex<BTreeSet<Entry>>,
+    /// This node's lease with the coordinator.
+    pub(crate) touch: Mutex<Touch>,
+    /// Commit latencies of write transactions.
+    pub(crate) commit_times: Histogram,
+    pub(crate) scratch: Arc<dyn Scratch>,
+    /// Large transactions wait for its compaction.
+    pub(crate) engine: Arc<dyn Engine>,
+}
+
+impl Gateway {
+    pub(crate) fn new(
+        router: &Arc<Router>,
+        engine: Arc<dyn Engine>,
+        scratch: Arc<dyn Scratch>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|myself| Self {
+            myself: Weak::clone(myself),
+            runtime: router.runtime.clone(),
+            router: Arc::clone(router),
+            announced: AtomicU64::new(0),
+            active: ActiveTxns::default(),
+            holding: ActiveTxns::default(),
+            waits: Waits::default(),
+            entries_left: Mutex::default(),
+            touch: Mutex::default(),
+            commit_times: Histogram::default(),
+            scratch,
+            engine,
+        })
+    }
+
+    /// The registry for open transactions with these options.
+    pub(crate) fn open_as(&self, options: &TxnOptions) -> &ActiveTxns {
+        if options.holds_only {
+            &self.holding
+        } else {
+            &self.active
+        }
+    }
+
+    /// Whether a transaction is open on this node.
+    pub(crate) fn is_open(&self, txn: Timestamp) -> bool {
+        self.active.has(txn) || self.holding.has(txn)
+    }
+
+    /// Begins an internal transaction; `None` during shutdown.
+    pub(crate) async fn own_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
+        match self.myself.upgrade() {
+            Some(node) => Ok(Some(Txn::begin(&node, options).await?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Allocates the next id from the counter at `key`, which starts at `first`.
+    pub(crate) async fn next_number(&self, key: Vec<u8>, first: u64) -> Result<u64, Error> {
+        let key = Bytes::from(key);
+        loop {
+            let txn = self.own_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(going_down)?;
+            let next = match txn.get(&key).await? {
+                Some(stored) => {
+                    u64::from_be_bytes(stored.as_ref().try_into().map_err(|_| Error::Storage {
+                        message: "a counter is damaged in the store".into(),
+                    })?)
+                }
+                None => first,
+            };
+            let after = Bytes::copy_from_slice(&(next + 1).to_be_bytes());
+            txn.put(key.clone(), after)?;
+            match txn.commit().await {
+                Ok(_) => return Ok(next),
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Commit latencies of this node's transactions, excluding read-only ones.
+    pub fn commit_times(&self) -> &Histogram {
+        &self.commit_times
+    }
+}
+
+/// Sweeps for abandoned intents and row locks until the node is dropped.
+pub(crate) async fn keep_settled(gateway: Weak<Gateway>) {
+    let mut looks = Looks::default();
+    loop {
+        let Some(strong) = gateway.upgrade() else {
+            return;
+        };
+        let runtime = strong.runtime.clone();
+        drop(strong);
+        runtime.sleep(LOOK_EVERY).await;
+        let Some(strong) = gateway.upgrade() else {
+            return;
+        };
+        if let Err(error) = strong.router.clear_all(&mut looks).await {
+            tracing::debug!(%error, "intents that are left have to wait");
+        }
+        strong.end_locks_left().await;
+    }
+}

@@ -1,0 +1,172 @@
+//! Node leases: the session locks of a node's clients expire when its heartbeats stop, and other
+//! nodes may then acquire them.
+//!
+//! ```text
+//!  node          sends an accepted heartbeat       CUT_OFF: its clients have lost their locks
+//!                x---------------------------------|
+//!  coordinator    x receives it                            GONE: others may take the locks
+//!                 |----------------------------------------|
+//! ```
+//!
+//! Invariant: a node sees its lease expire before any other node is told that it has. The node
+//! counts from sending its last acknowledged heartbeat. The coordinator counts from receiving it
+//! or, if newly elected, from taking over, which is after its predecessor accepted any heartbeat.
+//! Clocks are not compared, but none may run more than 25% slower than another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pontoon_raft::NodeId;
+
+use crate::cluster::{Answer, Call};
+use crate::concurrency::Owner;
+use crate::error::Error;
+use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
+
+/// The lease duration as the node itself counts it.
+const CUT_OFF: Duration = Duration::from_secs(7);
+/// The lease duration as other nodes count it.
+const GONE: Duration = Duration::from_secs(10);
+/// The poll interval while waiting for a valid lease.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Timeout for asking the coordinator about a node's last heartbeat.
+const ANSWER: Duration = Duration::from_secs(1);
+
+/// The state of this node's lease.
+#[derive(Debug, Default)]
+pub(crate) struct Touch {
+    /// When the last acknowledged heartbeat was sent.
+    heard: Option<Duration>,
+    /// The lease epoch: it increases whenever an expired lease is renewed.
+    breaks: u64,
+}
+
+impl Touch {
+    fn was_heard(&mut self, said: Duration) {
+        if self.is_cut_off(said) {
+            self.breaks += 1;
+        }
+        self.heard = Some(said);
+    }
+
+    fn is_cut_off(&self, now: Duration) -> bool {
+        self.heard
+            .is_none_or(|heard| now.saturating_sub(heard) > CUT_OFF)
+    }
+}
+
+impl Gateway {
+    /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `said`.
+    pub(crate) fn was_heard(&self, said: Duration) {
+        self.touch.lock().was_heard(said);
+    }
+
+    /// The epoch of this node's lease, or `None` while the lease is expired. The locks of lock-only
+    /// transactions are valid while the epoch stays the same.
+    pub fn in_touch(&self) -> Option<u64> {
+        if self.router.peers.is_none() {
+            return Some(0);
+        }
+        let now = self.runtime.monotonic();
+        let touch = self.touch.lock();
+        (!touch.is_cut_off(now)).then_some(touch.breaks)
+    }
+
+    /// Waits for a valid lease and returns its epoch, as [`Self::in_touch`] does.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] on timeout.
+    pub(crate) async fn be_in_touch(&self) -> Result<u64, Error> {
+        let patience = Duration::from_millis(self.router.config.patience_ms);
+        let began = self.runtime.monotonic();
+        loop {
+            if let Some(touch) = self.in_touch() {
+                return Ok(touch);
+            }
+            if self.runtime.monotonic().saturating_sub(began) >= patience {
+                return Err(Error::Unavailable {
+                    message: "this node is cut off from the others".into(),
+                });
+            }
+            self.runtime.sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Returns the transactions among `owners` that may still be open. A transaction has ended if
+    /// its node reports so, or if that node's lease has expired.
+    pub(crate) async fn open_of(&self, owners: impl Iterator<Item = Owner>) -> BTreeSet<Timestamp> {
+        let mut by_node: BTreeMap<NodeId, Vec<Timestamp>> = BTreeMap::new();
+        for owner in owners {
+            by_node.entry(owner.node).or_default().push(owner.txn);
+        }
+        let mut all = BTreeSet::new();
+        for (node, txns) in by_node {
+            if node == self.router.id() {
+                all.extend(txns.into_iter().filter(|txn| self.is_open(*txn)));
+                continue;
+            }
+            match self
+                .router
+                .ask_node(node, Call::OpenTxns(txns.clone()))
+                .await
+            {
+                Some(Answer::OpenTxns(open)) => all.extend(open),
+                _ if self.is_gone(node).await => {}
+                _ => all.extend(txns),
+            }
+        }
+        all
+    }
+
+    /// Whether the coordinator confirms that another node's lease has expired.
+    async fn is_gone(&self, node: NodeId) -> bool {
+        #[cfg(test)]
+        if self
+            .router
+            .planted
+            .has(crate::range::planted::Fault::TakesHastily)
+        {
+            return true;
+        }
+        let heard = match self
+            .router
+            .have_done(self.router.id(), Call::SilenceOf(node))
+            .await
+        {
+            Err(_) => {
+                self.router
+                    .ask_coordinator(Call::SilenceOf(node), ANSWER)
+                    .await
+            }
+            heard => heard,
+        };
+        matches!(heard, Ok(Answer::Silence(silence)) if silence >= whole_ms(GONE))
+    }
+}
+
+/// In milliseconds.
+pub(crate) fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_knows_that_it_was_cut_off_though_it_is_heard_again() {
+        let at = Duration::from_millis;
+        let mut touch = Touch::default();
+        assert!(touch.is_cut_off(at(0)), "it was not heard yet");
+        touch.was_heard(at(500));
+        let before = touch.breaks;
+        touch.was_heard(at(7_400));
+        assert_eq!(touch.breaks, before);
+        assert!(!touch.is_cut_off(at(14_400)));
+        assert!(touch.is_cut_off(at(14_401)));
+        touch.was_heard(at(14_500));
+        assert!(!touch.is_cut_off(at(14_500)));
+        assert_ne!(touch.breaks, before);
+    }
+}
