@@ -11,6 +11,7 @@ pub mod coordinator;
 pub mod counter;
 pub mod db;
 pub mod error;
+mod fault;
 pub mod keys;
 pub mod metadata;
 pub mod mvcc;

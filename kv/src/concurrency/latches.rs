@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
+use crate::fault::{Fault, Planted};
 use crate::keys::Span;
 use crate::timestamp::Timestamp;
 
@@ -122,9 +123,7 @@ pub struct Latches {
     table: Mutex<Table>,
     /// Number of requests, to spare readers the lock when there is none.
     count: AtomicUsize,
-    /// Injected bug for the simulator: readers ignore latches.
-    #[cfg(test)]
-    pub(crate) skip_waits: std::sync::atomic::AtomicBool,
+    pub(crate) planted: Planted,
 }
 
 fn contains(sorted: &[Bytes], key: &[u8]) -> bool {
@@ -444,8 +443,7 @@ impl Latches {
         if self.count.load(Ordering::SeqCst) == 0 {
             return None;
         }
-        #[cfg(test)]
-        if self.skip_waits.load(Ordering::Relaxed) {
+        if self.planted.has(Fault::SkipWaits) {
             return None;
         }
         let mut table = self.table.lock();

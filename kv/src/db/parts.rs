@@ -13,6 +13,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::cluster::{Book, NodeRow, Peers, Search};
 use crate::config::DbConfig;
 use crate::error::Error;
+use crate::fault::Planted;
 use crate::metadata::MetadataWatch;
 use crate::oracle::TimestampSource;
 use crate::range::{COMMAND_BYTES_MAX, Descriptor, HeldRanges, News, finish_installing};
@@ -167,16 +168,7 @@ impl NodeParts {
             book: Arc::clone(&self.book),
             search,
             timestamps,
-            #[cfg(test)]
-            early_timestamps: AtomicBool::default(),
-            #[cfg(test)]
-            skip_settling: AtomicBool::default(),
-            #[cfg(test)]
-            planted: Default::default(),
-            #[cfg(test)]
-            subscribes_late: AtomicBool::default(),
-            #[cfg(test)]
-            closes_late_ms: std::sync::atomic::AtomicU64::default(),
+            planted: Planted::default(),
         })
     }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cluster::{Answer, Call, Topic, WatchEvent, Watched, WatchedKind, Watching};
+use crate::fault::Fault;
 use crate::keys::Span;
 use crate::metadata::MetadataWatch;
 use crate::mvcc::Change;
@@ -29,7 +30,6 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// The maximum number of changes per response, unless one commit has more.
 pub(super) const CHANGES_MAX: usize = 1_000;
 /// The delay of the injected late-subscription fault.
-#[cfg(test)]
 const LATE: Duration = Duration::from_millis(20);
 
 impl MetadataWatch {
@@ -64,8 +64,7 @@ impl MetadataWatch {
             if watched.tells() || self.runtime.monotonic() >= until {
                 return Ok(watched);
             }
-            #[cfg(test)]
-            let stirred = match self.router.subscribes_late.load(Ordering::Relaxed) {
+            let stirred = match self.router.planted.has(Fault::SubscribesLate) {
                 true => {
                     self.runtime.sleep(LATE).await;
                     system.state().stirred.count()

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use tokio::time::Instant;
 use crate::cluster::{Topic, WatchEvent, Watched, WatchedKind};
 use crate::config::DbConfig;
 use crate::db::{Db, Node, start_in_memory};
+use crate::fault::Fault;
 use crate::keys;
 use crate::metadata::serve::CHANGES_MAX;
 use crate::timestamp::Timestamp;
@@ -113,7 +113,9 @@ async fn nothing_is_missed_between_the_look_and_the_wait() {
     for late in [false, true] {
         let (node, db) = db_with(DbConfig::default()).await;
         let rows = settings(&db, Timestamp::ZERO, MINUTE).await;
-        node.router.subscribes_late.store(late, Ordering::Relaxed);
+        if late {
+            node.router.planted.plant(Fault::SubscribesLate);
+        }
         let began = Instant::now();
         let writing = async {
             tokio::time::sleep(Duration::from_millis(10)).await;

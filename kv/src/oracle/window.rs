@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::Moment;
+use crate::fault::{Fault, Planted};
 use crate::timestamp::Timestamp;
 
 /// How far ahead of the wall clock a window reaches.
@@ -23,9 +24,7 @@ pub struct Window {
     announced: AtomicU64,
     /// Serializes updates of `announced`.
     announcing: Mutex<()>,
-    /// Injected bug for the simulator: announcements of earlier leaders are ignored.
-    #[cfg(test)]
-    pub(crate) forgets: std::sync::atomic::AtomicBool,
+    pub(crate) planted: Planted,
 }
 
 impl Window {
@@ -96,8 +95,7 @@ impl Window {
             let _one = self.announcing.lock();
             self.term.store(0, Ordering::SeqCst);
             self.last.fetch_max(before, Ordering::SeqCst);
-            #[cfg(test)]
-            let announced = match self.forgets.load(Ordering::SeqCst) {
+            let announced = match self.planted.has(Fault::ForgetAnnounced) {
                 true => 0,
                 false => announced,
             };

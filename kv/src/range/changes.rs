@@ -1,6 +1,7 @@
 //! Change feed: the writes to a range after a timestamp.
 
 use crate::concurrency::ReadSpan;
+use crate::fault::Fault;
 use crate::keys::Span;
 use crate::mvcc::{Change, Changes, rows_at};
 use crate::range::replica::{NOBODY, Refusal, Replica};
@@ -28,13 +29,7 @@ impl Replica {
         at: Timestamp,
         most: usize,
     ) -> Result<Told, Refusal> {
-        #[cfg(test)]
-        let waits = !self
-            .state()
-            .hasty
-            .load(std::sync::atomic::Ordering::Relaxed);
-        #[cfg(not(test))]
-        let waits = true;
+        let waits = !self.state().planted.has(Fault::HastyWatches);
         let replaced = self.replaced();
         for span in spans.iter().filter(|_| waits) {
             let read = ReadSpan::Range(span.clone());

@@ -14,11 +14,10 @@ use pontoon_raft::LogPosition;
 
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::Span;
 use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::replica::{NOBODY, Refusal, Replica};
 use crate::timestamp::Timestamp;
 
@@ -38,10 +37,7 @@ impl Replica {
         }
         let upto = timestamps.now().await?;
         let all = ReadSpan::Range(self.state().descriptor().span);
-        #[cfg(test)]
         let waits = !self.state().planted.has(Fault::ClosesEarly);
-        #[cfg(not(test))]
-        let waits = true;
         if waits {
             self.wait_for_commits(&all, upto).await?;
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::ReadSpan;
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::mvcc::{self, Replaced, Write, encode_version};
 use crate::oracle::{Moment, TimestampSource};
 use crate::range::state::RangeState;
@@ -99,10 +100,7 @@ pub(super) fn check_writes(
     let mut replaced = Vec::with_capacity(request.writes.len());
     let mut conflict = false;
     let quiet_from = quiet_from(state, request, timestamps);
-    #[cfg(test)]
-    let believes = state.believes.load(std::sync::atomic::Ordering::Relaxed);
-    #[cfg(not(test))]
-    let believes = false;
+    let believes = state.planted.has(Fault::BelieveInserts);
     let last = request.writes.last_key_value();
     let last = last.map_or(&[][..], |(key, _)| key);
     let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);
@@ -117,12 +115,7 @@ pub(super) fn check_writes(
             continue;
         }
         let newest = mvcc::newest_stored(&mut versions, key)?;
-        #[cfg(test)]
-        let looks = !state
-            .planted
-            .has(crate::range::planted::Fault::CommitsAgain);
-        #[cfg(not(test))]
-        let looks = true;
+        let looks = !state.planted.has(Fault::CommitsAgain);
         match &newest {
             Some((newest, _)) if looks && newest.start == request.start => {
                 return Ok(Checked::Committed(newest.commit));

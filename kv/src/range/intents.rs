@@ -172,9 +172,6 @@ pub(crate) struct Intents {
     count: AtomicUsize,
     /// Notified when intents are removed.
     gone: Notify,
-    /// Injected bug for the simulator: readers ignore intents.
-    #[cfg(test)]
-    pub(crate) blind: std::sync::atomic::AtomicBool,
 }
 
 impl Intents {
@@ -185,8 +182,6 @@ impl Intents {
             known: RwLock::default(),
             count: AtomicUsize::new(0),
             gone: Notify::new(),
-            #[cfg(test)]
-            blind: std::sync::atomic::AtomicBool::default(),
         }
     }
 

@@ -15,6 +15,7 @@ use pontoon_raft::{
 };
 
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{self, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
 use crate::range::command::{Absorb, Body, Command, Outcome, RecordChange, Split};
@@ -113,20 +114,14 @@ impl RangeMachine {
         command: Command,
         effects: &mut Effects,
     ) -> Result<Outcome, StorageError> {
-        #[cfg(test)]
-        let checks = !self.state.skip_terms.load(Ordering::Relaxed);
-        #[cfg(not(test))]
-        let checks = true;
+        let checks = !self.state.planted.has(Fault::SkipTerms);
         if checks && command.term != position.term {
             return Ok(Outcome::OtherTerm);
         }
         {
             let current = self.state.descriptor.read();
             let descriptor = effects.descriptor.as_ref().unwrap_or(&current);
-            #[cfg(test)]
-            let checks = !self.state.skip_bounds.load(Ordering::Relaxed);
-            #[cfg(not(test))]
-            let checks = true;
+            let checks = !self.state.planted.has(Fault::SkipBounds);
             if checks
                 && (command.generation != descriptor.generation
                     || !lies_in(&command.body, &descriptor.span))
@@ -293,10 +288,7 @@ impl RangeMachine {
         let key = meta::descriptor(right.range);
         let stored = self.state.engine.get(Space::Meta, &key);
         let stored = stored.map_err(storage_error)?;
-        #[cfg(test)]
-        let checks = !self.state.skip_freeze.load(Ordering::Relaxed);
-        #[cfg(not(test))]
-        let checks = true;
+        let checks = !self.state.planted.has(Fault::SkipFreeze);
         if checks && stored.as_ref() != Some(&right.encode()) {
             return Err(StorageError::new(format!(
                 "Invariant: range {} is to absorb range {}, which is not here as it was frozen",
@@ -339,7 +331,6 @@ impl RangeMachine {
         state
             .safe_point
             .store(effects.safe_point, Ordering::Release);
-        #[cfg_attr(not(test), expect(unused_mut, reason = "a planted fault changes it"))]
         let mut watched = true;
         for (commit, command) in &effects.noted {
             let (writes, start) = match &command.body {
@@ -363,10 +354,7 @@ impl RangeMachine {
                 if metadata.any(|key| keys::is_watched(key)) {
                     state.stir();
                 }
-                #[cfg(test)]
-                {
-                    watched = !state.skip_notes.load(Ordering::Relaxed);
-                }
+                watched = !state.planted.has(Fault::SkipNotes);
             }
             if let (Some(start), Body::Resolve(resolve)) = (start, &command.body) {
                 state.intents.remove(start, resolve.keys());

@@ -33,8 +33,6 @@ mod load;
 mod locking;
 mod machine;
 mod many;
-#[cfg(test)]
-pub(crate) mod planted;
 mod push;
 mod recent;
 mod replica;

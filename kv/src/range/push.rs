@@ -8,12 +8,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::keys::meta;
 use crate::mvcc::{self, Intent, Mark, Outcome as Ending, Record};
 use crate::range::command::{Body, Close, RecordChange, Resolve};
 use crate::range::intents::Foreign;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::replica::{Refusal, Replica};
 use crate::range::several::Evaluated;
 use crate::storage::Space;
@@ -161,12 +160,10 @@ impl Replica {
             }
             _ => {}
         }
-        #[cfg(test)]
         if self.state().planted.has(Fault::GivesUpAlone) {
             return Ok(Evaluated::Done(Status::Ended(Ending::RolledBack)));
         }
         let resolve = rollback(primary, start, has);
-        #[cfg(test)]
         let resolve = match self.state().planted.has(Fault::ForgetsRollbacks) {
             true => Resolve {
                 record: RecordChange::Stays,

@@ -11,14 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX, Span, after};
 use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
 use crate::range::command::{Body, Command, Outcome};
 use crate::range::evaluate::{self, Checked, CommitRequest, ReadEntry};
 use crate::range::intents::Foreign;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::state::RangeState;
 use crate::range::watch::Watch;
 use crate::shell::Runtime;
@@ -45,8 +44,6 @@ pub struct Replica {
     pub(super) patience: Duration,
     /// Admission of commits by free space on the disk.
     pub(super) room: Arc<Room>,
-    #[cfg(test)]
-    pub(crate) skip_validation: Arc<std::sync::atomic::AtomicBool>,
 }
 
 /// Placeholder transaction id for readers, which have no intents yet.
@@ -109,8 +106,6 @@ impl Replica {
             runtime,
             patience,
             room,
-            #[cfg(test)]
-            skip_validation: Arc::default(),
         }
     }
 
@@ -283,8 +278,7 @@ impl Replica {
         if !self.state.holds(span) {
             return Err(Refusal::Moved);
         }
-        #[cfg(test)]
-        if self.state.intents.blind.load(Ordering::Relaxed) {
+        if self.state.planted.has(Fault::SkipIntents) {
             return Ok(());
         }
         match self.foreign(span, own, at)? {
@@ -400,8 +394,7 @@ impl Replica {
             // transaction of another node.
             self.check_history(read.at)?;
         }
-        #[cfg(test)]
-        if self.skip_validation.load(Ordering::Relaxed) {
+        if self.state.planted.has(Fault::SkipValidation) {
             return Ok(());
         }
         evaluate::validate(&self.state, reads, timestamps)?;
@@ -578,10 +571,7 @@ impl Replica {
                 && request.writes.values().all(|write| write.base < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
-        #[cfg(test)]
-        let validates = !self.skip_validation.load(Ordering::Relaxed);
-        #[cfg(not(test))]
-        let validates = true;
+        let validates = !self.state.planted.has(Fault::SkipValidation);
         if validates && !request.reads.is_empty() {
             for read in &request.reads {
                 // A transaction that starts after `commit` also commits after it.
@@ -664,7 +654,6 @@ impl Replica {
 
     /// Whether the transaction has committed here, and when.
     fn committed(&self, request: &CommitRequest) -> Result<Option<Timestamp>, Error> {
-        #[cfg(test)]
         if self.state.planted.has(Fault::CommitsAgain) {
             return Ok(None);
         }

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::meta;
 use crate::range::command::{Absorb, Body, Renounce, Split};
 use crate::range::descriptor::{Descriptor, Frozen};
@@ -103,12 +104,7 @@ impl Replica {
         let Ok(_one) = self.state().reshaping.try_lock() else {
             return Err(unavailable(format!("range {range} is being changed")));
         };
-        #[cfg(test)]
-        if self
-            .state()
-            .skip_freeze
-            .load(std::sync::atomic::Ordering::Relaxed)
-        {
+        if self.state().planted.has(Fault::SkipFreeze) {
             return Ok(self.absorbable(frozen));
         }
         let (guard, leadership) = self.alone().await?;
@@ -232,21 +228,8 @@ impl Replica {
             self.lead().await?;
         }
         let span = self.state().descriptor().span;
-        #[cfg(test)]
-        let waits = !self
-            .state()
-            .skip_bounds
-            .load(std::sync::atomic::Ordering::Relaxed);
-        #[cfg(not(test))]
-        let waits = true;
-        #[cfg(test)]
-        let takes_turns = waits
-            && !self
-                .state()
-                .planted
-                .has(super::planted::Fault::OverlapsSplits);
-        #[cfg(not(test))]
-        let takes_turns = true;
+        let waits = !self.state().planted.has(Fault::SkipBounds);
+        let takes_turns = waits && !self.state().planted.has(Fault::OverlapsSplits);
         let latches = LatchRequest {
             writes: Arc::from_iter(takes_turns.then_some(BOUNDS_LATCH)),
             reads: Vec::from_iter(waits.then(|| ReadSpan::Range(span.clone()))),

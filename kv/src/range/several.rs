@@ -22,14 +22,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::keys::{Span, after, meta};
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
 use crate::oracle::{Moment, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::evaluate::{WriteEntry, Writes};
 use crate::range::intents::Foreign;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica, Sent};
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
@@ -293,7 +292,6 @@ impl Replica {
         if *start < self.state().safe_point() {
             return Err(conflict());
         }
-        #[cfg(test)]
         if self.state().planted.has(Fault::AdmitsLate) {
             return Ok(());
         }

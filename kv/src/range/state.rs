@@ -10,6 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::concurrency::{Latches, LockTable, MovedLocks, ReadSpan};
 use crate::error::Error;
+use crate::fault::Planted;
 use crate::keys::{Span, meta};
 use crate::range::descriptor::Descriptor;
 use crate::range::heard::Heard;
@@ -39,24 +40,7 @@ pub struct RangeState {
     pub(crate) records: AtomicUsize,
     /// Heartbeats of the transactions whose primary key is in this range.
     pub(crate) heard: Heard,
-    /// Injected bug for the simulator: watches see only the first commit of an applied batch.
-    #[cfg(test)]
-    pub(crate) skip_notes: std::sync::atomic::AtomicBool,
-    /// Injected bug: apply skips the bounds check, and splits take no latches.
-    #[cfg(test)]
-    pub(crate) skip_bounds: std::sync::atomic::AtomicBool,
-    /// Injected bug: apply skips the term check.
-    #[cfg(test)]
-    pub(crate) skip_terms: std::sync::atomic::AtomicBool,
-    /// Injected bug: a range is merged without being frozen.
-    #[cfg(test)]
-    pub(crate) skip_freeze: std::sync::atomic::AtomicBool,
-    /// Injected bug: a key that the transaction saw as absent is never checked for conflicts.
-    #[cfg(test)]
-    pub(crate) believes: std::sync::atomic::AtomicBool,
-    /// Further injected bugs.
-    #[cfg(test)]
-    pub(crate) planted: crate::range::planted::Planted,
+    pub(crate) planted: Planted,
     /// Not a bug: maximum delay between evaluating and proposing some commands, so that leadership can move
     /// away and back in between.
     #[cfg(test)]
@@ -104,9 +88,6 @@ pub struct RangeState {
     /// Counts possible changes of cluster metadata, after each is readable and before its latches are
     /// released.
     pub(crate) stirred: Stirs,
-    /// Injected bug: change feeds do not wait for commits in flight.
-    #[cfg(test)]
-    pub(crate) hasty: std::sync::atomic::AtomicBool,
 }
 
 /// An event that a replica reports to its node.
@@ -181,19 +162,8 @@ impl RangeState {
             heard: Heard::default(),
             full_voter: AtomicU64::new(0),
             #[cfg(test)]
-            skip_notes: std::sync::atomic::AtomicBool::default(),
-            #[cfg(test)]
-            skip_bounds: std::sync::atomic::AtomicBool::default(),
-            #[cfg(test)]
-            skip_terms: std::sync::atomic::AtomicBool::default(),
-            #[cfg(test)]
-            skip_freeze: std::sync::atomic::AtomicBool::default(),
-            #[cfg(test)]
-            believes: std::sync::atomic::AtomicBool::default(),
-            #[cfg(test)]
             lingers_ms: AtomicU64::default(),
-            #[cfg(test)]
-            planted: Default::default(),
+            planted: Planted::default(),
             #[cfg(test)]
             lingered: AtomicU64::default(),
             news,
@@ -216,8 +186,6 @@ impl RangeState {
             changes: AtomicU64::new(0),
             replaced: AtomicU64::new(0),
             stirred: Stirs::default(),
-            #[cfg(test)]
-            hasty: std::sync::atomic::AtomicBool::default(),
         }))
     }
 

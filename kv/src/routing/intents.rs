@@ -9,10 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::{Foreign, Push, ReadEntry, Refusal, Replica, Status, Trace, plain};
 use crate::routing::Router;
 use crate::timestamp::Timestamp;
@@ -123,7 +122,6 @@ impl Router {
         others: &[Bytes],
     ) -> Result<Status, Error> {
         let mut commit = from;
-        #[cfg(test)]
         let others = match self.planted.has(Fault::LooksNowhere) {
             true => &[],
             false => others,

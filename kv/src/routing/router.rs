@@ -9,6 +9,7 @@ use pontoon_raft::{NodeId, Peer};
 
 use crate::cluster::{Book, NodeRow, Peers, Roles, Search, View};
 use crate::config::DbConfig;
+use crate::fault::Planted;
 use crate::oracle::TimestampSource;
 use crate::range::{HeldRanges, Replica, SYSTEM_RANGE};
 use crate::routing::{AwayRanges, CallHandler};
@@ -34,22 +35,7 @@ pub struct Router {
     pub(crate) book: Arc<Book>,
     pub(crate) search: Arc<Search>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
-    /// Injected fault that the simulator must detect: multi-range commits take their timestamps
-    /// before their intents are written.
-    #[cfg(test)]
-    pub(crate) early_timestamps: AtomicBool,
-    /// Injected fault: ranges are merged before they are frozen on all nodes.
-    #[cfg(test)]
-    pub(crate) skip_settling: AtomicBool,
-    /// Selects one of the remaining injected faults.
-    #[cfg(test)]
-    pub(crate) planted: crate::range::planted::Planted,
-    /// Injected fault: a metadata watch subscribes to changes only after its read.
-    #[cfg(test)]
-    pub(crate) subscribes_late: AtomicBool,
-    /// Not a fault: delays the closing of a merged-away range.
-    #[cfg(test)]
-    pub(crate) closes_late_ms: std::sync::atomic::AtomicU64,
+    pub(crate) planted: Planted,
 }
 
 /// The interval of periodic cluster tasks on a standalone node.

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, Notify, oneshot};
 
 use crate::cluster::{Answer, Book, Call, PeerError, Peers, Search, Whom};
 use crate::error::Error;
+use crate::fault::{Fault, Planted};
 use crate::oracle::{Moment, TimestampSource, Window};
 use crate::range::{Body, Refusal, Replica, plain};
 use crate::shell::Runtime;
@@ -38,12 +39,7 @@ pub struct OracleService {
     /// The background task was asked to refill.
     asked: AtomicBool,
     ask: Notify,
-    /// Injected fault that the simulator must detect: commits are not announced.
-    #[cfg(test)]
-    pub(crate) silent: AtomicBool,
-    /// Injected fault: only the first announcement is replicated.
-    #[cfg(test)]
-    pub(crate) hasty: AtomicBool,
+    pub(crate) planted: Planted,
 }
 
 impl OracleService {
@@ -56,10 +52,7 @@ impl OracleService {
             refilling: Mutex::default(),
             asked: AtomicBool::new(false),
             ask: Notify::new(),
-            #[cfg(test)]
-            silent: AtomicBool::default(),
-            #[cfg(test)]
-            hasty: AtomicBool::default(),
+            planted: Planted::default(),
         })
     }
 
@@ -126,8 +119,7 @@ impl OracleService {
     /// Invariant: it is replicated in the term that issues it before any commit uses it, so that
     /// every later leader announces it too.
     pub(crate) async fn announced(&self) -> Result<Timestamp, Error> {
-        #[cfg(test)]
-        if self.silent.load(Ordering::Relaxed) {
+        if self.planted.has(Fault::SkipAnnouncing) {
             return Ok(self.next_block(1).await?.at);
         }
         let announce = |window: &Window, term, wall_ms| {
@@ -136,8 +128,7 @@ impl OracleService {
         };
         for _ in 0..CHANGES_MAX {
             let (term, at) = self.filled(|| self.take_by(announce)).await?;
-            #[cfg(test)]
-            if self.hasty.load(Ordering::Relaxed)
+            if self.planted.has(Fault::HastyAnnouncing)
                 && self.replica()?.state().announced.load(Ordering::Acquire) != 0
             {
                 return Ok(at);

@@ -5,8 +5,8 @@ use std::cell::Cell;
 use pontoon_raft::ReplicaId;
 
 use crate::cluster::Opening;
+use crate::fault::Fault;
 use crate::keys::{Key, Span, meta};
-use crate::range::planted::Fault;
 use crate::range::{Descriptor, Refusal};
 use crate::sim::cluster::Bug;
 use crate::sim::locks::{among_three, rows, well};

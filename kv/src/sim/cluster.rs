@@ -23,9 +23,9 @@ use crate::cluster::{
 use crate::config::DbConfig;
 use crate::db::{Db, Founding, Node, NodeParts};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::Key;
 use crate::placement::Wishes;
-use crate::range::planted::Fault;
 use crate::sim::clients::splits;
 use crate::storage::{MemoryEngine, MemoryScratch};
 
@@ -38,37 +38,9 @@ pub(super) enum Bug {
     None,
     /// 2 % of the syncs of the Raft log are acknowledged and not done.
     SkipSyncs,
-    /// Commits do not validate reads.
-    SkipValidation,
-    /// Span watches are notified of only the first commit in an apply batch.
-    SkipNotes,
-    /// Metadata watches do not wait for commits in progress.
-    HastyWatches,
-    /// Readers do not wait for commits that are under way.
-    SkipWaits,
-    /// Readers do not see intents.
-    SkipIntents,
-    /// Commits over several ranges take their timestamps before their intents are in place.
-    EarlyTimestamps,
-    /// Changes of the catalog are not announced.
-    SkipAnnouncing,
-    /// Announcements of catalog changes are not replicated, so only the current coordinator has them.
-    HastyAnnouncing,
-    /// A new coordinator ignores its predecessors' announcements.
-    ForgetAnnounced,
-    /// Splits do not wait for requests in progress, and entries are applied without a bounds check.
-    SkipBounds,
-    /// Entries are applied without checking the term in which they were evaluated.
-    SkipTerms,
-    /// A transaction's earlier lookup of a key that it inserts is trusted despite later writes.
-    BelieveInserts,
     /// Leader leases outlast the election timeout.
     LongLease,
-    /// Ranges are merged without being frozen.
-    SkipFreeze,
-    /// Ranges are merged before they are frozen on all nodes.
-    SkipSettling,
-    /// A fault in the transaction protocol.
+    /// A fault in the code of this crate.
     Protocol(Fault),
     /// A node that has lost its disks returns with its old node id and replica ids.
     ReuseReplicas,
@@ -611,7 +583,11 @@ impl Cluster {
         });
         let started = started.await?;
         let late = self.draw(0..CLOSES_LATE_MS);
-        started.router.closes_late_ms.store(late, Ordering::Relaxed);
+        started
+            .router
+            .planted
+            .closes_late_ms
+            .store(late, Ordering::Relaxed);
         if self.stress() == Stress::Large {
             let late = &started.router.planted.decides_late_ms;
             late.store(DECIDES_LATE_MS, Ordering::Relaxed);
@@ -621,40 +597,17 @@ impl Cluster {
                 let lingers = &replica.state().lingers_ms;
                 lingers.store(LINGERS_MS, Ordering::Relaxed);
             }
-            match self.inner.bug {
-                Bug::SkipValidation => replica.skip_validation.store(true, Ordering::Relaxed),
-                Bug::SkipWaits => {
-                    let latches = &replica.state().latches;
-                    latches.skip_waits.store(true, Ordering::Relaxed);
+            if let Bug::Protocol(fault) = self.inner.bug {
+                let (state, oracle) = (replica.state(), &started.store.oracle);
+                for component in [
+                    &started.router.planted,
+                    &oracle.planted,
+                    &oracle.window().planted,
+                    &state.planted,
+                    &state.latches.planted,
+                ] {
+                    component.plant(fault);
                 }
-                Bug::HastyWatches => replica.state().hasty.store(true, Ordering::Relaxed),
-                Bug::SkipNotes => replica.state().skip_notes.store(true, Ordering::Relaxed),
-                Bug::SkipIntents => replica.state().intents.blind.store(true, Ordering::Relaxed),
-                Bug::EarlyTimestamps => started
-                    .router
-                    .early_timestamps
-                    .store(true, Ordering::Relaxed),
-                Bug::SkipAnnouncing => started.store.oracle.silent.store(true, Ordering::Relaxed),
-                Bug::HastyAnnouncing => started.store.oracle.hasty.store(true, Ordering::Relaxed),
-                Bug::ForgetAnnounced => {
-                    let forgets = &started.store.oracle.window().forgets;
-                    forgets.store(true, Ordering::Relaxed);
-                }
-                Bug::SkipSettling => started.router.skip_settling.store(true, Ordering::Relaxed),
-                Bug::Protocol(fault) => {
-                    started.router.planted.plant(fault);
-                    replica.state().planted.plant(fault);
-                }
-                Bug::SkipFreeze => {
-                    replica.state().skip_freeze.store(true, Ordering::Relaxed);
-                    started.router.skip_settling.store(true, Ordering::Relaxed);
-                }
-                Bug::SkipTerms => replica.state().skip_terms.store(true, Ordering::Relaxed),
-                Bug::BelieveInserts => {
-                    replica.state().believes.store(true, Ordering::Relaxed);
-                }
-                Bug::SkipBounds => replica.state().skip_bounds.store(true, Ordering::Relaxed),
-                Bug::None | Bug::SkipSyncs | Bug::LongLease | Bug::ReuseReplicas => {}
             }
         }
         self.inner

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::concurrency::LockWait;
 use crate::db::Db;
-use crate::range::planted::Fault;
+use crate::fault::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::locks::among_three;
 use crate::txn::LastingLock;

@@ -42,7 +42,7 @@ mod references;
 mod run;
 mod watcher;
 
-use crate::range::planted::Fault;
+use crate::fault::Fault;
 use cluster::{Bug, Shape, Stress};
 use run::{Report, run_seed};
 
@@ -280,73 +280,73 @@ fn syncs_that_are_skipped_are_found() {
 
 #[test]
 fn validation_that_is_skipped_is_found() {
-    is_found(THREE, Bug::SkipValidation, 40);
+    is_found(THREE, Bug::Protocol(Fault::SkipValidation), 40);
 }
 
 #[test]
 fn writes_that_are_not_noted_are_found() {
-    is_found(THREE, Bug::SkipNotes, 60);
+    is_found(THREE, Bug::Protocol(Fault::SkipNotes), 60);
 }
 
 #[test]
 fn watches_that_do_not_wait_are_found() {
-    is_found(THREE, Bug::HastyWatches, 60);
+    is_found(THREE, Bug::Protocol(Fault::HastyWatches), 60);
 }
 
 #[test]
 fn inserts_that_are_believed_are_found() {
     // Only a leader change lets two transactions lock the same key.
-    is_found(THREE_BOUNCES, Bug::BelieveInserts, 1_000);
+    is_found(THREE_BOUNCES, Bug::Protocol(Fault::BelieveInserts), 1_000);
 }
 
 #[test]
 fn waits_that_are_skipped_are_found() {
-    is_found(ONE, Bug::SkipWaits, 60);
+    is_found(ONE, Bug::Protocol(Fault::SkipWaits), 60);
 }
 
 #[test]
 fn intents_that_are_not_seen_are_found() {
-    is_found(ONE_SPLIT, Bug::SkipIntents, 60);
+    is_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 60);
 }
 
 #[test]
 fn timestamps_that_are_taken_too_early_are_found() {
-    is_found(THREE_SPLIT, Bug::EarlyTimestamps, 60);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
 }
 
 #[test]
 fn changes_that_are_not_announced_are_found() {
-    is_found(THREE_SPLIT, Bug::SkipAnnouncing, 60);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipAnnouncing), 60);
 }
 
 #[test]
 fn announcements_that_a_new_coordinator_forgets_are_found() {
-    is_found(THREE_BOUNCES, Bug::ForgetAnnounced, 200);
+    is_found(THREE_BOUNCES, Bug::Protocol(Fault::ForgetAnnounced), 200);
 }
 
 #[test]
 fn announcements_that_are_not_replicated_are_found() {
-    is_found(THREE_BOUNCES, Bug::HastyAnnouncing, 200);
+    is_found(THREE_BOUNCES, Bug::Protocol(Fault::HastyAnnouncing), 200);
 }
 
 #[test]
 fn splits_without_bounds_are_found() {
-    is_found(THREE_SPLIT, Bug::SkipBounds, 200);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 200);
 }
 
 #[test]
 fn ranges_that_are_absorbed_unfrozen_are_found() {
-    is_found(THREE_SPLIT, Bug::SkipFreeze, 200);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 200);
 }
 
 #[test]
 fn ranges_that_are_absorbed_too_early_are_found() {
-    is_found(THREE_SPLIT, Bug::SkipSettling, 200);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipSettling), 200);
 }
 
 #[test]
 fn entries_of_other_terms_are_found() {
-    is_found(THREE_BOUNCES, Bug::SkipTerms, 200);
+    is_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipTerms), 200);
 }
 
 #[test]

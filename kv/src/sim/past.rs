@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::db::Db;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{Span, Value};
-use crate::range::planted::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::locks::{among_three, begin, rows, well};
 use crate::timestamp::Timestamp;

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::concurrency::{LockStrength, LockWait};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{Key, Span, table_prefix};
-use crate::range::planted::Fault;
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, started};
 use crate::sim::{THREE_BOUNCES, seeds};

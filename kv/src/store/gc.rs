@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::cluster::{Answer, Call};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::mvcc;
 use crate::range::{Body, RangeState, Replica, plain};
 use crate::store::Store;
@@ -186,11 +187,7 @@ fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgr
     let span = descriptor.span;
     let bounds = (&*span.start, &*span.end);
     let safe_point = state.safe_point();
-    #[cfg(test)]
-    let safe_point = match state
-        .planted
-        .has(crate::range::planted::Fault::CollectsEarly)
-    {
+    let safe_point = match state.planted.has(Fault::CollectsEarly) {
         true => Timestamp::MAX,
         false => safe_point,
     };

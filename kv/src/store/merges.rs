@@ -12,6 +12,7 @@ use pontoon_raft::{LogPosition, Membership, NodeId};
 
 use crate::cluster::{Answer, Call, Whom};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys;
 use crate::range::{
     Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Replica, SYSTEM_RANGE, plain,
@@ -119,11 +120,8 @@ impl Store {
             let settled = self.router.have_done(node, call);
             self.runtime.timeout(SETTLING, settled)
         };
-        #[cfg(test)]
-        let nodes_of_both = match self
-            .router
-            .skip_settling
-            .load(std::sync::atomic::Ordering::Relaxed)
+        let planted = &self.router.planted;
+        let nodes_of_both = match planted.has(Fault::SkipSettling) || planted.has(Fault::SkipFreeze)
         {
             true => BTreeSet::new(),
             false => nodes_of_both,

@@ -337,7 +337,7 @@ impl Store {
     pub(super) async fn close_absorbed(&self, range: u64) -> Result<(), Error> {
         #[cfg(test)]
         {
-            let late = self.router.closes_late_ms.load(Ordering::Relaxed);
+            let late = self.router.planted.closes_late_ms.load(Ordering::Relaxed);
             self.runtime.sleep(Duration::from_millis(late)).await;
         }
         let _one = self.changing.lock().await;

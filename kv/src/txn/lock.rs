@@ -12,10 +12,9 @@ use futures::FutureExt;
 use crate::cluster::Request;
 use crate::concurrency::{CROWD_MIN, LockOutcome, LockStrength, LockWait, Owner};
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::keys::Key;
 use crate::oracle::Moment;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, plain};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
@@ -468,7 +467,6 @@ impl Txn {
         moment: Moment,
     ) -> Result<(), Error> {
         let (gateway, start) = (&self.inner.gateway, self.inner.start);
-        #[cfg(test)]
         if gateway.router.planted.has(Fault::MovesBlindly) {
             return Ok(());
         }

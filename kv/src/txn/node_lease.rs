@@ -21,6 +21,7 @@ use pontoon_raft::NodeId;
 use crate::cluster::{Answer, Call};
 use crate::concurrency::Owner;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 
@@ -121,12 +122,7 @@ impl Gateway {
 
     /// Whether the coordinator confirms that another node's lease has expired.
     async fn is_gone(&self, node: NodeId) -> bool {
-        #[cfg(test)]
-        if self
-            .router
-            .planted
-            .has(crate::range::planted::Fault::TakesHastily)
-        {
+        if self.router.planted.has(Fault::TakesHastily) {
             return true;
         }
         let heard = match self

@@ -25,10 +25,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::concurrency::{LockStrength, LockWait};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{Key, Span};
 use crate::range::ReadEntry;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::txn::private::private_index;
 use crate::txn::reads::ReadSet;
 use crate::txn::transaction::Txn;
@@ -68,7 +67,6 @@ pub struct SpanGuard {
 impl SpanGuard {
     /// Makes the commit fail if another transaction writes to the spans.
     pub fn keep(self) {
-        #[cfg(test)]
         if self
             .txn
             .gateway()
@@ -177,7 +175,6 @@ impl Txn {
         if !are_old && !self.are_current(&removals).await? {
             return Ok(false);
         }
-        #[cfg(test)]
         if self.gateway().router.planted.has(Fault::IgnoresRemovals) {
             return Ok(true);
         }

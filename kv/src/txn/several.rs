@@ -30,10 +30,9 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 
 use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
 use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
-#[cfg(test)]
-use crate::range::planted::Fault;
 use crate::range::{
     DecidedBy, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, SAYS_SO, Status, Writes,
     commit_moment, plain,
@@ -199,7 +198,6 @@ impl Commit {
             true => written.by_presence(),
             false => None,
         };
-        #[cfg(test)]
         let by_presence = by_presence.filter(|_| !self.gateway.router.planted.is_of_records());
         let outcome = {
             let living = say_so(&self.gateway, &self.primary, self.start);
@@ -264,8 +262,10 @@ impl Commit {
         rests_on: Option<&RestsOn>,
     ) -> Result<Ending, Error> {
         let gateway = &self.gateway;
-        #[cfg(test)]
-        let early = gateway.router.timestamps.now().await?;
+        let early = match gateway.router.planted.has(Fault::EarlyTimestamps) {
+            true => Some(gateway.router.timestamps.now().await?),
+            false => None,
+        };
         // No error before the decision is ambiguous: the transaction can still be rolled back.
         match written {
             Written::Small(writes) => {
@@ -275,10 +275,7 @@ impl Commit {
             }
             Written::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
-                #[cfg(test)]
                 let closes = !gateway.router.planted.has(Fault::StaysOpen);
-                #[cfg(not(test))]
-                let closes = true;
                 if closes {
                     let closed = gateway.router.close_open(&self.primary, self.start).await;
                     closed.map_err(certain)?;
@@ -288,12 +285,7 @@ impl Commit {
         // Invariant: the commit timestamp is taken only after all intents are written.
         let moment = commit_moment(written.changes_catalog()?, &*gateway.router.timestamps).await?;
         let commit = moment.at;
-        #[cfg(test)]
-        let commit = {
-            let planted = &gateway.router.early_timestamps;
-            let planted = planted.load(Ordering::Relaxed);
-            if planted { early } else { commit }
-        };
+        let commit = early.unwrap_or(commit);
         debug_assert!(
             self.start < commit && reads.iter().all(|read| read.at < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
@@ -335,18 +327,15 @@ impl Commit {
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.
     async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Refusal> {
-        let parts = parts(&self.gateway, writes)?;
+        let mut parts = parts(&self.gateway, writes)?;
         self.note(&parts);
         let home = parts
             .iter()
             .find(|part| part.writes.contains_key(&self.primary));
         *self.home.lock() = home.ok_or(Refusal::Moved)?.writes.keys().cloned().collect();
-        #[cfg(test)]
-        let parts: Vec<Part> = {
-            let early = self.gateway.router.planted.has(Fault::DecidesEarly);
-            let waits = |part: &Part| !early || part.writes.contains_key(&self.primary);
-            parts.into_iter().filter(waits).collect()
-        };
+        if self.gateway.router.planted.has(Fault::DecidesEarly) {
+            parts.retain(|part| part.writes.contains_key(&self.primary));
+        }
         let prewrites = parts.iter().map(|part| self.prewrite(part, by).boxed());
         let timestamps = try_join_all(prewrites).await?;
         Ok(timestamps.into_iter().max().unwrap_or_default())

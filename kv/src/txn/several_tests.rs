@@ -14,9 +14,9 @@ use super::tests::{begin, change_catalog, get, key, put};
 use crate::config::DbConfig;
 use crate::db::{Db, start_in_memory};
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{self, Value};
 use crate::mvcc::Outcome as Ending;
-use crate::range::planted::Fault;
 use crate::range::{
     Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, plain,
 };

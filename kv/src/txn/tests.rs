@@ -1,7 +1,6 @@
 //! Transactions over a whole node in memory: isolation, savepoints, locks, scans.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use crate::concurrency::{LockStrength, LockWait};
 use crate::config::DbConfig;
 use crate::db::Db;
 use crate::error::Error;
+use crate::fault::Fault;
 use crate::keys::{self, Key, Span};
 
 pub(super) fn key(name: &str) -> Key {
@@ -137,8 +137,9 @@ async fn without_validation_write_skew_is_found() {
     // Injects the bug, to show that the previous test can detect it.
     let db = Db::in_memory();
     db.node().router.replicas()[1]
-        .skip_validation
-        .store(true, Ordering::Relaxed);
+        .state()
+        .planted
+        .plant(Fault::SkipValidation);
     put(&db, "alice", "on call").await;
     put(&db, "bob", "on call").await;
     let (one, two) = (begin(&db).await, begin(&db).await);

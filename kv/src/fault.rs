@@ -1,5 +1,9 @@
-//! Bugs injected into the transaction protocol, to test that the simulator detects them.
+//! Planted bugs: deliberate faults that the simulator must detect.
+//!
+//! A component asks its [`Planted`] at the place of the fault. Outside tests that has no size and answers with a
+//! constant, so the compiler removes the faulty branch.
 
+#[cfg(test)]
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// An injected bug.
@@ -34,16 +38,52 @@ pub(crate) enum Fault {
     IgnoresChildren,
     /// A change of the bounds does not wait for another one.
     OverlapsSplits,
+    /// A new coordinator ignores its predecessors' announcements.
+    ForgetAnnounced,
+    /// Readers do not wait for commits that are under way.
+    SkipWaits,
+    /// Changes of the catalog are not announced.
+    SkipAnnouncing,
+    /// Ranges are merged before they are frozen on all nodes.
+    SkipSettling,
+    /// Commits over several ranges take their timestamps before their intents are in place.
+    EarlyTimestamps,
+    /// Span watches are notified of only the first commit in an apply batch.
+    SkipNotes,
+    /// Splits do not wait for requests in progress, and entries are applied without a bounds check.
+    SkipBounds,
+    /// Entries are applied without checking the term in which they were evaluated.
+    SkipTerms,
+    /// Ranges are merged without being frozen.
+    SkipFreeze,
+    /// A transaction's earlier lookup of a key that it inserts is trusted despite later writes.
+    BelieveInserts,
+    /// Commits do not validate reads.
+    SkipValidation,
+    /// Readers do not see intents.
+    SkipIntents,
+    /// Metadata watches do not wait for commits in progress.
+    HastyWatches,
+    /// Announcements of catalog changes are not replicated, so only the current coordinator has them.
+    HastyAnnouncing,
+    /// A metadata watch subscribes to changes only after its read.
+    SubscribesLate,
 }
 
-/// The bug injected into a component, if any.
+/// The bug planted in a component, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Planted {
+    #[cfg(test)]
     fault: AtomicU8,
     /// Not a bug: a delay between taking the commit timestamp and writing the record, as on a busy node.
+    #[cfg(test)]
     pub(crate) decides_late_ms: AtomicU64,
+    /// Not a bug: a delay before a merged range is closed.
+    #[cfg(test)]
+    pub(crate) closes_late_ms: AtomicU64,
 }
 
+#[cfg(test)]
 impl Planted {
     /// Enables `fault`.
     pub(crate) fn plant(&self, fault: Fault) {
@@ -54,7 +94,17 @@ impl Planted {
     pub(crate) fn has(&self, fault: Fault) -> bool {
         self.fault.load(Ordering::Relaxed) == fault as u8
     }
+}
 
+#[cfg(not(test))]
+impl Planted {
+    /// Only tests plant bugs.
+    pub(crate) const fn has(&self, _: Fault) -> bool {
+        false
+    }
+}
+
+impl Planted {
     /// Whether the enabled bug breaks two-phase commits but rarely async commits.
     pub(crate) fn is_of_records(&self) -> bool {
         self.has(Fault::ForgetsRollbacks) || self.has(Fault::GivesUpAlone)
