@@ -197,6 +197,17 @@ pub struct Fields {
     pub constraint: Option<String>,
     /// Where it happened ("COPY t, line 3, column a: ...").
     pub context: Option<String>,
+    /// How the session may recover instead of reporting the error.
+    pub(crate) recovery: Option<Recovery>,
+}
+
+/// A failure after which a statement can run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Recovery {
+    /// The transaction's read timestamp moved while the statement took locks.
+    NewSnapshot,
+    /// A node did not finish its plan fragment.
+    LostFragment,
 }
 
 impl fmt::Display for Fields {
@@ -228,6 +239,7 @@ impl SqlError {
             data_type: None,
             constraint: None,
             context: None,
+            recovery: None,
         }))
     }
 
@@ -258,6 +270,13 @@ impl SqlError {
     /// Whether row values cause the error: a cardinality violation or data exception (classes 21 and 22).
     pub fn is_of_data(&self) -> bool {
         matches!(self.state.0, [b'2', b'1' | b'2', ..])
+    }
+
+    /// Marks the error as recoverable.
+    #[must_use]
+    pub(crate) fn with_recovery(mut self, recovery: Recovery) -> Self {
+        self.0.recovery = Some(recovery);
+        self
     }
 
     /// Adds a detail.

@@ -9,8 +9,7 @@ use crate::catalog::names;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::parse::Statement;
-use crate::parse::statement::Name;
+use crate::parse::statement::{Name, SchemaChange};
 use crate::types::Oid;
 
 /// The result of a schema change.
@@ -31,7 +30,7 @@ pub(crate) struct Ddl {
 /// Waits for the schema changes of other transactions to end. Returns true if the read timestamp advanced
 /// past one, so that `catalog` is stale.
 pub(crate) async fn wait_for_turn(
-    statement: &Statement,
+    statement: &SchemaChange,
     runner: &Runner,
     catalog: &CatalogSnapshot,
 ) -> Result<bool, SqlError> {
@@ -43,7 +42,7 @@ pub(crate) async fn wait_for_turn(
 
 /// Runs a schema change, after [`wait_for_turn`].
 pub(crate) async fn execute(
-    statement: &Statement,
+    statement: &SchemaChange,
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
 ) -> Result<Done, SqlError> {
@@ -57,23 +56,22 @@ pub(crate) async fn execute(
         notices: Vec::new(),
     };
     let tag = match statement {
-        Statement::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
-        Statement::CreateTableAs(s) => ddl.create_table_as(s).await?,
-        Statement::Drop(s) => ddl.drop(s).await?.to_owned(),
-        Statement::AlterTable(s) => ddl.alter_table(s).await?.to_owned(),
-        Statement::CreateIndex(s) => ddl.create_index(s).await?.to_owned(),
-        Statement::CreateSequence(s) => ddl.create_sequence(s).await?.to_owned(),
-        Statement::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
-        Statement::CreateView(s) => ddl.create_view(s).await?.to_owned(),
-        Statement::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
-        Statement::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
-        Statement::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
-        Statement::Database(name, command) => ddl.database(name, command).await?.to_owned(),
-        Statement::Refresh(s) => ddl.refresh(s).await?.to_owned(),
-        Statement::Truncate(s) => ddl.truncate(s).await?.to_owned(),
-        Statement::Undrop(name) => ddl.undrop(name).await?.to_owned(),
-        Statement::Comment(s) => ddl.comment(s)?.to_owned(),
-        _ => return Err(SqlError::internal("not a schema change")),
+        SchemaChange::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
+        SchemaChange::CreateTableAs(s) => ddl.create_table_as(s).await?,
+        SchemaChange::Drop(s) => ddl.drop(s).await?.to_owned(),
+        SchemaChange::AlterTable(s) => ddl.alter_table(s).await?.to_owned(),
+        SchemaChange::CreateIndex(s) => ddl.create_index(s).await?.to_owned(),
+        SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.to_owned(),
+        SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
+        SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
+        SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
+        SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
+        SchemaChange::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
+        SchemaChange::Database(name, command) => ddl.database(name, command).await?.to_owned(),
+        SchemaChange::Refresh(s) => ddl.refresh(s).await?.to_owned(),
+        SchemaChange::Truncate(s) => ddl.truncate(s).await?.to_owned(),
+        SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
+        SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
     };
     Ok(Done {
         tag,

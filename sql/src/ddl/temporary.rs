@@ -9,8 +9,8 @@ use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{Name, ObjectKind};
-use crate::parse::{OnCommit, Statement, TEMPORARY_NAME};
+use crate::parse::statement::{Name, ObjectKind, SchemaChange};
+use crate::parse::{OnCommit, TEMPORARY_NAME};
 use crate::types::Oid;
 
 fn invalid(message: &'static str) -> SqlError {
@@ -19,7 +19,7 @@ fn invalid(message: &'static str) -> SqlError {
 
 /// Whether all targets of a statement are temporary objects.
 pub(super) fn is_about_temporary(
-    statement: &Statement,
+    statement: &SchemaChange,
     catalog: &CatalogSnapshot,
     path: &[String],
 ) -> bool {
@@ -32,16 +32,22 @@ pub(super) fn is_about_temporary(
         found.is_some_and(|relation| relation.schema() == TEMPORARY)
     };
     match statement {
-        Statement::CreateTable(s) => new(&s.name),
-        Statement::CreateTableAs(s) => new(&s.name),
-        Statement::CreateView(s) => new(&s.name),
-        Statement::CreateSequence(s) => new(&s.name),
-        Statement::CreateIndex(s) => old(&s.table),
-        Statement::AlterTable(s) => old(&s.name),
-        Statement::AlterSequence(s) => old(&s.name),
-        Statement::Truncate(s) => s.tables.iter().all(old),
-        Statement::Drop(s) => s.kind != ObjectKind::Schema && s.names.iter().all(old),
-        _ => false,
+        SchemaChange::CreateTable(s) => new(&s.name),
+        SchemaChange::CreateTableAs(s) => new(&s.name),
+        SchemaChange::CreateView(s) => new(&s.name),
+        SchemaChange::CreateSequence(s) => new(&s.name),
+        SchemaChange::CreateIndex(s) => old(&s.table),
+        SchemaChange::AlterTable(s) => old(&s.name),
+        SchemaChange::AlterSequence(s) => old(&s.name),
+        SchemaChange::Truncate(s) => s.tables.iter().all(old),
+        SchemaChange::Drop(s) => s.kind != ObjectKind::Schema && s.names.iter().all(old),
+        SchemaChange::CreateSchema(_)
+        | SchemaChange::RenameSchema { .. }
+        | SchemaChange::SchemaOwner(..)
+        | SchemaChange::Database(..)
+        | SchemaChange::Refresh(_)
+        | SchemaChange::Undrop(_)
+        | SchemaChange::Comment(_) => false,
     }
 }
 

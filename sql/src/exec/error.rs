@@ -6,7 +6,7 @@ use std::io;
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 
-use crate::error::{SqlError, SqlState};
+use crate::error::{Recovery, SqlError, SqlState};
 use crate::types::column_builder::column_too_large;
 
 use super::memory::out_of_memory;
@@ -15,12 +15,12 @@ const RERUN: &str = "the statement must run again at its transaction's new snaps
 
 /// The signal that the transaction's read timestamp moved while the statement took locks.
 pub fn rerun() -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, RERUN)
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, RERUN).with_recovery(Recovery::NewSnapshot)
 }
 
 /// Whether an error is [`rerun`]: the caller runs the statement again; no client sees it.
 pub fn is_rerun(error: &SqlError) -> bool {
-    error.state == SqlState::SERIALIZATION_FAILURE && error.message == RERUN
+    error.recovery == Some(Recovery::NewSnapshot)
 }
 
 /// Wraps an SQL error to pass it through DataFusion.

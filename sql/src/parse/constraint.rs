@@ -1,10 +1,9 @@
 //! Constraints of tables and columns: keys, checks, foreign keys, and when they are checked.
 
 use sqlparser::ast::Ident;
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::statement::{Constraint, ConstraintKind, ForeignKeyDef};
 use super::storage::index_options;
@@ -13,7 +12,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Deferral, ReferentialAction};
 
 fn fail<T>(state: SqlState, message: impl Into<String>, position: usize) -> Parse<T> {
-    Err(raise(&SqlError::new(state, message.into()).at(position)))
+    Err(SqlError::new(state, message.into()).at(position).into())
 }
 
 /// DEFERRABLE and INITIALLY, where specified.
@@ -92,7 +91,7 @@ pub(super) fn include(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
 
 /// Parses an optional column list.
 pub(super) fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
-    match p.peek_token_ref().token {
+    match p.peek().token {
         Token::LParen => p.column_list(),
         _ => Ok(Vec::new()),
     }

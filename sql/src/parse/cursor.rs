@@ -1,86 +1,49 @@
-//! Token stream primitives shared by the parsers of this module. Words are compared case-folded.
+//! [`Parser`]: the token cursor that the grammar reads from. Words are compared case-folded.
 
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::keywords;
-use crate::error::SqlError;
+use super::lexer::Lexed;
+use crate::error::{SqlError, SqlState};
 
-pub(crate) type Parse<T> = Result<T, ParserError>;
+/// How deep statements may nest in EXPLAIN and PREPARE.
+const NESTING_MAX: usize = 16;
 
-/// Marks an encoded `SqlError` in the text of a parser error.
-const MARK: char = '\u{1}';
+/// The token at every index past the last.
+static END: TokenWithSpan = TokenWithSpan {
+    token: Token::EOF,
+    span: Span::empty(),
+};
 
-/// Encodes a `SqlError` as a sqlparser error.
-pub(crate) fn raise(e: &SqlError) -> ParserError {
-    ParserError::ParserError(format!(
-        "{MARK}{}{MARK}{}{MARK}{}{MARK}{}",
-        e.state.code(),
-        e.position.unwrap_or(0),
-        e.message,
-        e.hint.as_deref().unwrap_or("")
-    ))
+pub(super) type Parse<T> = Result<T, ParseError>;
+
+/// Why a grammar rule fails.
+#[derive(Debug)]
+pub(super) enum ParseError {
+    /// A syntax error at the token with this index. It has no text yet, because the caller may backtrack.
+    Unexpected(usize),
+    /// The tokens fit the grammar, but are invalid or unsupported.
+    Rejected(SqlError),
 }
 
-/// Decodes an error that [`raise`] encoded.
-pub(crate) fn raised(text: &str) -> Option<SqlError> {
-    let mut parts = text.strip_prefix(MARK)?.split(MARK);
-    let mut state = [b'X'; 5];
-    let code = parts.next()?.as_bytes();
-    if code.len() == 5 {
-        state.copy_from_slice(code);
+impl From<SqlError> for ParseError {
+    fn from(error: SqlError) -> Self {
+        Self::Rejected(error)
     }
-    let position: usize = parts.next()?.parse().ok()?;
-    let message = parts.next()?.to_owned();
-    let hint = parts.next().unwrap_or("");
-    let mut e = SqlError::new(crate::error::SqlState(state), message).at(position);
-    if !hint.is_empty() {
-        e = e.with_hint(hint);
-    }
-    Some(e)
 }
 
-/// Peeks at and consumes tokens.
-pub(crate) trait Cursor {
-    /// The next token's folded text if it is an unquoted word.
-    fn word(&self) -> Option<&str>;
-    /// The same for a later token.
-    fn word_at(&self, ahead: usize) -> Option<&str>;
-    /// The token `ahead` tokens after the next.
-    fn ahead(&self, ahead: usize) -> &Token;
-    /// Whether the next tokens are these words.
-    fn at(&self, words: &[&str]) -> bool;
-    /// Consumes these words if they are next.
-    fn eat(&mut self, words: &[&str]) -> bool;
-    /// Consumes these words or fails.
-    fn need(&mut self, words: &[&str]) -> Parse<()>;
-    /// The syntax error at the next token.
-    fn unexpected<T>(&self) -> Parse<T>;
-    /// Position of the next token.
-    fn position(&self) -> usize;
-    /// A name of a column, table or such.
-    fn column_id(&mut self) -> Parse<Ident>;
-    /// Any word, reserved ones included.
-    fn label(&mut self) -> Parse<Ident>;
-    /// A qualified name.
-    fn qualified(&mut self) -> Parse<ObjectName>;
-    /// A list of names in parentheses.
-    fn column_list(&mut self) -> Parse<Vec<Ident>>;
-    /// A string.
-    fn string(&mut self) -> Parse<String>;
-    /// A number without sign, as written.
-    fn eat_number(&mut self) -> Option<String>;
-    /// An integer with or without sign.
-    fn integer(&mut self) -> Parse<i64>;
-    /// A comma-separated list.
-    fn commas<T>(&mut self, f: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>>;
-    /// An item in parentheses.
-    fn parens<T>(&mut self, f: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T>;
-    /// Whether all tokens are consumed.
-    fn finished(&self) -> bool;
+/// A position in the tokens of one statement.
+pub(super) struct Parser<'a> {
+    /// The whole query string.
+    sql: &'a str,
+    tokens: &'a [Lexed],
+    index: usize,
+    /// How many statements enclose the current one.
+    nesting: usize,
 }
 
+/// The folded text of an unquoted word.
 pub(super) fn text_of(token: &TokenWithSpan) -> Option<&str> {
     match &token.token {
         Token::Word(w) if w.quote_style.is_none() => Some(&w.value),
@@ -88,37 +51,140 @@ pub(super) fn text_of(token: &TokenWithSpan) -> Option<&str> {
     }
 }
 
-impl Cursor for Parser<'_> {
-    fn word(&self) -> Option<&str> {
-        text_of(self.peek_token_ref())
+impl<'a> Parser<'a> {
+    pub(super) fn new(sql: &'a str, tokens: &'a [Lexed]) -> Self {
+        Self {
+            sql,
+            tokens,
+            index: 0,
+            nesting: 0,
+        }
     }
 
-    fn word_at(&self, ahead: usize) -> Option<&str> {
-        text_of(self.peek_nth_token_ref(ahead))
+    /// The index of the next token.
+    pub(super) fn index(&self) -> usize {
+        self.index
     }
 
-    fn ahead(&self, ahead: usize) -> &Token {
-        &self.peek_nth_token_ref(ahead).token
+    pub(super) fn token_at(&self, index: usize) -> &'a TokenWithSpan {
+        self.tokens.get(index).map_or(&END, |lexed| &lexed.token)
     }
 
-    fn at(&self, words: &[&str]) -> bool {
+    /// The next token.
+    pub(super) fn peek(&self) -> &'a TokenWithSpan {
+        self.token_at(self.index)
+    }
+
+    /// The token that was consumed last.
+    pub(super) fn previous(&self) -> &'a TokenWithSpan {
+        self.token_at(self.index.saturating_sub(1))
+    }
+
+    /// Consumes a token.
+    pub(super) fn advance(&mut self) {
+        self.index += 1;
+    }
+
+    /// Undoes [`Self::advance`].
+    pub(super) fn back(&mut self) {
+        self.index = self.index.saturating_sub(1);
+    }
+
+    /// Consumes a token and returns it.
+    pub(super) fn next_token(&mut self) -> TokenWithSpan {
+        self.advance();
+        self.previous().clone()
+    }
+
+    /// Consumes `token` if it is next.
+    pub(super) fn eat_token(&mut self, token: &Token) -> bool {
+        let is_next = self.peek().token == *token;
+        self.index += usize::from(is_next);
+        is_next
+    }
+
+    /// Runs `rule`, and consumes nothing if it fails.
+    pub(super) fn attempt<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parse<T>) -> Option<T> {
+        let start = self.index;
+        rule(self).inspect_err(|_| self.index = start).ok()
+    }
+
+    /// Runs the `rule` of a statement within a statement.
+    pub(super) fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
+        if self.nesting == NESTING_MAX {
+            return self.unexpected();
+        }
+        self.nesting += 1;
+        let parsed = rule(self);
+        self.nesting -= 1;
+        parsed
+    }
+
+    /// The source text of the tokens from the index `start` up to the cursor.
+    pub(super) fn text_since(&self, start: usize) -> String {
+        let tokens = self.tokens.get(start..self.index).unwrap_or_default();
+        let bounds = tokens.first().zip(tokens.last());
+        let text = bounds.and_then(|(first, last)| self.sql.get(first.start..last.end));
+        text.unwrap_or_default().to_owned()
+    }
+
+    /// PostgreSQL's error for a failed rule, with its position in the whole query string.
+    pub(super) fn report(&self, error: ParseError) -> SqlError {
+        let index = match error {
+            ParseError::Unexpected(index) => index,
+            ParseError::Rejected(error) => return error,
+        };
+        let end = self.tokens.last().map_or(0, |last| last.end);
+        let rest = self.sql.get(end..).unwrap_or_default().trim_start();
+        let (start, near) = match self.tokens.get(index) {
+            Some(token) => (token.start, self.sql.get(token.start..token.end)),
+            None if rest.starts_with(';') => (self.sql.len() - rest.len(), Some(";")),
+            None => (self.sql.len(), None),
+        };
+        let message = match near {
+            Some(near) => format!("syntax error at or near \"{near}\""),
+            None => "syntax error at end of input".to_owned(),
+        };
+        let before = self.sql.get(..start).unwrap_or_default();
+        SqlError::new(SqlState::SYNTAX_ERROR, message).at(before.chars().count() + 1)
+    }
+
+    /// The next token's folded text if it is an unquoted word.
+    pub(super) fn word(&self) -> Option<&str> {
+        text_of(self.peek())
+    }
+
+    /// The same for a later token.
+    pub(super) fn word_at(&self, ahead: usize) -> Option<&str> {
+        text_of(self.token_at(self.index + ahead))
+    }
+
+    /// The token `ahead` tokens after the next.
+    pub(super) fn ahead(&self, ahead: usize) -> &Token {
+        &self.token_at(self.index + ahead).token
+    }
+
+    /// Whether the next tokens are these words.
+    pub(super) fn at(&self, words: &[&str]) -> bool {
         words
             .iter()
             .enumerate()
             .all(|(i, w)| self.word_at(i) == Some(*w))
     }
 
-    fn eat(&mut self, words: &[&str]) -> bool {
+    /// Consumes these words if they are next.
+    pub(super) fn eat(&mut self, words: &[&str]) -> bool {
         let found = self.at(words);
         if found {
             for _ in words {
-                self.advance_token();
+                self.advance();
             }
         }
         found
     }
 
-    fn need(&mut self, words: &[&str]) -> Parse<()> {
+    /// Consumes these words or fails.
+    pub(super) fn need(&mut self, words: &[&str]) -> Parse<()> {
         for w in words {
             if !self.eat(&[w]) {
                 return self.unexpected();
@@ -127,16 +193,19 @@ impl Cursor for Parser<'_> {
         Ok(())
     }
 
-    fn unexpected<T>(&self) -> Parse<T> {
-        self.expected_ref("something else", self.peek_token_ref())
+    /// The syntax error at the next token.
+    pub(super) fn unexpected<T>(&self) -> Parse<T> {
+        Err(ParseError::Unexpected(self.index))
     }
 
-    fn position(&self) -> usize {
-        self.peek_token_ref().span.start.line as usize
+    /// Position of the next token.
+    pub(super) fn position(&self) -> usize {
+        self.peek().span.start.line as usize
     }
 
-    fn column_id(&mut self) -> Parse<Ident> {
-        match &self.peek_token_ref().token {
+    /// A name of a column, table or such.
+    pub(super) fn column_id(&mut self) -> Parse<Ident> {
+        match &self.peek().token {
             Token::Word(w) if w.quote_style.is_some() || keywords::is_column_name(&w.value) => {
                 self.label()
             }
@@ -144,90 +213,99 @@ impl Cursor for Parser<'_> {
         }
     }
 
-    fn label(&mut self) -> Parse<Ident> {
-        let token = self.peek_token_ref();
+    /// Any word, reserved ones included.
+    pub(super) fn label(&mut self) -> Parse<Ident> {
+        let token = self.peek();
         match &token.token {
             Token::Word(w) => {
                 let ident = w.to_ident(token.span);
-                self.advance_token();
+                self.advance();
                 Ok(ident)
             }
             _ => self.unexpected(),
         }
     }
 
-    fn qualified(&mut self) -> Parse<ObjectName> {
+    /// A qualified name.
+    pub(super) fn qualified(&mut self) -> Parse<ObjectName> {
         let mut parts = vec![ObjectNamePart::Identifier(self.column_id()?)];
-        while self.consume_token(&Token::Period) {
+        while self.eat_token(&Token::Period) {
             parts.push(ObjectNamePart::Identifier(self.label()?));
         }
         Ok(ObjectName(parts))
     }
 
-    fn column_list(&mut self) -> Parse<Vec<Ident>> {
+    /// A list of names in parentheses.
+    pub(super) fn column_list(&mut self) -> Parse<Vec<Ident>> {
         self.parens(|p| p.commas(Self::column_id))
     }
 
-    fn string(&mut self) -> Parse<String> {
-        match &self.peek_token_ref().token {
+    /// A string.
+    pub(super) fn string(&mut self) -> Parse<String> {
+        match &self.peek().token {
             Token::SingleQuotedString(s) => {
                 let s = s.clone();
-                self.advance_token();
+                self.advance();
                 Ok(s)
             }
             _ => self.unexpected(),
         }
     }
 
-    fn eat_number(&mut self) -> Option<String> {
-        match &self.peek_token_ref().token {
+    /// A number without sign, as written.
+    pub(super) fn eat_number(&mut self) -> Option<String> {
+        match &self.peek().token {
             Token::Number(s, _) => {
                 let s = s.clone();
-                self.advance_token();
+                self.advance();
                 Some(s)
             }
             _ => None,
         }
     }
 
-    fn integer(&mut self) -> Parse<i64> {
-        let negative = self.consume_token(&Token::Minus);
+    /// An integer with or without sign.
+    pub(super) fn integer(&mut self) -> Parse<i64> {
+        let negative = self.eat_token(&Token::Minus);
         if !negative {
-            let _ = self.consume_token(&Token::Plus);
+            let _ = self.eat_token(&Token::Plus);
         }
-        let text = match &self.peek_token_ref().token {
+        let text = match &self.peek().token {
             Token::Number(s, _) => format!("{}{s}", if negative { "-" } else { "" }),
             _ => return self.unexpected(),
         };
         match text.parse() {
             Ok(n) => {
-                self.advance_token();
+                self.advance();
                 Ok(n)
             }
             Err(_) => self.unexpected(),
         }
     }
 
-    fn commas<T>(&mut self, mut f: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>> {
+    /// A comma-separated list.
+    pub(super) fn commas<T>(&mut self, mut f: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>> {
         let mut out = vec![f(self)?];
-        while self.consume_token(&Token::Comma) {
+        while self.eat_token(&Token::Comma) {
             out.push(f(self)?);
         }
         Ok(out)
     }
 
-    fn parens<T>(&mut self, f: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
-        if !self.consume_token(&Token::LParen) {
+    /// An item in parentheses.
+    pub(super) fn parens<T>(&mut self, f: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
+        if !self.eat_token(&Token::LParen) {
             return self.unexpected();
         }
         let out = f(self)?;
-        if !self.consume_token(&Token::RParen) {
+        if !self.eat_token(&Token::RParen) {
             return self.unexpected();
         }
         Ok(out)
     }
 
-    fn finished(&self) -> bool {
-        matches!(self.peek_token_ref().token, Token::EOF | Token::SemiColon)
+    /// Whether all tokens are consumed.
+    pub(super) fn finished(&self) -> bool {
+        matches!(self.peek().token, Token::EOF | Token::SemiColon)
     }
 }

@@ -1,16 +1,15 @@
 //! CREATE, ALTER and DROP DATABASE.
 
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
-use super::statement::{DatabaseCommand, DatabaseOption, SetValue, Statement};
+use super::cursor::{Parse, Parser};
+use super::statement::{DatabaseCommand, DatabaseOption, SchemaChange, SetValue, Statement};
 use super::table::refuse;
 use super::utility;
 use crate::error::{SqlError, SqlState};
 
 fn statement(name: String, command: DatabaseCommand) -> Parse<Statement> {
-    Ok(Statement::Database(name, command))
+    Ok(Statement::Ddl(SchemaChange::Database(name, command)))
 }
 
 fn options(p: &mut Parser<'_>) -> Parse<Vec<DatabaseOption>> {
@@ -24,9 +23,9 @@ fn options(p: &mut Parser<'_>) -> Parse<Vec<DatabaseOption>> {
         };
         if options.iter().any(|known| known.name == name) {
             let error = SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
-            return Err(raise(&error.at(position)));
+            return Err(error.at(position).into());
         }
-        let _ = p.consume_token(&Token::Eq);
+        let _ = p.eat_token(&Token::Eq);
         let value = (!p.eat(&["default"]))
             .then(|| utility::set_value(p))
             .transpose()?;
@@ -60,7 +59,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         } else {
             utility::reset
         };
-        p.advance_token();
+        p.advance();
         match parse(p)? {
             Statement::Set(set) if !set.local => DatabaseCommand::Set(set.name, set.values),
             Statement::Reset(Some(variable)) => DatabaseCommand::Set(variable, None),

@@ -1,10 +1,9 @@
 //! INSERT, UPDATE, DELETE.
 
 use sqlparser::ast::{Expr, Ident, With};
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::from::table_list;
 use super::keywords;
@@ -18,7 +17,7 @@ fn alias(p: &mut Parser<'_>, stop: &[&str]) -> Parse<Option<Ident>> {
     if p.eat(&["as"]) {
         return Ok(Some(p.column_id()?));
     }
-    match &p.peek_token_ref().token {
+    match &p.peek().token {
         Token::Word(w)
             if w.quote_style.is_some()
                 || (keywords::is_column_name(&w.value) && !stop.contains(&w.value.as_str())) =>
@@ -40,16 +39,16 @@ fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
 /// Parses an assignment target; subscripts and fields are rejected.
 fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
     let name = p.column_id()?;
-    if matches!(p.peek_token_ref().token, Token::LBracket | Token::Period) {
-        return Err(raise(
-            &SqlError::unsupported("assignment to a part of a column").at(p.position()),
-        ));
+    if matches!(p.peek().token, Token::LBracket | Token::Period) {
+        return Err(SqlError::unsupported("assignment to a part of a column")
+            .at(p.position())
+            .into());
     }
     Ok(name)
 }
 
 /// Parses INSERT after its WITH clause.
-pub(crate) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
+pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["insert", "into"])?;
     let table = p.qualified()?;
     let alias = if p.eat(&["as"]) {
@@ -58,7 +57,7 @@ pub(crate) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         None
     };
     let mut columns = Vec::new();
-    if matches!(p.peek_token_ref().token, Token::LParen) && !super::query::paren_is_query(p) {
+    if matches!(p.peek().token, Token::LParen) && !super::query::paren_is_query(p) {
         columns = p.parens(|p| p.commas(target_column))?;
     }
     let overriding = if p.eat(&["overriding"]) {
@@ -101,12 +100,12 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
     p.need(&["on", "conflict"])?;
     let target = if p.eat(&["on", "constraint"]) {
         Some(ConflictTarget::Constraint(p.column_id()?))
-    } else if matches!(p.peek_token_ref().token, Token::LParen) {
+    } else if matches!(p.peek().token, Token::LParen) {
         let columns = p.parens(|p| {
             p.commas(|p| {
                 let e = expr(p)?;
                 // An operator class is ignored.
-                if matches!(p.peek_token_ref().token, Token::Word(_)) {
+                if matches!(p.peek().token, Token::Word(_)) {
                     p.qualified()?;
                 }
                 Ok(match e {
@@ -147,15 +146,15 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
 }
 
 fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+    if matches!(p.peek().token, Token::LParen) {
         let columns = p.parens(|p| p.commas(target_column))?;
-        if !p.consume_token(&Token::Eq) {
+        if !p.eat_token(&Token::Eq) {
             return p.unexpected();
         }
         return Ok(SetClause::Many(columns, expr(p)?));
     }
     let column = target_column(p)?;
-    if !p.consume_token(&Token::Eq) {
+    if !p.eat_token(&Token::Eq) {
         return p.unexpected();
     }
     Ok(SetClause::One(column, expr(p)?))
@@ -166,19 +165,19 @@ fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
         return Ok(None);
     }
     if p.at(&["current", "of"]) {
-        return Err(raise(
-            &SqlError::unsupported("WHERE CURRENT OF").at(p.position()),
-        ));
+        return Err(SqlError::unsupported("WHERE CURRENT OF")
+            .at(p.position())
+            .into());
     }
     Ok(Some(expr(p)?))
 }
 
 /// Parses UPDATE after its WITH clause.
-pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
+pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["update"])?;
     p.eat(&["only"]);
     let table = p.qualified()?;
-    let _ = p.consume_token(&Token::Mul);
+    let _ = p.eat_token(&Token::Mul);
     let alias = alias(p, &["set"])?;
     p.need(&["set"])?;
     let set = p.commas(set_clause)?;
@@ -201,11 +200,11 @@ pub(crate) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 }
 
 /// Parses DELETE after its WITH clause.
-pub(crate) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
+pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.need(&["delete", "from"])?;
     p.eat(&["only"]);
     let table = p.qualified()?;
-    let _ = p.consume_token(&Token::Mul);
+    let _ = p.eat_token(&Token::Mul);
     let alias = alias(p, &[])?;
     let using = if p.eat(&["using"]) {
         table_list(p)?

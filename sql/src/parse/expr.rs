@@ -13,10 +13,9 @@ use sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
     FunctionArguments, Ident, ObjectName, ObjectNamePart, UnaryOperator, Value, ValueWithSpan,
 };
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Span, Token};
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::primary::{postfix, primary};
 use super::query::{query, starts_query};
@@ -92,12 +91,12 @@ pub(crate) fn string_value(text: &str, span: Span) -> Expr {
 }
 
 /// An expression (`a_expr`).
-pub(crate) fn expr(p: &mut Parser<'_>) -> Parse<Expr> {
+pub(super) fn expr(p: &mut Parser<'_>) -> Parse<Expr> {
     subexpr(p, power::LOWEST, false)
 }
 
 /// The narrower `b_expr`: no AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL.
-pub(crate) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
+pub(super) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
     subexpr(p, power::LOWEST, true)
 }
 
@@ -107,7 +106,7 @@ const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> {
     with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
-        crate::room::made(EXPR_BYTES).map_err(|error| raise(&error))?;
+        crate::room::made(EXPR_BYTES)?;
         let mut left = prefix(p, narrow)?;
         // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
         let mut ceiling = u8::MAX;
@@ -133,7 +132,7 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> 
 
 /// How strongly the next token binds as an infix or postfix operator.
 fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
-    Some(match &p.peek_token_ref().token {
+    Some(match &p.peek().token {
         Token::Plus | Token::Minus => power::PLUS,
         Token::Mul | Token::Div | Token::Mod => power::TIMES,
         Token::Caret => power::POWER,
@@ -168,7 +167,7 @@ fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
 }
 
 fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
-    let token = p.peek_token_ref().clone();
+    let token = p.peek().clone();
     let position = token.span.start.line as usize;
     if let Token::Word(w) = &token.token
         && w.value != "operator"
@@ -178,12 +177,12 @@ fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
     let name = match &token.token {
         Token::Word(_) => operator_name(p)?,
         Token::Neq => {
-            p.advance_token();
+            p.advance();
             "<>".to_owned()
         }
         other => {
             let name = other.to_string();
-            p.advance_token();
+            p.advance();
             name
         }
     };
@@ -204,7 +203,7 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
     if !matches!(p.ahead(1), Token::LParen) {
         return Ok(None);
     }
-    p.advance_token();
+    p.advance();
     let right = p.parens(|p| {
         if starts_query(p) {
             Ok(Expr::Subquery(query(p)?))
@@ -240,7 +239,7 @@ fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
         let mut schema = None;
         while matches!(p.ahead(1), Token::Period) {
             schema = Some(p.label()?.value);
-            p.advance_token();
+            p.advance();
         }
         let token = p.next_token();
         let name = match token.token {
@@ -258,7 +257,7 @@ fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
             | Token::Mod
             | Token::Caret) => t.to_string(),
             _ => {
-                p.prev_token();
+                p.back();
                 return p.unexpected();
             }
         };
@@ -280,7 +279,7 @@ fn worded(
 ) -> Parse<Expr> {
     match word {
         "and" | "or" => {
-            p.advance_token();
+            p.advance();
             let op = if word == "and" {
                 BinaryOperator::And
             } else {
@@ -294,30 +293,30 @@ fn worded(
             })
         }
         "isnull" => {
-            p.advance_token();
+            p.advance();
             Ok(Expr::IsNull(Box::new(left)))
         }
         "notnull" => {
-            p.advance_token();
+            p.advance();
             Ok(Expr::IsNotNull(Box::new(left)))
         }
         "is" => is(p, left, narrow),
         "at" => {
-            let span = p.peek_token_ref().span;
+            let span = p.peek().span;
             p.need(&["at", "time", "zone"])?;
             let zone = subexpr(p, min, narrow)?;
             Ok(system_call("timezone", span, vec![zone, left]))
         }
         "collate" => {
-            p.advance_token();
+            p.advance();
             Ok(Expr::Collate {
                 expr: Box::new(left),
                 collation: p.qualified()?,
             })
         }
         "overlaps" => {
-            let span = p.peek_token_ref().span;
-            p.advance_token();
+            let span = p.peek().span;
+            p.advance();
             let right = subexpr(p, min, narrow)?;
             let parts = |e: Expr| match e {
                 Expr::Tuple(v) | Expr::Struct { values: v, .. } if v.len() == 2 => Some(v),
@@ -328,13 +327,12 @@ fn worded(
                     a.extend(b);
                     Ok(system_call("overlaps", span, a))
                 }
-                _ => Err(raise(
-                    &SqlError::new(
-                        crate::error::SqlState::SYNTAX_ERROR,
-                        "wrong number of parameters on left side of OVERLAPS expression",
-                    )
-                    .at(position),
-                )),
+                _ => Err(SqlError::new(
+                    crate::error::SqlState::SYNTAX_ERROR,
+                    "wrong number of parameters on left side of OVERLAPS expression",
+                )
+                .at(position)
+                .into()),
             }
         }
         _ => {
@@ -343,7 +341,7 @@ fn worded(
             match word.as_str() {
                 "between" => between(p, left, negated),
                 "in" => {
-                    p.advance_token();
+                    p.advance();
                     in_list(p, left, negated)
                 }
                 "like" | "ilike" | "similar" => matching(p, left, &word, position, negated),
@@ -376,13 +374,13 @@ fn is(p: &mut Parser<'_>, left: Expr, narrow: bool) -> Parse<Expr> {
         (Some("unknown"), true) => Expr::IsNotUnknown(e),
         (Some("document" | "normalized" | "nfc" | "nfd" | "nfkc" | "nfkd"), _) => {
             let what = p.word().unwrap_or("").to_uppercase();
-            return Err(raise(
-                &SqlError::unsupported(format!("IS {what}")).at(p.position()),
-            ));
+            return Err(SqlError::unsupported(format!("IS {what}"))
+                .at(p.position())
+                .into());
         }
         _ => return p.unexpected(),
     };
-    p.advance_token();
+    p.advance();
     Ok(out)
 }
 
@@ -405,7 +403,7 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
         });
     }
     check_copies([&left, &low, &high], p.position().max(position))
-        .map_err(|error| raise(&error.at(position)))?;
+        .map_err(|error| error.at(position))?;
     let side = |a: &Expr, b: &Expr| Expr::BinaryOp {
         left: Box::new(binary(left.clone(), ">=", position, a.clone())),
         op: BinaryOperator::And,
@@ -465,7 +463,7 @@ fn matching(
     position: usize,
     negated: bool,
 ) -> Parse<Expr> {
-    p.advance_token();
+    p.advance();
     let name = match (word, negated) {
         ("like", false) => "~~",
         ("like", true) => "!~~",
@@ -482,7 +480,7 @@ fn matching(
         return Ok(q);
     }
     let pattern = subexpr(p, power::BETWEEN, false)?;
-    let span = p.peek_token_ref().span;
+    let span = p.peek().span;
     let escape = if p.eat(&["escape"]) {
         Some(subexpr(p, power::BETWEEN, false)?)
     } else {
@@ -498,7 +496,7 @@ fn matching(
 }
 
 fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
-    let token = p.peek_token_ref().clone();
+    let token = p.peek().clone();
     let prefixed = |name: &str, value: Expr| Expr::Prefixed {
         prefix: Ident {
             value: name.to_owned(),
@@ -509,7 +507,7 @@ fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
     };
     match &token.token {
         Token::Minus => {
-            p.advance_token();
+            p.advance();
             let value = subexpr(p, power::UNARY_MINUS, narrow)?;
             if let Expr::Value(ValueWithSpan {
                 value: Value::Number(n, l),
@@ -528,17 +526,17 @@ fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
             Ok(prefixed("-", value))
         }
         Token::Plus => {
-            p.advance_token();
+            p.advance();
             let value = subexpr(p, power::UNARY_MINUS, narrow)?;
             Ok(prefixed("+", value))
         }
         Token::CustomBinaryOperator(name) => {
-            p.advance_token();
+            p.advance();
             let value = subexpr(p, power::OPERATOR, narrow)?;
             Ok(prefixed(name, value))
         }
         Token::Word(w) if w.quote_style.is_none() && !narrow && w.value == "not" => {
-            p.advance_token();
+            p.advance();
             let value = subexpr(p, power::NOT, false)?;
             Ok(Expr::UnaryOp {
                 op: UnaryOperator::Not,

@@ -4,10 +4,9 @@ use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Join, JoinConstraint,
     JoinOperator, ObjectName, ObjectNamePart, TableAlias, TableFactor, TableWithJoins,
 };
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::primary::call;
@@ -39,7 +38,7 @@ fn table(name: ObjectName, alias: Option<TableAlias>) -> TableFactor {
 }
 
 /// Parses a comma-separated list of FROM items.
-pub(crate) fn table_list(p: &mut Parser<'_>) -> Parse<Vec<TableWithJoins>> {
+pub(super) fn table_list(p: &mut Parser<'_>) -> Parse<Vec<TableWithJoins>> {
     p.commas(joined)
 }
 
@@ -71,21 +70,21 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
     let make: fn(JoinConstraint) -> JoinOperator = match p.word() {
         Some("join") => JoinOperator::Inner,
         Some("inner") => {
-            p.advance_token();
+            p.advance();
             JoinOperator::Inner
         }
         Some("left") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["outer"]);
             JoinOperator::LeftOuter
         }
         Some("right") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["outer"]);
             JoinOperator::RightOuter
         }
         Some("full") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["outer"]);
             JoinOperator::FullOuter
         }
@@ -120,9 +119,9 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
         p.need(&["using"])?;
         let columns = p.column_list()?;
         if p.at(&["as"]) {
-            return Err(raise(
-                &SqlError::unsupported("an alias of JOIN USING").at(p.position()),
-            ));
+            return Err(SqlError::unsupported("an alias of JOIN USING")
+                .at(p.position())
+                .into());
         }
         JoinConstraint::Using(
             columns
@@ -136,7 +135,7 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
 
 fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     let lateral = p.eat(&["lateral"]);
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+    if matches!(p.peek().token, Token::LParen) {
         if paren_is_query(p) {
             let subquery = p.parens(query)?;
             let alias = table_alias(p, false)?;
@@ -146,7 +145,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
                     "subquery in FROM must have an alias",
                 )
                 .with_hint("For example, FROM (SELECT ...) [AS] foo.");
-                return Err(raise(&e.at(p.get_current_token().span.start.line as usize)));
+                return Err(e.at(p.previous().span.start.line as usize).into());
             }
             return Ok(TableFactor::Derived {
                 lateral,
@@ -169,14 +168,14 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         });
     }
     if p.at(&["rows", "from"]) {
-        return Err(raise(&SqlError::unsupported("ROWS FROM").at(p.position())));
+        return Err(SqlError::unsupported("ROWS FROM").at(p.position()).into());
     }
     let only = p.eat(&["only"]);
-    if only && matches!(p.peek_token_ref().token, Token::LParen) {
-        let name = p.parens(Cursor::qualified)?;
+    if only && matches!(p.peek().token, Token::LParen) {
+        let name = p.parens(Parser::qualified)?;
         return Ok(table(name, table_alias(p, false)?));
     }
-    let token = p.peek_token_ref().clone();
+    let token = p.peek().clone();
     if let Token::Word(w) = &token.token
         && w.quote_style.is_none()
         && !only
@@ -188,19 +187,17 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         return function(p, e, lateral);
     }
     let name = qualified_any(p)?;
-    if !only && matches!(p.peek_token_ref().token, Token::LParen) {
+    if !only && matches!(p.peek().token, Token::LParen) {
         let f = call(p, name)?;
         return function(p, Expr::Function(f), lateral);
     }
     if lateral {
         return p.unexpected();
     }
-    let _ = p.consume_token(&Token::Mul);
+    let _ = p.eat_token(&Token::Mul);
     let alias = table_alias(p, false)?;
     if p.at(&["tablesample"]) {
-        return Err(raise(
-            &SqlError::unsupported("TABLESAMPLE").at(p.position()),
-        ));
+        return Err(SqlError::unsupported("TABLESAMPLE").at(p.position()).into());
     }
     Ok(table(name, alias))
 }
@@ -219,7 +216,7 @@ fn special_call(word: &str, paren: bool) -> bool {
 /// A table or function name; functions may have names that tables may not.
 fn qualified_any(p: &mut Parser<'_>) -> Parse<ObjectName> {
     let calls = matches!(p.ahead(1), Token::LParen);
-    let function_word = match &p.peek_token_ref().token {
+    let function_word = match &p.peek().token {
         Token::Word(w) => {
             calls && w.quote_style.is_none() && super::keywords::is_function_name(&w.value)
         }

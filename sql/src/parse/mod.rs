@@ -1,6 +1,7 @@
 //! The parser: PostgreSQL's lexical rules and grammar. Produces sqlparser's AST for queries and expressions,
 //! and this module's structs for all other statements.
 
+mod command;
 mod constraint;
 mod cursor;
 mod database;

@@ -1,37 +1,37 @@
 //! Sequences, views, schemas, DROP, TRUNCATE, COMMENT.
 
 use sqlparser::ast::Ident;
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 use super::constraint::optional_columns;
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::query::query;
 use super::statement::{
     AlterAction, AlterSequence, AlterTable, Comment, CommentTarget, CreateSchema, CreateSequence,
-    CreateTableAs, CreateView, Drop, ObjectKind, Refresh, SequenceOptions, Statement, Truncate,
+    CreateTableAs, CreateView, Drop, ObjectKind, Refresh, SchemaChange, SequenceOptions, Statement,
+    Truncate,
 };
 use super::storage::storage_options;
 use super::type_name::type_name;
 use crate::error::SqlError;
 
 /// Parses one sequence option, if present.
-pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> Parse<bool> {
+pub(super) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> Parse<bool> {
     match p.word() {
         Some("as") => {
-            p.advance_token();
+            p.advance();
             out.ty = Some(type_name(p)?);
         }
         Some("start") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["with"]);
             out.start = Some(p.integer()?);
         }
         Some("restart") => {
-            p.advance_token();
+            p.advance();
             let with = p.eat(&["with"]);
             let number = matches!(
-                p.peek_token_ref().token,
+                p.peek().token,
                 Token::Number(..) | Token::Minus | Token::Plus
             );
             out.restart = Some(if with || number {
@@ -41,20 +41,20 @@ pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
             });
         }
         Some("increment") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["by"]);
             out.increment = Some(p.integer()?);
         }
         Some("minvalue") => {
-            p.advance_token();
+            p.advance();
             out.min = Some(Some(p.integer()?));
         }
         Some("maxvalue") => {
-            p.advance_token();
+            p.advance();
             out.max = Some(Some(p.integer()?));
         }
         Some("no") => {
-            p.advance_token();
+            p.advance();
             if p.eat(&["minvalue"]) {
                 out.min = Some(None);
             } else if p.eat(&["maxvalue"]) {
@@ -65,11 +65,11 @@ pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
             }
         }
         Some("cache") => {
-            p.advance_token();
+            p.advance();
             out.cache = Some(p.integer()?);
         }
         Some("cycle") => {
-            p.advance_token();
+            p.advance();
             out.cycle = Some(true);
         }
         Some("owned") => {
@@ -89,26 +89,28 @@ pub(crate) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
 }
 
 /// Parses any sequence options.
-pub(crate) fn sequence_options(p: &mut Parser<'_>) -> Parse<SequenceOptions> {
+pub(super) fn sequence_options(p: &mut Parser<'_>) -> Parse<SequenceOptions> {
     let mut out = SequenceOptions::default();
     while sequence_option(p, &mut out)? {}
     Ok(out)
 }
 
 /// Parses the rest of CREATE SEQUENCE.
-pub(crate) fn create_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn create_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
     let options = sequence_options(p)?;
-    Ok(Statement::CreateSequence(Box::new(CreateSequence {
-        name,
-        if_not_exists,
-        options,
-    })))
+    Ok(Statement::Ddl(SchemaChange::CreateSequence(Box::new(
+        CreateSequence {
+            name,
+            if_not_exists,
+            options,
+        },
+    ))))
 }
 
 /// Parses the rest of ALTER SEQUENCE.
-pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     let name = p.qualified()?;
     let action = if p.eat(&["rename", "to"]) {
@@ -123,91 +125,92 @@ pub(crate) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
         None
     };
     if let Some(action) = action {
-        return Ok(Statement::AlterTable(Box::new(AlterTable {
-            kind: ObjectKind::Sequence,
-            name,
-            if_exists,
-            actions: vec![action],
-        })));
+        return Ok(Statement::Ddl(SchemaChange::AlterTable(Box::new(
+            AlterTable {
+                kind: ObjectKind::Sequence,
+                name,
+                if_exists,
+                actions: vec![action],
+            },
+        ))));
     }
     let options = sequence_options(p)?;
-    Ok(Statement::AlterSequence(Box::new(AlterSequence {
-        name,
-        if_exists,
-        options,
-    })))
+    Ok(Statement::Ddl(SchemaChange::AlterSequence(Box::new(
+        AlterSequence {
+            name,
+            if_exists,
+            options,
+        },
+    ))))
 }
 
 /// Parses the rest of CREATE VIEW; `text` extracts the source of the query.
-pub(crate) fn create_view(
-    p: &mut Parser<'_>,
-    replace: bool,
-    text: &dyn Fn(usize, usize) -> String,
-) -> Parse<Statement> {
+pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
     let name = p.qualified()?;
     let columns = optional_columns(p)?;
     if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {
-        return Err(raise(
-            &SqlError::unsupported("an option of a view").at(p.position()),
-        ));
+        return Err(SqlError::unsupported("an option of a view")
+            .at(p.position())
+            .into());
     }
     p.need(&["as"])?;
     let start = p.index();
     let query = query(p)?;
-    let query_text = text(start, p.index());
+    let query_text = p.text_since(start);
     if p.at(&["with"]) {
-        return Err(raise(
-            &SqlError::unsupported("WITH CHECK OPTION").at(p.position()),
-        ));
+        return Err(SqlError::unsupported("WITH CHECK OPTION")
+            .at(p.position())
+            .into());
     }
-    Ok(Statement::CreateView(Box::new(CreateView {
-        name,
-        replace,
-        columns,
-        query,
-        query_text,
-    })))
+    Ok(Statement::Ddl(SchemaChange::CreateView(Box::new(
+        CreateView {
+            name,
+            replace,
+            columns,
+            query,
+            query_text,
+        },
+    ))))
 }
 
 /// False after WITH NO DATA.
-pub(crate) fn with_data(p: &mut Parser<'_>) -> bool {
+pub(super) fn with_data(p: &mut Parser<'_>) -> bool {
     p.eat(&["with", "data"]) || !p.eat(&["with", "no", "data"])
 }
 
 /// Parses the rest of CREATE MATERIALIZED VIEW.
-pub(crate) fn create_materialized(
-    p: &mut Parser<'_>,
-    text: &dyn Fn(usize, usize) -> String,
-) -> Parse<Statement> {
+pub(super) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let (name, columns, options) = (p.qualified()?, optional_columns(p)?, storage_options(p)?);
     p.need(&["as"])?;
     let start = p.index();
-    Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
-        name,
-        if_not_exists,
-        columns,
-        query: query(p)?,
-        view_text: Some(text(start, p.index())),
-        with_data: with_data(p),
-        select_into: false,
-        on_commit: None,
-        options,
-    })))
+    Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
+        CreateTableAs {
+            name,
+            if_not_exists,
+            columns,
+            query: query(p)?,
+            view_text: Some(p.text_since(start)),
+            with_data: with_data(p),
+            select_into: false,
+            on_commit: None,
+            options,
+        },
+    ))))
 }
 
 /// REFRESH MATERIALIZED VIEW.
-pub(crate) fn refresh(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn refresh(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["refresh", "materialized", "view"])?;
-    Ok(Statement::Refresh(Refresh {
+    Ok(Statement::Ddl(SchemaChange::Refresh(Refresh {
         concurrently: p.eat(&["concurrently"]),
         name: p.qualified()?,
         with_data: with_data(p),
-    }))
+    })))
 }
 
 /// Parses the rest of CREATE SCHEMA.
-pub(crate) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let mut name = None;
     if !p.at(&["authorization"]) {
@@ -219,22 +222,22 @@ pub(crate) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
         None
     };
     if !p.finished() {
-        return Err(raise(
-            &SqlError::unsupported("an object within CREATE SCHEMA").at(p.position()),
-        ));
+        return Err(SqlError::unsupported("an object within CREATE SCHEMA")
+            .at(p.position())
+            .into());
     }
     match name.or_else(|| owner.clone()) {
-        Some(name) => Ok(Statement::CreateSchema(CreateSchema {
+        Some(name) => Ok(Statement::Ddl(SchemaChange::CreateSchema(CreateSchema {
             name,
             if_not_exists,
             owner,
-        })),
+        }))),
         None => p.unexpected(),
     }
 }
 
 /// The kind of object that the next word names.
-pub(crate) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
+pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
     if p.eat(&["materialized", "view"]) {
         return Some(ObjectKind::MaterializedView);
     }
@@ -246,37 +249,37 @@ pub(crate) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
         Some("schema") => ObjectKind::Schema,
         _ => return None,
     };
-    p.advance_token();
+    p.advance();
     Some(kind)
 }
 
 /// Parses DROP after the object kind.
-pub(crate) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
+pub(super) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     if kind == ObjectKind::Index {
         p.eat(&["concurrently"]);
     }
     let if_exists = p.eat(&["if", "exists"]);
-    let names = p.commas(Cursor::qualified)?;
+    let names = p.commas(Parser::qualified)?;
     let cascade = p.eat(&["cascade"]);
     if !cascade {
         p.eat(&["restrict"]);
     }
-    Ok(Statement::Drop(Drop {
+    Ok(Statement::Ddl(SchemaChange::Drop(Drop {
         kind,
         names,
         if_exists,
         cascade,
-    }))
+    })))
 }
 
 /// TRUNCATE.
-pub(crate) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["truncate"])?;
     p.eat(&["table"]);
     let tables = p.commas(|p| {
         p.eat(&["only"]);
         let name = p.qualified()?;
-        let _ = p.consume_token(&Token::Mul);
+        let _ = p.eat_token(&Token::Mul);
         Ok(name)
     })?;
     let restart_identity = p.eat(&["restart", "identity"]);
@@ -287,15 +290,15 @@ pub(crate) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
     if !cascade {
         p.eat(&["restrict"]);
     }
-    Ok(Statement::Truncate(Truncate {
+    Ok(Statement::Ddl(SchemaChange::Truncate(Truncate {
         tables,
         restart_identity,
         cascade,
-    }))
+    })))
 }
 
 /// COMMENT ON.
-pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["comment", "on"])?;
     let target = if p.eat(&["column"]) {
         CommentTarget::Column(p.qualified()?)
@@ -304,7 +307,7 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
         p.need(&["on"])?;
         if p.eat(&["domain"]) {
             while !p.finished() {
-                p.advance_token();
+                p.advance();
             }
             return Ok(Statement::Unsupported("COMMENT on this kind of object"));
         }
@@ -316,7 +319,7 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
             Some(kind) => CommentTarget::Object(kind, p.qualified()?),
             None => {
                 while !p.finished() {
-                    p.advance_token();
+                    p.advance();
                 }
                 return Ok(Statement::Unsupported("COMMENT on this kind of object"));
             }
@@ -328,5 +331,8 @@ pub(crate) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     } else {
         Some(p.string()?)
     };
-    Ok(Statement::Comment(Comment { target, text }))
+    Ok(Statement::Ddl(SchemaChange::Comment(Comment {
+        target,
+        text,
+    })))
 }

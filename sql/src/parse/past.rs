@@ -11,7 +11,7 @@ use super::cursor::text_of;
 use super::expr::expr;
 use super::lexer::Lexed;
 use super::split::run_some;
-use super::statement::{Statement, TransactionModes};
+use super::statement::{SchemaChange, Statement, TransactionModes};
 use crate::error::SqlError;
 
 /// The clause.
@@ -54,7 +54,7 @@ pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Ex
         );
     }
     let begin = at + WORDS.len();
-    let (when, used) = run_some(sql, tokens.get(begin..).unwrap_or_default(), |p, _| {
+    let (when, used) = run_some(sql, tokens.get(begin..).unwrap_or_default(), |p| {
         let when = expr(p)?;
         Ok((when, p.index()))
     })?;
@@ -80,8 +80,8 @@ pub(super) fn check(statement: &Statement) -> Result<(), SqlError> {
     match statement {
         Statement::Query(_)
         | Statement::Begin(..)
-        | Statement::CreateTableAs(_)
-        | Statement::Undrop(_)
+        | Statement::Ddl(SchemaChange::CreateTableAs(_))
+        | Statement::Ddl(SchemaChange::Undrop(_))
         | Statement::SetTransaction { session: false, .. } => Ok(()),
         Statement::Explain(explain) if matches!(explain.statement, Statement::Query(_)) => Ok(()),
         _ => Err(

@@ -8,10 +8,9 @@ use sqlparser::ast::{
     FunctionArgumentList, FunctionArguments, Ident, ObjectName, ObjectNamePart, Subscript,
     TypedString, Value, ValueWithSpan,
 };
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse};
+use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::query::{order_by_list, query, window_spec};
@@ -22,10 +21,10 @@ use super::{keywords, special};
 pub(super) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
     let mut chain = Vec::new();
     loop {
-        match &p.peek_token_ref().token {
+        match &p.peek().token {
             Token::DoubleColon => {
                 root = chained(root, std::mem::take(&mut chain));
-                p.advance_token();
+                p.advance();
                 let data_type = type_name(p)?;
                 root = Expr::Cast {
                     kind: CastKind::DoubleColon,
@@ -36,12 +35,12 @@ pub(super) fn postfix(p: &mut Parser<'_>, mut root: Expr) -> Parse<Expr> {
                 };
             }
             Token::LBracket => {
-                p.advance_token();
+                p.advance();
                 chain.push(AccessExpr::Subscript(subscript(p)?));
             }
             Token::Period if !chain.is_empty() || !matches!(root, Expr::Value(_)) => {
-                p.advance_token();
-                if matches!(p.peek_token_ref().token, Token::Mul) {
+                p.advance();
+                if matches!(p.peek().token, Token::Mul) {
                     let token = p.next_token();
                     chain.push(AccessExpr::Dot(Expr::Wildcard(AttachedToken(token))));
                 } else {
@@ -66,13 +65,13 @@ fn chained(root: Expr, access_chain: Vec<AccessExpr>) -> Expr {
 
 fn subscript(p: &mut Parser<'_>) -> Parse<Subscript> {
     let bound = |p: &mut Parser<'_>| -> Parse<Option<Expr>> {
-        match p.peek_token_ref().token {
+        match p.peek().token {
             Token::Colon | Token::RBracket => Ok(None),
             _ => Ok(Some(expr(p)?)),
         }
     };
     let lower = bound(p)?;
-    let out = if p.consume_token(&Token::Colon) {
+    let out = if p.eat_token(&Token::Colon) {
         Subscript::Slice {
             lower_bound: lower,
             upper_bound: bound(p)?,
@@ -84,14 +83,14 @@ fn subscript(p: &mut Parser<'_>) -> Parse<Subscript> {
             None => return p.unexpected(),
         }
     };
-    if !p.consume_token(&Token::RBracket) {
+    if !p.eat_token(&Token::RBracket) {
         return p.unexpected();
     }
     Ok(out)
 }
 
 pub(super) fn primary(p: &mut Parser<'_>) -> Parse<Expr> {
-    let token = p.peek_token_ref().clone();
+    let token = p.peek().clone();
     let value = |value: Value| {
         Expr::Value(ValueWithSpan {
             value,
@@ -100,19 +99,19 @@ pub(super) fn primary(p: &mut Parser<'_>) -> Parse<Expr> {
     };
     match &token.token {
         Token::Number(n, _) => {
-            p.advance_token();
+            p.advance();
             Ok(value(Value::Number(n.clone(), false)))
         }
         Token::SingleQuotedString(s) => {
-            p.advance_token();
+            p.advance();
             Ok(value(Value::SingleQuotedString(s.clone())))
         }
         Token::SingleQuotedByteStringLiteral(s) => {
-            p.advance_token();
+            p.advance();
             Ok(value(Value::SingleQuotedByteStringLiteral(s.clone())))
         }
         Token::NationalStringLiteral(s) => {
-            p.advance_token();
+            p.advance();
             Ok(Expr::TypedString(TypedString {
                 data_type: super::type_name::named(
                     "bpchar",
@@ -124,11 +123,11 @@ pub(super) fn primary(p: &mut Parser<'_>) -> Parse<Expr> {
             }))
         }
         Token::HexStringLiteral(s) => {
-            p.advance_token();
+            p.advance();
             Ok(value(Value::HexStringLiteral(s.clone())))
         }
         Token::Placeholder(s) => {
-            p.advance_token();
+            p.advance();
             Ok(value(Value::Placeholder(s.clone())))
         }
         Token::LParen => parenthesised(p),
@@ -187,24 +186,24 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
     if !(direct || qualified || multi) || keywords::is_reserved(word) {
         return Ok(None);
     }
-    let parsed = p.maybe_parse(|p| {
+    let parsed = p.attempt(|p| {
         let mut ty = super::type_name::simple_type(p)?;
         // `char` without a length is `char(1)` everywhere but here.
         if matches!(word, "character" | "char" | "nchar" | "national")
-            && p.get_current_token().token != Token::RParen
+            && p.previous().token != Token::RParen
             && let DataType::Custom(_, length) = &mut ty
         {
             length.clear();
         }
-        let token = p.peek_token_ref().clone();
+        let token = p.peek().clone();
         match token.token {
             Token::SingleQuotedString(s) => {
-                p.advance_token();
+                p.advance();
                 Ok((ty, Value::SingleQuotedString(s), token.span))
             }
             _ => p.unexpected(),
         }
-    })?;
+    });
     let Some((mut ty, value, span)) = parsed else {
         return Ok(None);
     };
@@ -224,7 +223,7 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
 
 /// A column, `t.*`, or a call.
 fn name_or_call(p: &mut Parser<'_>) -> Parse<Expr> {
-    let token = p.peek_token_ref().clone();
+    let token = p.peek().clone();
     let Token::Word(w) = &token.token else {
         return p.unexpected();
     };
@@ -241,16 +240,16 @@ fn name_or_call(p: &mut Parser<'_>) -> Parse<Expr> {
         return p.unexpected();
     }
     let mut parts = vec![p.label()?];
-    while matches!(p.peek_token_ref().token, Token::Period) {
-        p.advance_token();
-        if matches!(p.peek_token_ref().token, Token::Mul) {
+    while matches!(p.peek().token, Token::Period) {
+        p.advance();
+        if matches!(p.peek().token, Token::Mul) {
             let star = p.next_token();
             let name = ObjectName(parts.into_iter().map(ObjectNamePart::Identifier).collect());
             return Ok(Expr::QualifiedWildcard(name, AttachedToken(star)));
         }
         parts.push(p.label()?);
     }
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+    if matches!(p.peek().token, Token::LParen) {
         let name = ObjectName(parts.into_iter().map(ObjectNamePart::Identifier).collect());
         return Ok(Expr::Function(call(p, name)?));
     }
@@ -270,11 +269,11 @@ fn argument(p: &mut Parser<'_>) -> Parse<FunctionArg> {
             operator: FunctionArgOperator::Value,
         });
     }
-    if matches!(p.peek_token_ref().token, Token::Word(_))
+    if matches!(p.peek().token, Token::Word(_))
         && matches!(p.ahead(1), Token::RArrow | Token::Assignment)
     {
         let name = p.label()?;
-        p.advance_token();
+        p.advance();
         let arg = FunctionArgExpr::Expr(expr(p)?);
         return Ok(FunctionArg::Named {
             name,
@@ -286,18 +285,18 @@ fn argument(p: &mut Parser<'_>) -> Parse<FunctionArg> {
 }
 
 /// Arguments and clauses of a call whose name has been read.
-pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
+pub(super) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
     let list = p.parens(|p| {
         let mut list = FunctionArgumentList {
             duplicate_treatment: None,
             args: Vec::new(),
             clauses: Vec::new(),
         };
-        if matches!(p.peek_token_ref().token, Token::RParen) {
+        if matches!(p.peek().token, Token::RParen) {
             return Ok(list);
         }
-        if matches!(p.peek_token_ref().token, Token::Mul) {
-            p.advance_token();
+        if matches!(p.peek().token, Token::Mul) {
+            p.advance();
             list.args
                 .push(FunctionArg::Unnamed(FunctionArgExpr::Wildcard));
             return Ok(list);
@@ -332,7 +331,7 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
         })?;
     }
     if p.at(&["filter"]) && matches!(p.ahead(1), Token::LParen) {
-        p.advance_token();
+        p.advance();
         out.filter = Some(Box::new(p.parens(|p| {
             p.need(&["where"])?;
             expr(p)
@@ -345,25 +344,25 @@ pub(crate) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
 }
 
 /// Parses the `[...]` after ARRAY, or a nested `[...]`.
-pub(crate) fn array(p: &mut Parser<'_>, named: bool) -> Parse<Expr> {
-    if !p.consume_token(&Token::LBracket) {
+pub(super) fn array(p: &mut Parser<'_>, named: bool) -> Parse<Expr> {
+    if !p.eat_token(&Token::LBracket) {
         return p.unexpected();
     }
     let mut elem = Vec::new();
-    if !matches!(p.peek_token_ref().token, Token::RBracket) {
-        elem = p.commas(|p| match p.peek_token_ref().token {
+    if !matches!(p.peek().token, Token::RBracket) {
+        elem = p.commas(|p| match p.peek().token {
             Token::LBracket => with_stack(|| array(p, false)),
             _ => expr(p),
         })?;
     }
-    if !p.consume_token(&Token::RBracket) {
+    if !p.eat_token(&Token::RBracket) {
         return p.unexpected();
     }
     Ok(Expr::Array(Array { elem, named }))
 }
 
 /// Parses a CASE expression.
-pub(crate) fn case(p: &mut Parser<'_>) -> Parse<Expr> {
+pub(super) fn case(p: &mut Parser<'_>) -> Parse<Expr> {
     let case_token = AttachedToken(p.next_token());
     let operand = if p.at(&["when"]) {
         None

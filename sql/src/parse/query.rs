@@ -10,10 +10,9 @@ use sqlparser::ast::{
     SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
     WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::from::table_list;
@@ -21,7 +20,7 @@ use super::{keywords, type_name};
 use crate::error::SqlError;
 
 /// Whether a query starts at the next token (in parentheses or not).
-pub(crate) fn starts_query(p: &Parser<'_>) -> bool {
+pub(super) fn starts_query(p: &Parser<'_>) -> bool {
     match p.word() {
         Some("select" | "values" | "with") => true,
         Some("table") => !matches!(p.ahead(1), Token::LParen | Token::Comma | Token::RParen),
@@ -30,7 +29,7 @@ pub(crate) fn starts_query(p: &Parser<'_>) -> bool {
 }
 
 /// Whether the parenthesis that comes next holds a query rather than an expression or a join.
-pub(crate) fn paren_is_query(p: &Parser<'_>) -> bool {
+pub(super) fn paren_is_query(p: &Parser<'_>) -> bool {
     paren_query(p, false)
 }
 
@@ -108,7 +107,7 @@ fn empty_query(with: Option<With>, body: SetExpr) -> Query {
 }
 
 /// Parses a query with its WITH and trailing clauses.
-pub(crate) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
+pub(super) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
     with_stack(|| {
         let with = with_clause(p)?;
         query_after_with(p, with)
@@ -116,7 +115,7 @@ pub(crate) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
 }
 
 /// Parses an optional WITH clause.
-pub(crate) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
+pub(super) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
     if !p.at(&["with"]) {
         return Ok(None);
     }
@@ -132,7 +131,7 @@ pub(crate) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
 
 fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
     let name = p.column_id()?;
-    let columns = match p.peek_token_ref().token {
+    let columns = match p.peek().token {
         Token::LParen => p.column_list()?,
         _ => Vec::new(),
     };
@@ -145,15 +144,19 @@ fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
         None
     };
     let query = p.parens(|p| match p.word() {
-        Some("insert" | "update" | "delete") => Err(raise(
-            &SqlError::unsupported("a data-modifying statement in WITH").at(p.position()),
-        )),
+        Some("insert" | "update" | "delete") => {
+            Err(SqlError::unsupported("a data-modifying statement in WITH")
+                .at(p.position())
+                .into())
+        }
         _ => query(p),
     })?;
     if matches!(p.word(), Some("search" | "cycle")) {
-        return Err(raise(
-            &SqlError::unsupported("SEARCH and CYCLE of recursive queries").at(p.position()),
-        ));
+        return Err(
+            SqlError::unsupported("SEARCH and CYCLE of recursive queries")
+                .at(p.position())
+                .into(),
+        );
     }
     let columns = columns
         .into_iter()
@@ -177,7 +180,7 @@ fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
 }
 
 /// The rest of a query whose WITH has been read.
-pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<Box<Query>> {
+pub(super) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<Box<Query>> {
     let body = set_operations(p, 0)?;
     let mut out = empty_query(with, body);
     if p.eat(&["order", "by"]) {
@@ -191,25 +194,24 @@ pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<
     loop {
         match p.word() {
             Some("limit") if limit.is_none() && out.fetch.is_none() => {
-                p.advance_token();
+                p.advance();
                 limit = Some(if p.eat(&["all"]) {
                     None
                 } else {
                     Some(expr(p)?)
                 });
-                if matches!(p.peek_token_ref().token, Token::Comma) {
-                    return Err(raise(
-                        &SqlError::new(
-                            crate::error::SqlState::SYNTAX_ERROR,
-                            "LIMIT #,# syntax is not supported",
-                        )
-                        .with_hint("Use separate LIMIT and OFFSET clauses.")
-                        .at(p.position()),
-                    ));
+                if matches!(p.peek().token, Token::Comma) {
+                    return Err(SqlError::new(
+                        crate::error::SqlState::SYNTAX_ERROR,
+                        "LIMIT #,# syntax is not supported",
+                    )
+                    .with_hint("Use separate LIMIT and OFFSET clauses.")
+                    .at(p.position())
+                    .into());
                 }
             }
             Some("offset") if offset.is_none() => {
-                p.advance_token();
+                p.advance();
                 let value = expr(p)?;
                 let rows = match p.word() {
                     Some("row") => OffsetRows::Row,
@@ -217,16 +219,16 @@ pub(crate) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<
                     _ => OffsetRows::None,
                 };
                 if rows != OffsetRows::None {
-                    p.advance_token();
+                    p.advance();
                 }
                 offset = Some(Offset { value, rows });
             }
             Some("fetch") if limit.is_none() && out.fetch.is_none() => {
-                p.advance_token();
+                p.advance();
                 out.fetch = Some(fetch(p)?);
             }
             Some("for") => {
-                p.advance_token();
+                p.advance();
                 if p.eat(&["read", "only"]) {
                     continue;
                 }
@@ -279,7 +281,7 @@ fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
         return p.unexpected();
     };
     let of = if p.eat(&["of"]) {
-        p.commas(Cursor::qualified)?
+        p.commas(Parser::qualified)?
     } else {
         Vec::new()
     };
@@ -322,7 +324,7 @@ fn set_operations(p: &mut Parser<'_>, min: u8) -> Parse<SetExpr> {
             if power <= min {
                 return Ok(left);
             }
-            p.advance_token();
+            p.advance();
             let set_quantifier = if p.eat(&["all"]) {
                 SetQuantifier::All
             } else if p.eat(&["distinct"]) {
@@ -345,7 +347,7 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
     match p.word() {
         Some("select") => Ok(SetExpr::Select(Box::new(select(p)?))),
         Some("values") => {
-            p.advance_token();
+            p.advance();
             let rows = p.commas(|p| {
                 let content = p.parens(|p| p.commas(expr))?;
                 Ok(Parens::with_empty_span(content))
@@ -357,7 +359,7 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
             }))
         }
         Some("table") => {
-            p.advance_token();
+            p.advance();
             p.eat(&["only"]);
             let name = p.qualified()?;
             let mut out = bare_select(AttachedToken::empty());
@@ -365,9 +367,7 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
             out.from = vec![super::from::plain_table(name, None)];
             Ok(SetExpr::Select(Box::new(out)))
         }
-        _ if matches!(p.peek_token_ref().token, Token::LParen) => {
-            Ok(SetExpr::Query(p.parens(query)?))
-        }
+        _ if matches!(p.peek().token, Token::LParen) => Ok(SetExpr::Query(p.parens(query)?)),
         _ => p.unexpected(),
     }
 }
@@ -417,7 +417,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
             "from" | "where" | "group" | "having" | "window" | "union" | "except" | "intersect"
             | "order" | "limit" | "offset" | "fetch" | "for" | "into",
         ) => Vec::new(),
-        _ if p.finished() || matches!(p.peek_token_ref().token, Token::RParen) => Vec::new(),
+        _ if p.finished() || matches!(p.peek().token, Token::RParen) => Vec::new(),
         _ => p.commas(target)?,
     };
     if p.eat(&["into"]) {
@@ -440,9 +440,9 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
     if p.eat(&["group", "by"]) {
         p.eat(&["all"]);
         if p.at(&["distinct"]) {
-            return Err(raise(
-                &SqlError::unsupported("GROUP BY DISTINCT").at(p.position()),
-            ));
+            return Err(SqlError::unsupported("GROUP BY DISTINCT")
+                .at(p.position())
+                .into());
         }
         out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, Vec::new());
     }
@@ -464,7 +464,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
 }
 
 /// Parses the select list after RETURNING.
-pub(crate) fn target_list(p: &mut Parser<'_>) -> Parse<Vec<SelectItem>> {
+pub(super) fn target_list(p: &mut Parser<'_>) -> Parse<Vec<SelectItem>> {
     p.commas(target)
 }
 
@@ -473,7 +473,7 @@ fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
         wildcard_token,
         ..WildcardAdditionalOptions::default()
     };
-    if matches!(p.peek_token_ref().token, Token::Mul) {
+    if matches!(p.peek().token, Token::Mul) {
         let token = AttachedToken(p.next_token());
         return Ok(SelectItem::Wildcard(star(token)));
     }
@@ -511,7 +511,7 @@ fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
             alias: p.label()?,
         });
     }
-    let bare = match &p.peek_token_ref().token {
+    let bare = match &p.peek().token {
         Token::Word(w) => w.quote_style.is_some() || keywords::is_bare_label(&w.value),
         _ => false,
     };
@@ -526,9 +526,9 @@ fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
 }
 
 fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
-    if matches!(p.peek_token_ref().token, Token::LParen) && matches!(p.ahead(1), Token::RParen) {
-        p.advance_token();
-        p.advance_token();
+    if matches!(p.peek().token, Token::LParen) && matches!(p.ahead(1), Token::RParen) {
+        p.advance();
+        p.advance();
         return Ok(Expr::GroupingSets(vec![Vec::new()]));
     }
     let list = |p: &mut Parser<'_>| -> Parse<Vec<Vec<Expr>>> {
@@ -544,11 +544,11 @@ fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
         })
     };
     if p.at(&["rollup"]) && matches!(p.ahead(1), Token::LParen) {
-        p.advance_token();
+        p.advance();
         return Ok(Expr::Rollup(list(p)?));
     }
     if p.at(&["cube"]) && matches!(p.ahead(1), Token::LParen) {
-        p.advance_token();
+        p.advance();
         return Ok(Expr::Cube(list(p)?));
     }
     if p.eat(&["grouping", "sets"]) {
@@ -558,7 +558,7 @@ fn group_item(p: &mut Parser<'_>) -> Parse<Expr> {
 }
 
 /// Parses the keys after ORDER BY.
-pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
+pub(super) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
     p.commas(|p| {
         let e = expr(p)?;
         let asc = if p.eat(&["asc"]) {
@@ -571,11 +571,12 @@ pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
                 Token::Lt => Some(true),
                 Token::Gt => Some(false),
                 _ => {
-                    p.prev_token();
-                    return Err(raise(
-                        &SqlError::unsupported("ORDER BY ... USING with this operator")
-                            .at(p.position()),
-                    ));
+                    p.back();
+                    return Err(
+                        SqlError::unsupported("ORDER BY ... USING with this operator")
+                            .at(p.position())
+                            .into(),
+                    );
                 }
             }
         } else {
@@ -597,15 +598,15 @@ pub(crate) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
 }
 
 /// Parses the window name or definition after OVER.
-pub(crate) fn window_spec(p: &mut Parser<'_>) -> Parse<WindowType> {
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+pub(super) fn window_spec(p: &mut Parser<'_>) -> Parse<WindowType> {
+    if matches!(p.peek().token, Token::LParen) {
         return Ok(WindowType::WindowSpec(p.parens(window_body)?));
     }
     Ok(WindowType::NamedWindow(p.column_id()?))
 }
 
 fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
-    let window_name = match &p.peek_token_ref().token {
+    let window_name = match &p.peek().token {
         Token::Word(w) if w.quote_style.is_some() => Some(p.label()?),
         Token::Word(w)
             if keywords::is_column_name(&w.value)
@@ -645,9 +646,9 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
                 (frame_bound(p)?, None)
             };
             if p.at(&["exclude"]) && !p.eat(&["exclude", "no", "others"]) {
-                return Err(raise(
-                    &SqlError::unsupported("EXCLUDE in a window frame").at(p.position()),
-                ));
+                return Err(SqlError::unsupported("EXCLUDE in a window frame")
+                    .at(p.position())
+                    .into());
             }
             Some(WindowFrame {
                 units,
@@ -669,7 +670,7 @@ fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {
         return Ok(WindowFrameBound::CurrentRow);
     }
     let offset = if p.at(&["unbounded", "preceding"]) || p.at(&["unbounded", "following"]) {
-        p.advance_token();
+        p.advance();
         None
     } else {
         Some(Box::new(expr(p)?))
@@ -682,9 +683,9 @@ fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {
 }
 
 /// Parses an optional table alias with column names or definitions.
-pub(crate) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<TableAlias>> {
+pub(super) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<TableAlias>> {
     let explicit = p.eat(&["as"]);
-    if explicit && function && matches!(p.peek_token_ref().token, Token::LParen) {
+    if explicit && function && matches!(p.peek().token, Token::LParen) {
         let columns = alias_columns(p)?;
         let name = Ident::new("");
         return Ok(Some(TableAlias {
@@ -694,7 +695,7 @@ pub(crate) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<Ta
             at: None,
         }));
     }
-    let comes = match &p.peek_token_ref().token {
+    let comes = match &p.peek().token {
         Token::Word(w) => w.quote_style.is_some() || keywords::is_column_name(&w.value),
         _ => false,
     };
@@ -702,7 +703,7 @@ pub(crate) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<Ta
         return if explicit { p.unexpected() } else { Ok(None) };
     }
     let name = p.column_id()?;
-    let columns = match p.peek_token_ref().token {
+    let columns = match p.peek().token {
         Token::LParen => alias_columns(p)?,
         _ => Vec::new(),
     };
@@ -718,7 +719,7 @@ fn alias_columns(p: &mut Parser<'_>) -> Parse<Vec<TableAliasColumnDef>> {
     p.parens(|p| {
         p.commas(|p| {
             let name = p.column_id()?;
-            let data_type = match p.peek_token_ref().token {
+            let data_type = match p.peek().token {
                 Token::Comma | Token::RParen => None,
                 _ => Some(type_name::type_name(p)?),
             };

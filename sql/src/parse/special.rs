@@ -5,10 +5,9 @@ use sqlparser::ast::{
     CastKind, Expr, Function, FunctionArguments, Ident, ObjectName, ObjectNamePart, Value,
     ValueWithSpan,
 };
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Span, Token};
 
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr, string_value, system_call};
 use super::primary::{array, call, case};
 use super::query::query;
@@ -37,21 +36,21 @@ fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
 }
 
 /// Parses the expression that this word starts, if any; otherwise consumes nothing.
-pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
+pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
     let value = |value: Value| Some(Expr::Value(ValueWithSpan { value, span }));
     let paren = matches!(p.ahead(1), Token::LParen);
     Ok(match word {
         "null" => {
-            p.advance_token();
+            p.advance();
             value(Value::Null)
         }
         "true" | "false" => {
             let truth = word == "true";
-            p.advance_token();
+            p.advance();
             value(Value::Boolean(truth))
         }
         "default" => {
-            p.advance_token();
+            p.advance();
             Some(Expr::Identifier(Ident {
                 value: "default".into(),
                 quote_style: None,
@@ -60,7 +59,7 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
         }
         "case" => Some(case(p)?),
         "cast" => {
-            p.advance_token();
+            p.advance();
             Some(p.parens(|p| {
                 let e = expr(p)?;
                 p.need(&["as"])?;
@@ -75,7 +74,7 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             })?)
         }
         "exists" if paren => {
-            p.advance_token();
+            p.advance();
             let subquery = p.parens(query)?;
             Some(Expr::Exists {
                 subquery,
@@ -83,18 +82,18 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             })
         }
         "array" if matches!(p.ahead(1), Token::LBracket) => {
-            p.advance_token();
+            p.advance();
             Some(array(p, true)?)
         }
         "array" if paren => {
-            p.advance_token();
+            p.advance();
             let q = p.parens(query)?;
             Some(bare_function("array", span, FunctionArguments::Subquery(q)))
         }
         "row" if paren => {
-            p.advance_token();
+            p.advance();
             let values = p.parens(|p| {
-                if matches!(p.peek_token_ref().token, Token::RParen) {
+                if matches!(p.peek().token, Token::RParen) {
                     return Ok(Vec::new());
                 }
                 p.commas(expr)
@@ -106,20 +105,20 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
         }
         "coalesce" | "nullif" | "greatest" | "least" | "grouping" if paren => {
             let name = named(word, span);
-            p.advance_token();
+            p.advance();
             Some(Expr::Function(call(p, name)?))
         }
         "current_date" | "current_user" | "session_user" | "user" | "current_role"
         | "current_catalog" => {
-            p.advance_token();
+            p.advance();
             Some(bare_function(word, span, FunctionArguments::None))
         }
         "current_schema" if !paren => {
-            p.advance_token();
+            p.advance();
             Some(bare_function(word, span, FunctionArguments::None))
         }
         "current_timestamp" | "current_time" | "localtime" | "localtimestamp" => {
-            p.advance_token();
+            p.advance();
             if paren {
                 Some(Expr::Function(call(p, named(word, span))?))
             } else {
@@ -127,22 +126,22 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             }
         }
         "extract" if paren => {
-            p.advance_token();
+            p.advance();
             let args = p.parens(|p| {
-                let token = p.peek_token_ref().clone();
+                let token = p.peek().clone();
                 let field = match &token.token {
                     Token::Word(w) => w.value.clone(),
                     Token::SingleQuotedString(s) => s.clone(),
                     _ => return p.unexpected(),
                 };
-                p.advance_token();
+                p.advance();
                 p.need(&["from"])?;
                 Ok(vec![string_value(&field, token.span), expr(p)?])
             })?;
             Some(system_call("extract", span, args))
         }
         "position" if paren => {
-            p.advance_token();
+            p.advance();
             let args = p.parens(|p| {
                 let what = b_expr(p)?;
                 p.need(&["in"])?;
@@ -152,11 +151,11 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             Some(system_call("position", span, args))
         }
         "substring" if paren => {
-            p.advance_token();
+            p.advance();
             Some(substring(p, span)?)
         }
         "overlay" if paren => {
-            p.advance_token();
+            p.advance();
             let args = p.parens(|p| {
                 let mut args = vec![expr(p)?];
                 if p.eat(&["placing"]) {
@@ -167,7 +166,7 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                         args.push(expr(p)?);
                     }
                 } else {
-                    while p.consume_token(&Token::Comma) {
+                    while p.eat_token(&Token::Comma) {
                         args.push(expr(p)?);
                     }
                 }
@@ -176,7 +175,7 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             Some(system_call("overlay", span, args))
         }
         "trim" if paren => {
-            p.advance_token();
+            p.advance();
             Some(trim(p, span)?)
         }
         "normalize" | "treat" | "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest"
@@ -184,14 +183,14 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             if paren =>
         {
             let what = word.to_uppercase();
-            return Err(raise(
-                &SqlError::unsupported(what).at(span.start.line as usize),
-            ));
+            return Err(SqlError::unsupported(what)
+                .at(span.start.line as usize)
+                .into());
         }
         "collation" if matches!(p.ahead(1), Token::Word(w) if w.value == "for") => {
-            return Err(raise(
-                &SqlError::unsupported("COLLATION FOR").at(span.start.line as usize),
-            ));
+            return Err(SqlError::unsupported("COLLATION FOR")
+                .at(span.start.line as usize)
+                .into());
         }
         _ => None,
     })
@@ -199,7 +198,7 @@ pub(crate) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
 
 fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
     p.parens(|p| {
-        if matches!(p.peek_token_ref().token, Token::RParen) {
+        if matches!(p.peek().token, Token::RParen) {
             return Ok(system_call("substring", span, Vec::new()));
         }
         let mut args = vec![expr(p)?];
@@ -226,7 +225,7 @@ fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             }
             args.push(length);
         } else {
-            while p.consume_token(&Token::Comma) {
+            while p.eat_token(&Token::Comma) {
                 args.push(expr(p)?);
             }
         }
@@ -242,7 +241,7 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             _ => "btrim",
         };
         if matches!(p.word(), Some("leading" | "trailing" | "both")) {
-            p.advance_token();
+            p.advance();
         }
         if p.eat(&["from"]) {
             return Ok(system_call(name, span, p.commas(expr)?));
@@ -254,7 +253,7 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             args
         } else {
             let mut args = vec![first];
-            while p.consume_token(&Token::Comma) {
+            while p.eat_token(&Token::Comma) {
                 args.push(expr(p)?);
             }
             args

@@ -1,5 +1,5 @@
 //! The statement AST: sqlparser's for queries and expressions, and structs with unresolved names for
-//! everything else. No logic.
+//! everything else.
 
 use std::sync::Arc;
 
@@ -56,39 +56,10 @@ pub enum Statement {
     Update(Box<Update>),
     /// DELETE.
     Delete(Box<Delete>),
-    /// CREATE TABLE.
-    CreateTable(Box<CreateTable>),
-    /// CREATE TABLE AS and SELECT INTO.
-    CreateTableAs(Box<CreateTableAs>),
-    /// DROP TABLE, VIEW, INDEX, SEQUENCE, SCHEMA.
-    Drop(Drop),
-    /// ALTER TABLE (and ALTER VIEW / INDEX / SEQUENCE with the same actions).
-    AlterTable(Box<AlterTable>),
+    /// A statement that changes the catalog.
+    Ddl(SchemaChange),
     /// ALTER TABLE | INDEX ... SPLIT AT.
     SplitAt(Box<SplitAt>),
-    /// CREATE INDEX.
-    CreateIndex(Box<CreateIndex>),
-    /// CREATE SEQUENCE.
-    CreateSequence(Box<CreateSequence>),
-    /// ALTER SEQUENCE.
-    AlterSequence(Box<AlterSequence>),
-    /// CREATE VIEW.
-    CreateView(Box<CreateView>),
-    /// CREATE SCHEMA.
-    CreateSchema(CreateSchema),
-    /// ALTER SCHEMA ... RENAME TO.
-    RenameSchema {
-        /// Old name.
-        name: Ident,
-        /// New name.
-        to: Ident,
-    },
-    /// TRUNCATE.
-    Truncate(Truncate),
-    /// UNDROP TABLE.
-    Undrop(Name),
-    /// COMMENT ON.
-    Comment(Comment),
     /// BEGIN or START TRANSACTION, with its command tag.
     Begin(TransactionModes, &'static str),
     /// COMMIT, END.
@@ -116,8 +87,6 @@ pub enum Statement {
     },
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
-    /// CREATE, ALTER or DROP DATABASE, with its name.
-    Database(String, DatabaseCommand),
     /// CREATE ROLE postgres.
     CreateFirstRole,
     /// CREATE EXTENSION pg_stat_statements, which is built in.
@@ -127,10 +96,6 @@ pub enum Statement {
     },
     /// ALTER ROLE postgres that restates its existing attributes.
     KeepFirstRole,
-    /// ALTER SCHEMA name OWNER TO role.
-    SchemaOwner(Ident, String),
-    /// REFRESH MATERIALIZED VIEW.
-    Refresh(Refresh),
     /// SET CONSTRAINTS.
     SetConstraints {
         /// The constraints; empty for ALL.
@@ -176,6 +141,141 @@ pub enum Statement {
     Checkpoint,
     /// An unsupported PostgreSQL statement, by name ("CREATE FUNCTION").
     Unsupported(&'static str),
+}
+
+/// How a session runs a statement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum StatementClass {
+    /// A query or a write, which is bound and planned.
+    Bindable,
+    /// Ends a transaction block or a part of it. A failed block accepts only these.
+    EndsBlock,
+    /// Starts on the session thread: it is fast, or moves to the long-statement pool while it runs.
+    Short,
+    /// Runs on the long-statement pool.
+    Long,
+}
+
+impl Statement {
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(crate) fn class(&self) -> StatementClass {
+        match self {
+            Self::Query(..) | Self::Insert(..) | Self::Update(..) | Self::Delete(..) => {
+                StatementClass::Bindable
+            }
+            Self::Commit { .. } | Self::Rollback { .. } | Self::RollbackTo(..) => {
+                StatementClass::EndsBlock
+            }
+            Self::Empty
+            | Self::Begin(..)
+            | Self::Savepoint(..)
+            | Self::Release(..)
+            | Self::SetTransaction { .. }
+            | Self::SetSnapshot(..)
+            | Self::SetConstraints { .. }
+            | Self::Set(..)
+            | Self::Reset(..)
+            | Self::Show(..)
+            | Self::Execute(..)
+            | Self::Deallocate(..)
+            | Self::Fetch(..)
+            | Self::Close(..) => StatementClass::Short,
+            Self::Ddl(..)
+            | Self::SplitAt(..)
+            | Self::CreateFirstRole
+            | Self::CreateStatementsExtension { .. }
+            | Self::KeepFirstRole
+            | Self::Prepare(..)
+            | Self::Declare(..)
+            | Self::Copy(..)
+            | Self::Explain(..)
+            | Self::Maintenance(..)
+            | Self::Discard(..)
+            | Self::Lock(..)
+            | Self::Listen(..)
+            | Self::Notify(..)
+            | Self::Unlisten(..)
+            | Self::Checkpoint
+            | Self::Unsupported(..) => StatementClass::Long,
+        }
+    }
+}
+
+/// A statement that changes the catalog.
+#[derive(Debug, Clone)]
+pub enum SchemaChange {
+    /// CREATE TABLE.
+    CreateTable(Box<CreateTable>),
+    /// CREATE TABLE AS and SELECT INTO.
+    CreateTableAs(Box<CreateTableAs>),
+    /// DROP TABLE, VIEW, INDEX, SEQUENCE, SCHEMA.
+    Drop(Drop),
+    /// ALTER TABLE (and ALTER VIEW / INDEX / SEQUENCE with the same actions).
+    AlterTable(Box<AlterTable>),
+    /// CREATE INDEX.
+    CreateIndex(Box<CreateIndex>),
+    /// CREATE SEQUENCE.
+    CreateSequence(Box<CreateSequence>),
+    /// ALTER SEQUENCE.
+    AlterSequence(Box<AlterSequence>),
+    /// CREATE VIEW.
+    CreateView(Box<CreateView>),
+    /// CREATE SCHEMA.
+    CreateSchema(CreateSchema),
+    /// ALTER SCHEMA ... RENAME TO.
+    RenameSchema {
+        /// Old name.
+        name: Ident,
+        /// New name.
+        to: Ident,
+    },
+    /// ALTER SCHEMA name OWNER TO role.
+    SchemaOwner(Ident, String),
+    /// CREATE, ALTER or DROP DATABASE, with its name.
+    Database(String, DatabaseCommand),
+    /// REFRESH MATERIALIZED VIEW.
+    Refresh(Refresh),
+    /// TRUNCATE.
+    Truncate(Truncate),
+    /// UNDROP TABLE.
+    Undrop(Name),
+    /// COMMENT ON.
+    Comment(Comment),
+}
+
+impl SchemaChange {
+    /// The name of the command, for messages.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::CreateTable(_) => "CREATE TABLE",
+            Self::CreateTableAs(c) if c.select_into => "SELECT INTO",
+            Self::CreateTableAs(c) if c.view_text.is_some() => "CREATE MATERIALIZED VIEW",
+            Self::Refresh(_) => "REFRESH MATERIALIZED VIEW",
+            Self::CreateTableAs(_) => "CREATE TABLE AS",
+            Self::Drop(d) => match d.kind {
+                ObjectKind::Table => "DROP TABLE",
+                ObjectKind::View => "DROP VIEW",
+                ObjectKind::MaterializedView => "DROP MATERIALIZED VIEW",
+                ObjectKind::Index => "DROP INDEX",
+                ObjectKind::Sequence => "DROP SEQUENCE",
+                ObjectKind::Schema => "DROP SCHEMA",
+            },
+            Self::AlterTable(_) => "ALTER TABLE",
+            Self::CreateIndex(_) => "CREATE INDEX",
+            Self::CreateSequence(_) => "CREATE SEQUENCE",
+            Self::AlterSequence(_) => "ALTER SEQUENCE",
+            Self::CreateView(_) => "CREATE VIEW",
+            Self::CreateSchema(_) => "CREATE SCHEMA",
+            Self::RenameSchema { .. } | Self::SchemaOwner(..) => "ALTER SCHEMA",
+            Self::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",
+            Self::Database(_, DatabaseCommand::Drop { .. }) => "DROP DATABASE",
+            Self::Database(..) => "ALTER DATABASE",
+            Self::Truncate(_) => "TRUNCATE TABLE",
+            Self::Undrop(_) => "UNDROP TABLE",
+            Self::Comment(_) => "COMMENT",
+        }
+    }
 }
 
 /// INSERT.

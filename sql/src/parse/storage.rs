@@ -2,11 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::ObjectNamePart;
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse, raise};
-use super::statement::{Statement, StorageOption};
+use super::cursor::{Parse, Parser};
+use super::statement::{SchemaChange, Statement, StorageOption};
 use super::table::refuse;
 use crate::error::{SqlError, SqlState};
 
@@ -18,15 +17,16 @@ pub(super) fn storage_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
             continue;
         }
         if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {
-            p.advance_token();
+            p.advance();
             out = parenthesized(p)?;
         } else if p.eat(&["using"]) {
             let method = p.column_id()?;
             if method.value != "heap" {
-                return Err(raise(&SqlError::new(
+                return Err(SqlError::new(
                     SqlState::UNDEFINED_OBJECT,
                     format!("access method \"{}\" does not exist", method.value),
-                )));
+                )
+                .into());
             }
         } else if p.at(&["tablespace"]) {
             return refuse(p, "TABLESPACE");
@@ -53,10 +53,10 @@ pub(super) fn on_commit(p: &mut Parser<'_>) -> Parse<Option<OnCommit>> {
 /// TEMPORARY: places the created object in the temporary schema.
 pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
     let name = match &mut statement {
-        Statement::CreateTable(create) => &mut create.name,
-        Statement::CreateTableAs(create) => &mut create.name,
-        Statement::CreateView(create) => &mut create.name,
-        Statement::CreateSequence(create) => &mut create.name,
+        Statement::Ddl(SchemaChange::CreateTable(create)) => &mut create.name,
+        Statement::Ddl(SchemaChange::CreateTableAs(create)) => &mut create.name,
+        Statement::Ddl(SchemaChange::CreateView(create)) => &mut create.name,
+        Statement::Ddl(SchemaChange::CreateSequence(create)) => &mut create.name,
         _ => return Ok(statement),
     };
     match name.0.iter().nth_back(1).and_then(ObjectNamePart::as_ident) {
@@ -66,10 +66,7 @@ pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
         Some(schema) if is_temporary(&schema.value) => {}
         Some(_) => {
             let message = "cannot create temporary relation in non-temporary schema";
-            return Err(raise(&SqlError::new(
-                SqlState::INVALID_TABLE_DEFINITION,
-                message,
-            )));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).into());
         }
     }
     Ok(statement)
@@ -79,7 +76,7 @@ pub(super) fn as_temporary(mut statement: Statement) -> Parse<Statement> {
 pub(super) fn index_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
     let mut out = Vec::new();
     if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {
-        p.advance_token();
+        p.advance();
         out = parenthesized(p)?;
     }
     if p.at(&["using", "index", "tablespace"]) {
@@ -95,23 +92,19 @@ pub(super) fn parenthesized(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
 
 fn storage_option(p: &mut Parser<'_>) -> Parse<StorageOption> {
     let mut name = p.label()?.value;
-    if p.consume_token(&Token::Period) {
+    if p.eat_token(&Token::Period) {
         name = format!("{name}.{}", p.label()?.value);
     }
-    if !p.consume_token(&Token::Eq) {
+    if !p.eat_token(&Token::Eq) {
         return Ok(StorageOption { name, value: None });
     }
-    let sign = if p.consume_token(&Token::Minus) {
-        "-"
-    } else {
-        ""
-    };
+    let sign = if p.eat_token(&Token::Minus) { "-" } else { "" };
     let value = match p.next_token().token {
         Token::Number(number, _) => format!("{sign}{number}"),
         Token::Word(word) if sign.is_empty() => word.value,
         Token::SingleQuotedString(text) if sign.is_empty() => text,
         _ => {
-            p.prev_token();
+            p.back();
             return p.unexpected();
         }
     };

@@ -1,30 +1,29 @@
 //! CREATE TABLE, ALTER TABLE, CREATE INDEX.
 
 use sqlparser::ast::{DataType, Expr, Ident, ObjectNamePart};
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 use super::constraint::{self, include, nulls_distinct, table_constraint};
-use super::cursor::{Cursor, Parse, raise};
+use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
 use super::object::{sequence_options, with_data};
 use super::primary::call;
 use super::query::{query, with_clause};
 use super::statement::{
     AlterAction, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs, IdentityDef,
-    IndexElement, LikeClause, ObjectKind, SequenceOptions, SplitAt, SplitPoints, Statement,
-    TableElement, Triggers,
+    IndexElement, LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitAt, SplitPoints,
+    Statement, TableElement, Triggers,
 };
 use super::storage::{as_temporary, index_options, on_commit, parenthesized, storage_options};
 use super::type_name::type_name;
 use crate::error::{SqlError, SqlState};
 
 pub(super) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
-    Err(raise(&SqlError::unsupported(what).at(p.position())))
+    Err(SqlError::unsupported(what).at(p.position()).into())
 }
 
 /// Parses the rest of CREATE TABLE.
-pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
     if p.at(&["of"]) {
@@ -34,7 +33,7 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
         return refuse(p, "PARTITION OF");
     }
     // `(a, b) AS SELECT` names columns only.
-    let names_only = matches!(p.peek_token_ref().token, Token::LParen)
+    let names_only = matches!(p.peek().token, Token::LParen)
         && matches!(p.ahead(2), Token::Comma | Token::RParen)
         && matches!(p.ahead(1), Token::Word(_));
     if names_only || matches!(p.word(), Some("as" | "with" | "using" | "on")) {
@@ -50,20 +49,22 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
         }
         let query = query(p)?;
         let with_data = with_data(p);
-        return Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
-            name,
-            if_not_exists,
-            columns,
-            query,
-            with_data,
-            select_into: false,
-            on_commit,
-            view_text: None,
-            options,
-        })));
+        return Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
+            CreateTableAs {
+                name,
+                if_not_exists,
+                columns,
+                query,
+                with_data,
+                select_into: false,
+                on_commit,
+                view_text: None,
+                options,
+            },
+        ))));
     }
     let elements = p.parens(|p| {
-        if matches!(p.peek_token_ref().token, Token::RParen) {
+        if matches!(p.peek().token, Token::RParen) {
             return Ok(Vec::new());
         }
         p.commas(element)
@@ -75,19 +76,21 @@ pub(crate) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
         return refuse(p, "PARTITION BY");
     }
     let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
-    Ok(Statement::CreateTable(Box::new(CreateTable {
-        name,
-        if_not_exists,
-        elements,
-        on_commit,
-        options,
-    })))
+    Ok(Statement::Ddl(SchemaChange::CreateTable(Box::new(
+        CreateTable {
+            name,
+            if_not_exists,
+            elements,
+            on_commit,
+            options,
+        },
+    ))))
 }
 
 fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
     match p.word() {
         Some("like") => {
-            p.advance_token();
+            p.advance();
             Ok(TableElement::Like(like(p)?))
         }
         Some("constraint" | "primary" | "unique" | "check" | "foreign" | "exclude")
@@ -123,7 +126,7 @@ fn like(p: &mut Parser<'_>) -> Parse<LikeClause> {
             "all" | "defaults" | "constraints" | "indexes" | "identity" | "generated"
             | "comments" | "statistics" | "storage" | "compression" => {}
             _ => {
-                p.prev_token();
+                p.back();
                 return p.unexpected();
             }
         }
@@ -196,13 +199,12 @@ fn column(p: &mut Parser<'_>) -> Parse<ColumnDef> {
 fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
     let position = p.position();
     let conflict = |what: &str, name: &Ident| {
-        raise(
-            &SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("{what} specified for column \"{}\"", name.value),
-            )
-            .at(position),
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{what} specified for column \"{}\"", name.value),
         )
+        .at(position)
+        .into()
     };
     let name = if p.eat(&["constraint"]) {
         Some(p.column_id()?)
@@ -251,7 +253,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     }
     p.need(&["as"])?;
     if p.eat(&["identity"]) {
-        let options = match p.peek_token_ref().token {
+        let options = match p.peek().token {
             Token::LParen => p.parens(sequence_options)?,
             _ => SequenceOptions::default(),
         };
@@ -260,10 +262,11 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     }
     let e = p.parens(expr)?;
     if !always {
-        return Err(raise(&SqlError::new(
+        return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
             "for a generated column, GENERATED ALWAYS must be specified",
-        )));
+        )
+        .into());
     }
     p.need(&["stored"])?;
     out.generated = Some(e);
@@ -271,7 +274,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
 }
 
 /// Parses the rest of CREATE INDEX.
-pub(crate) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
+pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
     let concurrently = p.eat(&["concurrently"]);
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = if p.at(&["on"]) {
@@ -299,23 +302,25 @@ pub(crate) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement>
     } else {
         None
     };
-    Ok(Statement::CreateIndex(Box::new(CreateIndex {
-        unique,
-        concurrently,
-        if_not_exists,
-        name,
-        table,
-        method,
-        columns,
-        include,
-        nulls_not_distinct,
-        options,
-        filter,
-    })))
+    Ok(Statement::Ddl(SchemaChange::CreateIndex(Box::new(
+        CreateIndex {
+            unique,
+            concurrently,
+            if_not_exists,
+            name,
+            table,
+            method,
+            columns,
+            include,
+            nulls_not_distinct,
+            options,
+            filter,
+        },
+    ))))
 }
 
 fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
-    let e = match p.peek_token_ref().token {
+    let e = match p.peek().token {
         Token::LParen => p.parens(expr)?,
         _ if matches!(p.ahead(1), Token::LParen) => {
             let name = p.label()?;
@@ -358,11 +363,11 @@ fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
 }
 
 /// Parses the rest of ALTER TABLE | VIEW | INDEX.
-pub(crate) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
+pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     p.eat(&["only"]);
     let name = p.qualified()?;
-    let _ = p.consume_token(&Token::Mul);
+    let _ = p.eat_token(&Token::Mul);
     if matches!(kind, ObjectKind::Table | ObjectKind::Index) {
         let points = if p.eat(&["split", "at"]) {
             Some(SplitPoints::Split(query(p)?))
@@ -383,12 +388,14 @@ pub(crate) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
         }
     }
     let actions = p.commas(action)?;
-    Ok(Statement::AlterTable(Box::new(AlterTable {
-        kind,
-        name,
-        if_exists,
-        actions,
-    })))
+    Ok(Statement::Ddl(SchemaChange::AlterTable(Box::new(
+        AlterTable {
+            kind,
+            name,
+            if_exists,
+            actions,
+        },
+    ))))
 }
 
 fn cascade(p: &mut Parser<'_>) -> bool {
@@ -402,7 +409,7 @@ fn cascade(p: &mut Parser<'_>) -> bool {
 fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     match p.word() {
         Some("add") => {
-            p.advance_token();
+            p.advance();
             match p.word() {
                 Some("constraint" | "primary" | "unique" | "check" | "foreign" | "exclude") => {
                     Ok(AlterAction::AddConstraint(table_constraint(p)?))
@@ -418,7 +425,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             }
         }
         Some("drop") => {
-            p.advance_token();
+            p.advance();
             let constraint = p.eat(&["constraint"]);
             if !constraint {
                 p.eat(&["column"]);
@@ -441,7 +448,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             })
         }
         Some("rename") => {
-            p.advance_token();
+            p.advance();
             if p.eat(&["to"]) {
                 return Ok(AlterAction::Rename(p.column_id()?));
             }
@@ -456,7 +463,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             Ok(AlterAction::RenameColumn(old, p.column_id()?))
         }
         Some("alter") => {
-            p.advance_token();
+            p.advance();
             if p.eat(&["constraint"]) {
                 let name = p.column_id()?;
                 return Ok(AlterAction::AlterConstraint(name, constraint::deferral(p)?));
@@ -474,11 +481,11 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             Ok(AlterAction::ValidateConstraint(p.column_id()?))
         }
         Some("set") => {
-            p.advance_token();
+            p.advance();
             if p.eat(&["schema"]) {
                 return Ok(AlterAction::SetSchema(p.column_id()?));
             }
-            if matches!(p.peek_token_ref().token, Token::LParen) {
+            if matches!(p.peek().token, Token::LParen) {
                 return Ok(AlterAction::SetOptions(parenthesized(p)?));
             }
             if p.eat(&["without", "cluster"]) || p.eat(&["without", "oids"]) || p.eat(&["logged"]) {
@@ -487,7 +494,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             refuse(p, "this form of ALTER TABLE")
         }
         Some("reset") => {
-            p.advance_token();
+            p.advance();
             Ok(AlterAction::ResetOptions(parenthesized(p)?))
         }
         Some("cluster") => {
@@ -498,8 +505,8 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         Some("enable" | "disable") if matches!(p.ahead(1), Token::Word(w) if w.value == "trigger") =>
         {
             let enabled = p.at(&["enable"]);
-            p.advance_token();
-            p.advance_token();
+            p.advance();
+            p.advance();
             let triggers = if p.eat(&["all"]) {
                 Triggers::All
             } else if p.eat(&["user"]) {
@@ -557,7 +564,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
             p.need(&["by", "default"])?;
         }
         p.need(&["as", "identity"])?;
-        let options = match p.peek_token_ref().token {
+        let options = match p.peek().token {
             Token::LParen => p.parens(sequence_options)?,
             _ => SequenceOptions::default(),
         };
@@ -567,13 +574,13 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         ));
     }
     if p.at(&["set", "statistics"]) || p.at(&["set", "storage"]) || p.at(&["set", "compression"]) {
-        p.advance_token();
-        p.advance_token();
+        p.advance();
+        p.advance();
         p.next_token();
         return Ok(AlterAction::Storage);
     }
     if (p.at(&["set"]) || p.at(&["reset"])) && matches!(p.ahead(1), Token::LParen) {
-        p.advance_token();
+        p.advance();
         parenthesized(p)?;
         return Ok(AlterAction::Storage);
     }
@@ -590,7 +597,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         } else if p.at(&["restart"]) {
             super::object::sequence_option(p, &mut options)?;
         } else if p.at(&["set"]) {
-            p.advance_token();
+            p.advance();
             if !super::object::sequence_option(p, &mut options)? {
                 return p.unexpected();
             }
@@ -621,7 +628,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
     let Some(into) = leftmost(&mut q.body) else {
         return Ok(Statement::Query(q));
     };
-    let create = Statement::CreateTableAs(Box::new(CreateTableAs {
+    let create = Statement::Ddl(SchemaChange::CreateTableAs(Box::new(CreateTableAs {
         name: into.name,
         if_not_exists: false,
         columns: Vec::new(),
@@ -631,7 +638,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
         on_commit: None,
         view_text: None,
         options: Vec::new(),
-    }));
+    })));
     if into.temporary {
         as_temporary(create)
     } else {
@@ -640,7 +647,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
 }
 
 /// A query at the start of a statement.
-pub(crate) fn top_query(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn top_query(p: &mut Parser<'_>) -> Parse<Statement> {
     let with = with_clause(p)?;
     match p.word() {
         Some("insert") => super::dml::insert(p, with),

@@ -2,10 +2,9 @@
 //! (possibly qualified) pg_type name with the modifiers as texts, or an array of one.
 
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName, ObjectNamePart};
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse};
+use super::cursor::{Parse, Parser};
 use super::keywords;
 
 pub(super) fn named(name: &str, like: &Ident, modifiers: Vec<String>) -> DataType {
@@ -30,22 +29,22 @@ pub(super) fn named(name: &str, like: &Ident, modifiers: Vec<String>) -> DataTyp
 
 /// `(n, m)` after a type; empty if there is none.
 fn modifiers(p: &mut Parser<'_>) -> Parse<Vec<String>> {
-    if !matches!(p.peek_token_ref().token, Token::LParen) {
+    if !matches!(p.peek().token, Token::LParen) {
         return Ok(Vec::new());
     }
     p.parens(|p| p.commas(modifier))
 }
 
 fn modifier(p: &mut Parser<'_>) -> Parse<String> {
-    match &p.peek_token_ref().token {
+    match &p.peek().token {
         Token::Word(w) => {
             let text = w.value.clone();
-            p.advance_token();
+            p.advance();
             Ok(text)
         }
         Token::SingleQuotedString(_) => p.string(),
         _ => {
-            let negative = p.consume_token(&Token::Minus);
+            let negative = p.eat_token(&Token::Minus);
             match p.eat_number() {
                 Some(n) => Ok(if negative { format!("-{n}") } else { n }),
                 None => p.unexpected(),
@@ -67,21 +66,21 @@ fn with_zone(p: &mut Parser<'_>) -> Parse<bool> {
 }
 
 /// The fields after INTERVAL, as `day to second`.
-pub(crate) fn interval_fields(p: &mut Parser<'_>) -> Parse<Option<String>> {
+pub(super) fn interval_fields(p: &mut Parser<'_>) -> Parse<Option<String>> {
     const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
     let first = match p.word() {
         Some(w) if FIELDS.contains(&w) => w.to_owned(),
         _ => return Ok(None),
     };
-    p.advance_token();
+    p.advance();
     let mut out = first;
     if p.at(&["to"]) && p.word_at(1).is_some_and(|w| FIELDS.contains(&w)) {
-        p.advance_token();
+        p.advance();
         out.push_str(" to ");
         out.push_str(p.word().unwrap_or(""));
-        p.advance_token();
+        p.advance();
     }
-    if out.ends_with("second") && matches!(p.peek_token_ref().token, Token::LParen) {
+    if out.ends_with("second") && matches!(p.peek().token, Token::LParen) {
         let precision = modifiers(p)?;
         out = format!("{out}({})", precision.join(","));
     }
@@ -89,8 +88,8 @@ pub(crate) fn interval_fields(p: &mut Parser<'_>) -> Parse<Option<String>> {
 }
 
 /// A type without its array bounds.
-pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
-    let token = p.peek_token_ref().clone();
+pub(super) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
+    let token = p.peek().clone();
     let Token::Word(w) = &token.token else {
         return p.unexpected();
     };
@@ -105,7 +104,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
             _ => None,
         };
         if let Some(name) = known {
-            p.advance_token();
+            p.advance();
             return Ok(named(name, &first, Vec::new()));
         }
         match w.value.as_str() {
@@ -114,7 +113,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
                 return Ok(named("float8", &first, Vec::new()));
             }
             "float" => {
-                p.advance_token();
+                p.advance();
                 let m = modifiers(p)?;
                 let bits: i64 = m.first().and_then(|m| m.parse().ok()).unwrap_or(53);
                 return match bits {
@@ -126,20 +125,21 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
                         } else {
                             "precision for type float must be less than 54 bits"
                         };
-                        Err(super::cursor::raise(&crate::error::SqlError::new(
+                        Err(crate::error::SqlError::new(
                             crate::error::SqlState::INVALID_PARAMETER_VALUE,
                             text,
-                        )))
+                        )
+                        .into())
                     }
                 };
             }
             "numeric" | "decimal" | "dec" => {
-                p.advance_token();
+                p.advance();
                 let m = modifiers(p)?;
                 return Ok(named("numeric", &first, m));
             }
             "varchar" => {
-                p.advance_token();
+                p.advance();
                 let m = modifiers(p)?;
                 return Ok(named("varchar", &first, m));
             }
@@ -147,7 +147,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
                 if p.eat(&["national"]) && !p.at(&["character"]) && !p.at(&["char"]) {
                     return p.unexpected();
                 }
-                p.advance_token();
+                p.advance();
                 let varying = p.eat(&["varying"]);
                 let mut m = modifiers(p)?;
                 if varying {
@@ -159,14 +159,14 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
                 return Ok(named("bpchar", &first, m));
             }
             "bit" => {
-                p.advance_token();
+                p.advance();
                 let varying = p.eat(&["varying"]);
                 let m = modifiers(p)?;
                 return Ok(named(if varying { "varbit" } else { "bit" }, &first, m));
             }
             "timestamp" | "time" => {
                 let base = w.value.clone();
-                p.advance_token();
+                p.advance();
                 let m = modifiers(p)?;
                 let zone = with_zone(p)?;
                 let name = match (base.as_str(), zone) {
@@ -178,7 +178,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
                 return Ok(named(name, &first, m));
             }
             "interval" => {
-                p.advance_token();
+                p.advance();
                 let mut m = modifiers(p)?;
                 if m.is_empty()
                     && let Some(fields) = interval_fields(p)?
@@ -192,7 +192,7 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
         }
     }
     let mut parts = vec![ObjectNamePart::Identifier(p.label()?)];
-    while p.consume_token(&Token::Period) {
+    while p.eat_token(&Token::Period) {
         parts.push(ObjectNamePart::Identifier(p.label()?));
     }
     let m = modifiers(p)?;
@@ -200,23 +200,23 @@ pub(crate) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
 }
 
 /// A type.
-pub(crate) fn type_name(p: &mut Parser<'_>) -> Parse<DataType> {
+pub(super) fn type_name(p: &mut Parser<'_>) -> Parse<DataType> {
     if p.at(&["setof"]) {
         return p.unexpected();
     }
     let mut ty = simple_type(p)?;
     loop {
-        if p.consume_token(&Token::LBracket) {
+        if p.eat_token(&Token::LBracket) {
             let length = p.eat_number().and_then(|n| n.parse().ok());
-            if !p.consume_token(&Token::RBracket) {
+            if !p.eat_token(&Token::RBracket) {
                 return p.unexpected();
             }
             ty = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(ty), length));
         } else if p.at(&["array"]) {
-            p.advance_token();
-            if p.consume_token(&Token::LBracket) {
+            p.advance();
+            if p.eat_token(&Token::LBracket) {
                 let _length = p.eat_number();
-                if !p.consume_token(&Token::RBracket) {
+                if !p.eat_token(&Token::RBracket) {
                     return p.unexpected();
                 }
             }

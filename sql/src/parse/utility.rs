@@ -1,9 +1,8 @@
 //! Transactions, variables, prepared statements, cursors, COPY, EXPLAIN and maintenance.
 
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, Parse};
+use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::statement::{
     Copy, CopyOption, CopySubject, DeclareCursor, Execute, Explain, Fetch, FetchDirection,
@@ -12,7 +11,7 @@ use super::statement::{
 use super::type_name::interval_fields;
 
 /// Parses transaction modes, as after BEGIN or START TRANSACTION.
-pub(crate) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
+pub(super) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
     let mut out = TransactionModes::default();
     loop {
         if p.eat(&["isolation", "level"]) {
@@ -37,21 +36,21 @@ pub(crate) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
         } else {
             return Ok(out);
         }
-        if p.consume_token(&Token::Comma) && p.finished() {
+        if p.eat_token(&Token::Comma) && p.finished() {
             return p.unexpected();
         }
     }
 }
 
 /// WORK or TRANSACTION.
-pub(crate) fn work(p: &mut Parser<'_>) {
+pub(super) fn work(p: &mut Parser<'_>) {
     if !p.eat(&["work"]) {
         p.eat(&["transaction"]);
     }
 }
 
 /// `AND [NO] CHAIN`
-pub(crate) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
+pub(super) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
     if !p.eat(&["and"]) {
         return Ok(false);
     }
@@ -61,7 +60,7 @@ pub(crate) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
 }
 
 /// Parses the rest of ROLLBACK.
-pub(crate) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.at(&["prepared"]) {
         return Ok(Statement::Unsupported("ROLLBACK PREPARED"));
     }
@@ -76,7 +75,7 @@ pub(crate) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
 /// Parses a variable name, which may be qualified.
 fn variable(p: &mut Parser<'_>) -> Parse<String> {
     let mut name = p.column_id()?.value;
-    while p.consume_token(&Token::Period) {
+    while p.eat_token(&Token::Period) {
         name = format!("{name}.{}", p.label()?.value);
     }
     Ok(name)
@@ -91,10 +90,10 @@ fn one(name: &str, local: bool, value: Option<SetValue>) -> Statement {
 }
 
 /// Parses the rest of SET.
-pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["transaction"]) {
         if p.eat(&["snapshot"]) {
-            return Ok(Statement::SetSnapshot(p.parse_literal_string()?));
+            return Ok(Statement::SetSnapshot(p.string()?));
         }
         return Ok(Statement::SetTransaction {
             session: false,
@@ -110,7 +109,7 @@ pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["constraints"]) {
         let names = match p.eat(&["all"]) {
             true => Vec::new(),
-            false => p.commas(Cursor::qualified)?,
+            false => p.commas(Parser::qualified)?,
         };
         let deferred = p.eat(&["deferred"]);
         if !deferred {
@@ -161,7 +160,7 @@ pub(crate) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         return Ok(one("role", local, Some(set_value(p)?)));
     }
     let name = variable(p)?;
-    if !p.consume_token(&Token::Eq) {
+    if !p.eat_token(&Token::Eq) {
         p.need(&["to"])?;
     }
     if p.eat(&["default"]) {
@@ -194,14 +193,14 @@ pub(super) fn set_value(p: &mut Parser<'_>) -> Parse<SetValue> {
             }
         }
         _ => {
-            p.prev_token();
+            p.back();
             return p.unexpected();
         }
     })
 }
 
 /// Parses the rest of RESET.
-pub(crate) fn reset(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn reset(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["all"]) {
         return Ok(Statement::Reset(None));
     }
@@ -218,7 +217,7 @@ pub(crate) fn reset(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 /// Parses the rest of SHOW.
-pub(crate) fn show(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn show(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["all"]) {
         return Ok(Statement::Show("all".into()));
     }
@@ -235,9 +234,9 @@ pub(crate) fn show(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 /// Parses the rest of EXECUTE.
-pub(crate) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
-    let args = match p.peek_token_ref().token {
+    let args = match p.peek().token {
         Token::LParen => p.parens(|p| p.commas(expr))?,
         _ => Vec::new(),
     };
@@ -245,10 +244,7 @@ pub(crate) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 /// Parses the rest of DECLARE; `text` extracts the source of the query.
-pub(crate) fn declare(
-    p: &mut Parser<'_>,
-    text: &dyn Fn(usize, usize) -> String,
-) -> Parse<Statement> {
+pub(super) fn declare(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
     let (mut binary, mut scroll) = (false, None);
     loop {
@@ -272,7 +268,7 @@ pub(crate) fn declare(
     p.need(&["for"])?;
     let start = p.index();
     let query = super::query::query(p)?;
-    let text = text(start, p.index());
+    let text = p.text_since(start);
     Ok(Statement::Declare(Box::new(DeclareCursor {
         name,
         binary,
@@ -284,7 +280,7 @@ pub(crate) fn declare(
 }
 
 /// Parses the rest of FETCH or MOVE.
-pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
+pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     let from = |p: &mut Parser<'_>| {
         if !p.eat(&["from"]) {
             p.eat(&["in"]);
@@ -292,40 +288,40 @@ pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     };
     let direction = match p.word() {
         Some("next") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Relative(1)
         }
         Some("prior") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Relative(-1)
         }
         Some("first") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Absolute(1)
         }
         Some("last") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Absolute(-1)
         }
         Some("absolute") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Absolute(p.integer()?)
         }
         Some("relative") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::RelativeOne(p.integer()?)
         }
         Some("all") => {
-            p.advance_token();
+            p.advance();
             FetchDirection::Relative(i64::MAX)
         }
         Some(word @ ("forward" | "backward")) => {
             let back = word == "backward";
-            p.advance_token();
+            p.advance();
             if p.eat(&["all"]) {
                 FetchDirection::Relative(if back { i64::MIN } else { i64::MAX })
             } else if matches!(
-                p.peek_token_ref().token,
+                p.peek().token,
                 Token::Number(..) | Token::Minus | Token::Plus
             ) {
                 let n = p.integer()?;
@@ -335,7 +331,7 @@ pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
             }
         }
         None if matches!(
-            p.peek_token_ref().token,
+            p.peek().token,
             Token::Number(..) | Token::Minus | Token::Plus
         ) =>
         {
@@ -353,17 +349,17 @@ pub(crate) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
 }
 
 /// Parses the rest of COPY.
-pub(crate) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
     let mut options = Vec::new();
     if p.eat(&["binary"]) {
         options.push(("format".to_owned(), CopyOption::Text("binary".to_owned())));
     }
-    let subject = if matches!(p.peek_token_ref().token, Token::LParen) {
+    let subject = if matches!(p.peek().token, Token::LParen) {
         let statement = p.parens(super::table::top_query)?;
         CopySubject::Query(Box::new(statement))
     } else {
         let name = p.qualified()?;
-        let columns = match p.peek_token_ref().token {
+        let columns = match p.peek().token {
             Token::LParen => p.column_list()?,
             _ => Vec::new(),
         };
@@ -380,7 +376,7 @@ pub(crate) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
         Some(p.string()?)
     };
     let with = p.eat(&["with"]);
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+    if matches!(p.peek().token, Token::LParen) {
         options.extend(p.parens(|p| p.commas(copy_option))?);
     } else if with || !p.finished() {
         copy_options_old(p, &mut options)?;
@@ -401,10 +397,10 @@ pub(crate) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
 
 fn copy_option(p: &mut Parser<'_>) -> Parse<(String, CopyOption)> {
     let name = p.label()?.value;
-    let value = match &p.peek_token_ref().token {
+    let value = match &p.peek().token {
         Token::Comma | Token::RParen => CopyOption::On,
         Token::Mul => {
-            p.advance_token();
+            p.advance();
             CopyOption::All
         }
         Token::LParen => {
@@ -432,13 +428,13 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
                     "escape" => "escape",
                     _ => "encoding",
                 };
-                p.advance_token();
+                p.advance();
                 p.eat(&["as"]);
                 options.push((name.to_owned(), CopyOption::Text(p.string()?)));
                 continue;
             }
             Some("force") => {
-                p.advance_token();
+                p.advance();
                 let name = if p.eat(&["quote"]) {
                     "force_quote"
                 } else if p.eat(&["not", "null"]) {
@@ -447,10 +443,10 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
                     p.need(&["null"])?;
                     "force_null"
                 };
-                let value = if p.consume_token(&Token::Mul) {
+                let value = if p.eat_token(&Token::Mul) {
                     CopyOption::All
                 } else {
-                    let columns = p.commas(Cursor::column_id)?;
+                    let columns = p.commas(Parser::column_id)?;
                     CopyOption::Columns(columns.into_iter().map(|i| i.value).collect())
                 };
                 options.push((name.to_owned(), value));
@@ -458,15 +454,15 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
             }
             _ => return Ok(()),
         };
-        p.advance_token();
+        p.advance();
         options.push((name.to_owned(), value));
     }
 }
 
 /// Parses the options between EXPLAIN and its statement.
-pub(crate) fn explain_options(p: &mut Parser<'_>) -> Parse<Vec<(String, Option<String>)>> {
+pub(super) fn explain_options(p: &mut Parser<'_>) -> Parse<Vec<(String, Option<String>)>> {
     let mut options = Vec::new();
-    if matches!(p.peek_token_ref().token, Token::LParen) && !super::query::paren_is_query(p) {
+    if matches!(p.peek().token, Token::LParen) && !super::query::paren_is_query(p) {
         return p.parens(|p| p.commas(utility_option));
     }
     if p.eat(&["analyze"]) || p.eat(&["analyse"]) {
@@ -486,7 +482,7 @@ pub(crate) fn explain(options: Vec<(String, Option<String>)>, statement: Stateme
 /// An option in the parentheses of EXPLAIN, VACUUM or ANALYZE.
 fn utility_option(p: &mut Parser<'_>) -> Parse<(String, Option<String>)> {
     let name = option_name(p)?;
-    let value = match p.peek_token_ref().token {
+    let value = match p.peek().token {
         Token::Comma | Token::RParen => None,
         _ => Some(set_value(p)?.text().to_owned()),
     };
@@ -501,9 +497,9 @@ fn option_name(p: &mut Parser<'_>) -> Parse<String> {
 }
 
 /// Parses the rest of VACUUM or ANALYZE.
-pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statement> {
+pub(super) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statement> {
     let (mut options, mut tables) = (Vec::new(), Vec::new());
-    if matches!(p.peek_token_ref().token, Token::LParen) {
+    if matches!(p.peek().token, Token::LParen) {
         options = p.parens(|p| p.commas(utility_option))?;
     }
     while matches!(
@@ -515,7 +511,7 @@ pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statemen
     if !p.finished() {
         tables = p.commas(|p| {
             let name = p.qualified()?;
-            match p.peek_token_ref().token {
+            match p.peek().token {
                 Token::LParen => Ok((name, p.column_list()?)),
                 _ => Ok((name, Vec::new())),
             }
@@ -529,7 +525,7 @@ pub(crate) fn maintenance(p: &mut Parser<'_>, is_vacuum: bool) -> Parse<Statemen
 }
 
 /// Parses the rest of LOCK.
-pub(crate) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
     p.eat(&["table"]);
     let tables = p.commas(|p| {
         p.eat(&["only"]);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::explain::explain_options;
 use super::state::Session;
-use super::statement::ddl_name;
 use crate::engine::STATEMENT_LOG;
 use crate::engine::context::{Shared, now_micros};
 use crate::error::{Severity, SqlError, SqlState};
+use crate::parse::statement::SchemaChange;
 use crate::parse::{Parsed, Statement};
 use crate::result::{Outcome, TransactionStatus};
 use crate::session::statement::done;
@@ -105,7 +105,7 @@ impl Session {
             Statement::Insert(_)
             | Statement::Update(_)
             | Statement::Delete(_)
-            | Statement::Truncate(_) => LoggedStatements::Mod,
+            | Statement::Ddl(SchemaChange::Truncate(_)) => LoggedStatements::Mod,
             Statement::Copy(copy) if copy.from => LoggedStatements::Mod,
             Statement::Explain(explain)
                 if explain_options(explain).is_ok_and(|options| options.analyze) =>
@@ -123,7 +123,7 @@ impl Session {
                 }
                 _ => LoggedStatements::All,
             },
-            _ if ddl_name(statement).is_some() => LoggedStatements::Ddl,
+            Statement::Ddl(_) => LoggedStatements::Ddl,
             _ => LoggedStatements::All,
         }
     }

@@ -13,6 +13,7 @@ use crate::engine::context::snapshot_named;
 use crate::engine::run::{AS_OF_CLAUSE, Runner};
 use crate::error::{SqlError, SqlState};
 use crate::eval::{self, NoRow};
+use crate::parse::statement::SchemaChange;
 use crate::parse::{Parsed, Statement};
 use crate::types::datetime::arith::add_interval_tz;
 use crate::types::registry::EvalContext;
@@ -137,7 +138,8 @@ impl Session {
         self.check_not_failed(&parsed.statement)?;
         if matches!(
             parsed.statement,
-            Statement::CreateTableAs(_) | Statement::Undrop(_)
+            Statement::Ddl(SchemaChange::CreateTableAs(_))
+                | Statement::Ddl(SchemaChange::Undrop(_))
         ) {
             // The table is created at the current time, from historical data.
             let at = self.moment_of(when, params, types).await?;

@@ -8,6 +8,7 @@ use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::run::{Bound, Runner, output_of};
 use crate::error::{SqlError, SqlState};
+use crate::parse::statement::StatementClass;
 use crate::parse::{Parsed, Statement};
 use crate::types::Oid;
 
@@ -32,10 +33,7 @@ pub(crate) struct Prepared {
 
 /// Whether the binder handles this statement: a query or DML.
 pub(crate) fn is_bindable(statement: &Statement) -> bool {
-    matches!(
-        statement,
-        Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)
-    )
+    statement.class() == StatementClass::Bindable
 }
 
 /// The statement inside DECLARE or EXPLAIN, if it may have parameters.

@@ -33,6 +33,7 @@ use crate::engine::run::{Bound, BoundedRows, Runner};
 use crate::engine::termination::Termination;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
+use crate::parse::statement::{SchemaChange, StatementClass};
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
 use crate::result::{Outcome, SideMessage, TransactionStatus};
@@ -327,10 +328,7 @@ impl Session {
 
     /// Refuses everything but the end of the block while it is failed.
     pub(crate) fn check_not_failed(&self, statement: &Statement) -> Result<(), SqlError> {
-        let ends = matches!(
-            statement,
-            Statement::Commit { .. } | Statement::Rollback { .. } | Statement::RollbackTo(_)
-        );
+        let ends = statement.class() == StatementClass::EndsBlock;
         if self.status() == TransactionStatus::Failed && !ends {
             return Err(SqlError::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
@@ -511,7 +509,7 @@ impl Session {
     /// Runs a schema change.
     pub(crate) async fn run_ddl(
         &mut self,
-        statement: &Statement,
+        statement: &SchemaChange,
         alone: bool,
     ) -> Result<Outcome, SqlError> {
         let mut attempt = 0;
@@ -528,7 +526,7 @@ impl Session {
         }
     }
 
-    async fn try_ddl(&mut self, statement: &Statement, alone: bool) -> Result<String, SqlError> {
+    async fn try_ddl(&mut self, statement: &SchemaChange, alone: bool) -> Result<String, SqlError> {
         let (txn, mut catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();

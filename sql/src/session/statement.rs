@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::prepared::{Prepared, is_bindable};
+use super::prepared::Prepared;
 use super::state::{Session, Work, read_only};
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
-    DatabaseCommand, DiscardWhat, Execute, LockTable, Name, Prepare, Set,
+    DiscardWhat, Execute, LockTable, Name, Prepare, SchemaChange, Set, StatementClass,
 };
 use crate::parse::{Parsed, Statement, normal};
 use crate::place;
@@ -34,65 +34,6 @@ pub(crate) fn done(tag: impl Into<String>) -> Result<Outcome, SqlError> {
     Ok(Outcome::Done(tag.into()))
 }
 
-/// The command name of a schema change, for messages; `None` for other statements.
-pub(super) fn ddl_name(statement: &Statement) -> Option<&'static str> {
-    use crate::parse::statement::ObjectKind as K;
-    Some(match statement {
-        Statement::CreateTable(_) => "CREATE TABLE",
-        Statement::CreateTableAs(c) if c.select_into => "SELECT INTO",
-        Statement::CreateTableAs(c) if c.view_text.is_some() => "CREATE MATERIALIZED VIEW",
-        Statement::Refresh(_) => "REFRESH MATERIALIZED VIEW",
-        Statement::CreateTableAs(_) => "CREATE TABLE AS",
-        Statement::Drop(d) => match d.kind {
-            K::Table => "DROP TABLE",
-            K::View => "DROP VIEW",
-            K::MaterializedView => "DROP MATERIALIZED VIEW",
-            K::Index => "DROP INDEX",
-            K::Sequence => "DROP SEQUENCE",
-            K::Schema => "DROP SCHEMA",
-        },
-        Statement::AlterTable(_) => "ALTER TABLE",
-        Statement::CreateIndex(_) => "CREATE INDEX",
-        Statement::CreateSequence(_) => "CREATE SEQUENCE",
-        Statement::AlterSequence(_) => "ALTER SEQUENCE",
-        Statement::CreateView(_) => "CREATE VIEW",
-        Statement::CreateSchema(_) => "CREATE SCHEMA",
-        Statement::RenameSchema { .. } | Statement::SchemaOwner(..) => "ALTER SCHEMA",
-        Statement::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",
-        Statement::Database(_, DatabaseCommand::Drop { .. }) => "DROP DATABASE",
-        Statement::Database(..) => "ALTER DATABASE",
-        Statement::Truncate(_) => "TRUNCATE TABLE",
-        Statement::Undrop(_) => "UNDROP TABLE",
-        Statement::Comment(_) => "COMMENT",
-        _ => return None,
-    })
-}
-
-/// Whether a utility statement can start on the session thread: it is fast, or moves to the long-statement
-/// pool while it runs.
-fn is_short(statement: &Statement) -> bool {
-    matches!(
-        statement,
-        Statement::Empty
-            | Statement::Begin(..)
-            | Statement::Commit { .. }
-            | Statement::Rollback { .. }
-            | Statement::Savepoint(_)
-            | Statement::Release(_)
-            | Statement::RollbackTo(_)
-            | Statement::SetTransaction { .. }
-            | Statement::SetSnapshot(_)
-            | Statement::SetConstraints { .. }
-            | Statement::Set(_)
-            | Statement::Reset(_)
-            | Statement::Show(_)
-            | Statement::Execute(_)
-            | Statement::Deallocate(_)
-            | Statement::Fetch(_)
-            | Statement::Close(_)
-    )
-}
-
 impl Session {
     /// Runs a statement of any kind.
     pub(crate) async fn dispatch(
@@ -103,28 +44,15 @@ impl Session {
         alone: bool,
     ) -> Result<Outcome, SqlError> {
         self.check_not_failed(statement)?;
-        if is_bindable(statement) {
-            return self.run_bound(&work, params, alone).await;
-        }
-        if !is_short(statement) {
+        if statement.class() == StatementClass::Long {
             place::leave().await;
         }
-        if let Some(name) = ddl_name(statement) {
-            let is_read_only = match &self.transaction {
-                Some(t) => t.read_only,
-                None => self.shared.values().read_only,
-            };
-            if is_read_only {
-                return Err(read_only(name));
-            }
-            if let Statement::Database(database, command) = statement {
-                self.prepare_database_command(database, command, name)
-                    .boxed()
-                    .await?;
-            }
-            return self.run_ddl(statement, alone).await;
-        }
         match statement {
+            Statement::Query(..)
+            | Statement::Insert(..)
+            | Statement::Update(..)
+            | Statement::Delete(..) => self.run_bound(&work, params, alone).await,
+            Statement::Ddl(change) => self.change_schema(change, alone).await,
             Statement::Empty => Ok(Outcome::Empty),
             Statement::Begin(modes, tag) => {
                 self.begin_block(modes)?;
@@ -184,8 +112,28 @@ impl Session {
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
             Statement::Notify(..) => Err(SqlError::unsupported("NOTIFY")),
             Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
-            _ => Err(SqlError::internal("a statement without a place to run")),
         }
+    }
+
+    async fn change_schema(
+        &mut self,
+        statement: &SchemaChange,
+        alone: bool,
+    ) -> Result<Outcome, SqlError> {
+        let name = statement.name();
+        let is_read_only = match &self.transaction {
+            Some(t) => t.read_only,
+            None => self.shared.values().read_only,
+        };
+        if is_read_only {
+            return Err(read_only(name));
+        }
+        if let SchemaChange::Database(database, command) = statement {
+            self.prepare_database_command(database, command, name)
+                .boxed()
+                .await?;
+        }
+        self.run_ddl(statement, alone).await
     }
 
     /// The result columns of a utility statement.

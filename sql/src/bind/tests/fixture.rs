@@ -10,8 +10,8 @@ use crate::catalog::desc::{
 };
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
-    AlterAction, ConstraintKind, CopySubject, CreateTable, CreateView, Name, ObjectKind, Statement,
-    TableElement,
+    AlterAction, ConstraintKind, CopySubject, CreateTable, CreateView, Name, ObjectKind,
+    SchemaChange, Statement, TableElement,
 };
 use crate::types::testing::Fixed;
 use crate::types::{Oid, PgType};
@@ -109,8 +109,8 @@ impl Fixture {
                 binder.parameter_types()?;
                 Ok(())
             }
-            Statement::CreateTable(c) => self.create_table(c),
-            Statement::CreateTableAs(c) => {
+            Statement::Ddl(SchemaChange::CreateTable(c)) => self.create_table(c),
+            Statement::Ddl(SchemaChange::CreateTableAs(c)) => {
                 let cx = self.context();
                 let bound = Binder::new(&cx).query(&c.query)?;
                 let columns: Vec<(String, PgType)> = bound
@@ -124,8 +124,8 @@ impl Fixture {
                     .collect();
                 self.add(&c.name, RelationKind::Table, columns, None)
             }
-            Statement::CreateView(v) => self.create_view(v),
-            Statement::CreateSequence(q) => {
+            Statement::Ddl(SchemaChange::CreateView(v)) => self.create_view(v),
+            Statement::Ddl(SchemaChange::CreateSequence(q)) => {
                 let oid = self.oid();
                 let name = last(&q.name);
                 self.catalog.names.insert((PUBLIC, name.clone()), oid);
@@ -149,7 +149,7 @@ impl Fixture {
                 self.catalog.sequences.insert(oid, Arc::new(desc));
                 Ok(())
             }
-            Statement::CreateSchema(c) => {
+            Statement::Ddl(SchemaChange::CreateSchema(c)) => {
                 let oid = self.oid();
                 let name = c.name.clone();
                 let schema = SchemaDesc {
@@ -161,7 +161,7 @@ impl Fixture {
                 self.catalog.schemas.insert(oid, Arc::new(schema));
                 Ok(())
             }
-            Statement::Drop(d) if d.kind != ObjectKind::Schema => {
+            Statement::Ddl(SchemaChange::Drop(d)) if d.kind != ObjectKind::Schema => {
                 for n in &d.names {
                     if let Some(oid) = self.catalog.names.remove(&(self.schema_of(n), last(n))) {
                         self.catalog.tables.remove(&oid);
@@ -170,7 +170,7 @@ impl Fixture {
                 }
                 Ok(())
             }
-            Statement::AlterTable(a) => {
+            Statement::Ddl(SchemaChange::AlterTable(a)) => {
                 for action in &a.actions {
                     self.alter(self.schema_of(&a.name), &last(&a.name), action)?;
                 }

@@ -14,7 +14,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream::{self, BoxStream, StreamExt, try_unfold};
 use pontoon_kv::{NodeId, Txn};
 
-use crate::error::{SqlError, SqlState};
+use crate::error::{Recovery, SqlError, SqlState};
 use crate::exec::context::Runtime;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
@@ -26,7 +26,7 @@ use super::lease::Renewal;
 use super::part::Part;
 use super::serve::{Number, Question};
 use super::spread::Spread;
-use super::wire::{Page, Reply, decode, decode_batches, encode};
+use super::wire::{Page, Reply, UNFINISHED, decode, decode_batches, encode};
 
 /// Fragments opened ahead of the reader, so that nodes work in parallel.
 const AHEAD: usize = 4;
@@ -237,19 +237,17 @@ impl Cursor {
     }
 }
 
-/// The message for a lost fragment, after the node's name.
-const UNFINISHED: &str = "did not finish its part of the query";
-
 /// The error for a lost fragment.
 pub(super) fn lost(node: NodeId, reason: String) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("{node} {UNFINISHED}"))
         .with_detail(reason)
         .with_hint("Run the statement again.")
+        .with_recovery(Recovery::LostFragment)
 }
 
 /// Whether an error reports a lost fragment, detected here or by a consumer on another node.
 pub fn is_lost(error: &SqlError) -> bool {
-    error.state == SqlState::CANNOT_CONNECT_NOW && error.message.ends_with(UNFINISHED)
+    error.recovery == Some(Recovery::LostFragment)
 }
 
 /// Sends a request and returns the response with its size. The inner error is a transport failure.

@@ -12,7 +12,7 @@ use pontoon_kv::range::ReadEntry;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Fields, Severity, SqlError, SqlState};
+use crate::error::{Fields, Recovery, Severity, SqlError, SqlState};
 use crate::exec::error::from_arrow;
 use crate::types::backend::Backend;
 use crate::types::statistics::StatementStatistics;
@@ -62,6 +62,10 @@ pub(super) struct Page {
     pub(super) reads: Vec<ReadEntry>,
 }
 
+/// The message for a lost fragment, after the node's name. It is part of the wire format, which has no field for
+/// [`Recovery`].
+pub(super) const UNFINISHED: &str = "did not finish its part of the query";
+
 /// A serializable SQL error.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Failure {
@@ -95,6 +99,9 @@ impl From<Failure> for SqlError {
         error.0.severity = Severity::Error;
         error.0.detail = failure.detail;
         error.0.hint = failure.hint;
+        let is_lost =
+            error.state == SqlState::CANNOT_CONNECT_NOW && error.message.ends_with(UNFINISHED);
+        error.0.recovery = is_lost.then_some(Recovery::LostFragment);
         error
     }
 }

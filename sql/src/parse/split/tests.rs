@@ -1,6 +1,7 @@
 //! Tests of accepted syntax, rejected syntax and error messages.
 
 use super::*;
+use crate::parse::statement::{SchemaChange, Statement};
 
 fn one(sql: &str) -> Statement {
     let mut all = split(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
@@ -169,6 +170,14 @@ fn statements_are_recognised() {
     ));
     assert!(matches!(
         one("select 1 into t"),
-        Statement::CreateTableAs(_)
+        Statement::Ddl(SchemaChange::CreateTableAs(_))
     ));
+}
+
+#[test]
+fn statements_within_statements_do_not_overflow_the_stack() {
+    for outer in ["EXPLAIN ", "PREPARE p AS "] {
+        let error = split(&format!("{}SELECT 1", outer.repeat(200_000))).unwrap_err();
+        assert_eq!(error.state, SqlState::SYNTAX_ERROR);
+    }
 }

@@ -1,0 +1,416 @@
+//! Chooses the grammar rule of a statement by its first words.
+
+use sqlparser::tokenizer::Token;
+
+use super::cursor::{Parse, ParseError, Parser};
+use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
+use super::{database, dml, object, storage, table, utility};
+
+/// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
+const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
+    "superuser",
+    "inherit",
+    "createrole",
+    "createdb",
+    "login",
+    "replication",
+    "bypassrls",
+];
+
+/// Consumes the remaining tokens of an unsupported statement.
+fn rest(p: &mut Parser<'_>, what: &'static str) -> Statement {
+    while !p.finished() {
+        p.advance();
+    }
+    Statement::Unsupported(what)
+}
+
+/// Parses one statement.
+pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
+    if matches!(p.peek().token, Token::LParen) {
+        return table::top_query(p);
+    }
+    let Some(word) = p.word().map(str::to_owned) else {
+        return p.unexpected();
+    };
+    if let Some(done) = session_statement(p, &word)? {
+        return Ok(done);
+    }
+    match word.as_str() {
+        "select" | "values" | "with" | "table" => table::top_query(p),
+        "insert" => dml::insert(p, None),
+        "update" => dml::update(p, None),
+        "delete" => dml::delete(p, None),
+        "create" => create(p),
+        "drop" => drop_statement(p),
+        "alter" => alter(p),
+        "truncate" => object::truncate(p),
+        "comment" => object::comment(p),
+        "copy" => {
+            p.advance();
+            utility::copy(p)
+        }
+        "explain" => explain(p),
+        "prepare" => prepare(p),
+        "declare" => {
+            p.advance();
+            utility::declare(p)
+        }
+        "merge" => Ok(rest(p, "MERGE")),
+        "grant" => Ok(rest(p, "GRANT")),
+        "revoke" => Ok(rest(p, "REVOKE")),
+        "do" => Ok(rest(p, "DO")),
+        "call" => Ok(rest(p, "CALL")),
+        "reindex" => Ok(rest(p, "REINDEX")),
+        "cluster" => Ok(rest(p, "CLUSTER")),
+        "refresh" => object::refresh(p),
+        "reassign" => Ok(rest(p, "REASSIGN OWNED")),
+        "security" => Ok(rest(p, "SECURITY LABEL")),
+        "import" => Ok(rest(p, "IMPORT FOREIGN SCHEMA")),
+        "load" => Ok(rest(p, "LOAD")),
+        _ => p.unexpected(),
+    }
+}
+
+fn explain(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.advance();
+    let options = utility::explain_options(p)?;
+    let start = p.index();
+    let inner = p.nested(statement)?;
+    match inner {
+        Statement::Query(_)
+        | Statement::Insert(_)
+        | Statement::Update(_)
+        | Statement::Delete(_)
+        | Statement::Ddl(SchemaChange::CreateTableAs(_))
+        | Statement::Declare(_)
+        | Statement::Execute(_)
+        | Statement::Unsupported(_) => Ok(utility::explain(options, inner)),
+        _ => Err(ParseError::Unexpected(start)),
+    }
+}
+
+fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.advance();
+    if p.at(&["transaction"]) {
+        return Ok(rest(p, "PREPARE TRANSACTION"));
+    }
+    let name = p.column_id()?.value;
+    let types = match p.peek().token {
+        Token::LParen => p.parens(|p| p.commas(super::type_name::type_name))?,
+        _ => Vec::new(),
+    };
+    p.need(&["as"])?;
+    let start = p.index();
+    let inner = p.nested(statement)?;
+    let text = p.text_since(start);
+    Ok(Statement::Prepare(Box::new(Prepare {
+        name,
+        types,
+        statement: inner,
+        text,
+    })))
+}
+
+/// Statements about transactions, variables, cursors and the session.
+fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>> {
+    p.advance();
+    Ok(Some(match word {
+        "begin" => {
+            utility::work(p);
+            Statement::Begin(utility::modes(p)?, "BEGIN")
+        }
+        "start" => {
+            p.need(&["transaction"])?;
+            Statement::Begin(utility::modes(p)?, "START TRANSACTION")
+        }
+        "commit" | "end" => {
+            if p.at(&["prepared"]) {
+                return Ok(Some(rest(p, "COMMIT PREPARED")));
+            }
+            utility::work(p);
+            Statement::Commit {
+                chain: utility::chain(p)?,
+            }
+        }
+        "rollback" | "abort" => {
+            let out = utility::rollback(p)?;
+            if matches!(out, Statement::Unsupported(_)) {
+                rest(p, "ROLLBACK PREPARED")
+            } else {
+                out
+            }
+        }
+        "savepoint" => Statement::Savepoint(p.column_id()?.value),
+        "release" => {
+            p.eat(&["savepoint"]);
+            Statement::Release(p.column_id()?.value)
+        }
+        "set" => utility::set(p)?,
+        "reset" => utility::reset(p)?,
+        "show" => utility::show(p)?,
+        "execute" => utility::execute(p)?,
+        "deallocate" => {
+            if p.at(&["prepare"]) && matches!(p.ahead(1), Token::Word(_)) {
+                p.advance();
+            }
+            Statement::Deallocate(if p.eat(&["all"]) {
+                None
+            } else {
+                Some(p.column_id()?.value)
+            })
+        }
+        "fetch" => utility::fetch(p, false)?,
+        "move" => utility::fetch(p, true)?,
+        "close" => Statement::Close(if p.eat(&["all"]) {
+            None
+        } else {
+            Some(p.column_id()?.value)
+        }),
+        "vacuum" => utility::maintenance(p, true)?,
+        "analyze" | "analyse" => utility::maintenance(p, false)?,
+        "discard" => Statement::Discard(if p.eat(&["all"]) {
+            super::statement::DiscardWhat::All
+        } else if p.eat(&["plans"]) {
+            super::statement::DiscardWhat::Plans
+        } else if p.eat(&["sequences"]) {
+            super::statement::DiscardWhat::Sequences
+        } else if p.eat(&["temp"]) || p.eat(&["temporary"]) {
+            super::statement::DiscardWhat::Temp
+        } else {
+            return p.unexpected();
+        }),
+        "undrop" => {
+            p.need(&["table"])?;
+            Statement::Ddl(SchemaChange::Undrop(p.qualified()?))
+        }
+        "lock" => utility::lock_table(p)?,
+        "listen" => Statement::Listen(p.column_id()?.value),
+        "notify" => {
+            let channel = p.column_id()?.value;
+            let payload = if p.eat_token(&Token::Comma) {
+                p.string()?
+            } else {
+                String::new()
+            };
+            Statement::Notify(channel, payload)
+        }
+        "unlisten" => Statement::Unlisten(if p.eat_token(&Token::Mul) {
+            None
+        } else {
+            Some(p.column_id()?.value)
+        }),
+        "checkpoint" => Statement::Checkpoint,
+        _ => {
+            p.back();
+            return Ok(None);
+        }
+    }))
+}
+
+/// The extension exists in every database, so its options have no effect, as in PostgreSQL.
+fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["extension"])?;
+    let if_not_exists = p.eat(&["if", "not", "exists"]);
+    p.need(&["pg_stat_statements"])?;
+    p.eat(&["with"]);
+    while !p.finished() {
+        if p.eat(&["schema"]) {
+            p.column_id()?;
+        } else if p.eat(&["version"]) {
+            if p.string().is_err() {
+                p.column_id()?;
+            }
+        } else {
+            p.need(&["cascade"])?;
+        }
+    }
+    Ok(Statement::CreateStatementsExtension { if_not_exists })
+}
+
+fn create(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["create"])?;
+    if p.eat(&["database"]) {
+        return database::create(p);
+    }
+    if p.at(&["role", "postgres"]) {
+        rest(p, "CREATE ROLE");
+        return Ok(Statement::CreateFirstRole);
+    }
+    if p.at(&["extension", "if", "not", "exists", "pg_stat_statements"])
+        || p.at(&["extension", "pg_stat_statements"])
+    {
+        return create_statements_extension(p);
+    }
+    if p.eat(&["materialized", "view"]) {
+        return object::create_materialized(p);
+    }
+    let replace = p.eat(&["or", "replace"]);
+    let is_scoped = p.eat(&["global"]) || p.eat(&["local"]);
+    let temporary = p.eat(&["temporary"]) || p.eat(&["temp"]);
+    if is_scoped && !temporary {
+        return p.unexpected();
+    }
+    let unlogged = !temporary && p.eat(&["unlogged"]);
+    let unique = p.eat(&["unique"]);
+    let word = p.word().unwrap_or("").to_owned();
+    let unsupported = match word.as_str() {
+        "recursive" => Some("CREATE RECURSIVE VIEW"),
+        "function" => Some("CREATE FUNCTION"),
+        "procedure" => Some("CREATE PROCEDURE"),
+        "trigger" | "constraint" => Some("CREATE TRIGGER"),
+        "event" => Some("CREATE EVENT TRIGGER"),
+        "type" => Some("CREATE TYPE"),
+        "domain" => Some("CREATE DOMAIN"),
+        "role" | "user" | "group" => Some("CREATE ROLE"),
+        "extension" => Some("CREATE EXTENSION"),
+        "aggregate" => Some("CREATE AGGREGATE"),
+        "operator" => Some("CREATE OPERATOR"),
+        "rule" => Some("CREATE RULE"),
+        "policy" => Some("CREATE POLICY"),
+        "statistics" => Some("CREATE STATISTICS"),
+        "collation" => Some("CREATE COLLATION"),
+        "cast" => Some("CREATE CAST"),
+        "conversion" | "default" => Some("CREATE CONVERSION"),
+        "foreign" => Some("CREATE FOREIGN TABLE"),
+        "server" => Some("CREATE SERVER"),
+        "publication" => Some("CREATE PUBLICATION"),
+        "subscription" => Some("CREATE SUBSCRIPTION"),
+        "tablespace" => Some("CREATE TABLESPACE"),
+        "text" => Some("CREATE TEXT SEARCH"),
+        "access" => Some("CREATE ACCESS METHOD"),
+        "language" | "trusted" | "procedural" => Some("CREATE LANGUAGE"),
+        "transform" => Some("CREATE TRANSFORM"),
+        _ => None,
+    };
+    if let Some(what) = unsupported {
+        return Ok(rest(p, what));
+    }
+    p.advance();
+    let statement = match word.as_str() {
+        "index" if !temporary && !unlogged => table::create_index(p, unique),
+        _ if unique => {
+            p.back();
+            p.unexpected()
+        }
+        "table" => table::create_table(p),
+        "sequence" => object::create_sequence(p),
+        "view" => object::create_view(p, replace),
+        "schema" => object::create_schema(p),
+        _ => {
+            p.back();
+            p.unexpected()
+        }
+    }?;
+    if temporary {
+        storage::as_temporary(statement)
+    } else {
+        Ok(statement)
+    }
+}
+
+fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["drop"])?;
+    if p.eat(&["database"]) {
+        return database::drop(p);
+    }
+    if let Some(kind) = object::object_kind(p) {
+        return object::drop_objects(p, kind);
+    }
+    let what = match p.word().unwrap_or("") {
+        "function" | "routine" => "DROP FUNCTION",
+        "procedure" => "DROP PROCEDURE",
+        "trigger" => "DROP TRIGGER",
+        "type" => "DROP TYPE",
+        "domain" => "DROP DOMAIN",
+        "role" | "user" | "group" => "DROP ROLE",
+        "extension" => "DROP EXTENSION",
+        "aggregate" => "DROP AGGREGATE",
+        "operator" => "DROP OPERATOR",
+        "rule" => "DROP RULE",
+        "policy" => "DROP POLICY",
+        "statistics" => "DROP STATISTICS",
+        "collation" => "DROP COLLATION",
+        "cast" => "DROP CAST",
+        "owned" => "DROP OWNED",
+        "publication" => "DROP PUBLICATION",
+        "subscription" => "DROP SUBSCRIPTION",
+        "foreign" | "server" => "DROP FOREIGN TABLE",
+        "tablespace" => "DROP TABLESPACE",
+        "event" => "DROP EVENT TRIGGER",
+        "language" | "conversion" | "access" | "text" | "transform" => {
+            "DROP of this kind of object"
+        }
+        _ => return p.unexpected(),
+    };
+    Ok(rest(p, what))
+}
+
+fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.need(&["alter"])?;
+    if p.eat(&["database"]) {
+        return database::alter(p);
+    }
+    if p.eat(&["role", "postgres"]) {
+        p.eat(&["with"]);
+        while FIRST_ROLE_ATTRIBUTES.iter().any(|word| p.eat(&[word])) {}
+        return Ok(if p.finished() {
+            Statement::KeepFirstRole
+        } else {
+            rest(p, "ALTER ROLE")
+        });
+    }
+    let what = match p.word().unwrap_or("") {
+        "table" => {
+            p.advance();
+            if p.at(&["all"]) {
+                return Ok(rest(p, "ALTER TABLE ALL"));
+            }
+            return table::alter_table(p, ObjectKind::Table);
+        }
+        "view" => {
+            p.advance();
+            return table::alter_table(p, ObjectKind::View);
+        }
+        "index" => {
+            p.advance();
+            return table::alter_table(p, ObjectKind::Index);
+        }
+        "sequence" => {
+            p.advance();
+            return object::alter_sequence(p);
+        }
+        "schema" => {
+            p.advance();
+            let name = p.column_id()?;
+            if p.eat(&["owner", "to"]) {
+                return Ok(Statement::Ddl(SchemaChange::SchemaOwner(
+                    name,
+                    p.label()?.value,
+                )));
+            }
+            p.need(&["rename", "to"])?;
+            return Ok(Statement::Ddl(SchemaChange::RenameSchema {
+                name,
+                to: p.column_id()?,
+            }));
+        }
+        "function" | "procedure" | "routine" => "ALTER FUNCTION",
+        "type" => "ALTER TYPE",
+        "domain" => "ALTER DOMAIN",
+        "role" | "user" | "group" => "ALTER ROLE",
+        "extension" => "ALTER EXTENSION",
+        "system" => "ALTER SYSTEM",
+        "default" => "ALTER DEFAULT PRIVILEGES",
+        "trigger" | "event" => "ALTER TRIGGER",
+        "materialized" => {
+            p.need(&["materialized", "view"])?;
+            return table::alter_table(p, ObjectKind::MaterializedView);
+        }
+        "aggregate" | "operator" | "collation" | "conversion" | "foreign" | "language"
+        | "large" | "policy" | "publication" | "rule" | "server" | "statistics"
+        | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",
+        _ => return p.unexpected(),
+    };
+    Ok(rest(p, what))
+}
