@@ -19,7 +19,9 @@ use crate::types::array::check_items;
 use crate::types::elements::{Elements, Known, are_alike, are_many};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
 use crate::types::wire::with_blanks;
-use crate::types::{ArrayValue, Datum, Oid, PgType, RecordValue, call, io, typmod};
+use crate::types::{
+    ArrayValue, Datum, Oid, OtherValue, PgType, RecordValue, TypeOps, call, io, typmod,
+};
 
 /// The columns that an expression may name.
 pub trait Row {
@@ -143,6 +145,7 @@ pub fn relabel(value: Datum, oid: Oid) -> Datum {
     match (&value, crate::types::arrow::arrow_type(oid)) {
         (Datum::Int4(v), DataType::UInt32) => Datum::Oid(Oid(v.cast_unsigned())),
         (Datum::Oid(v), DataType::Int32) => Datum::Int4(v.0.cast_signed()),
+        (Datum::Other(v), _) if TypeOps::of(oid).is_some() => OtherValue::datum(oid, v.bytes()),
         (Datum::Text(v), DataType::Binary) => {
             Datum::Bytea(bytes::Bytes::copy_from_slice(v.as_bytes()))
         }

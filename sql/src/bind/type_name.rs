@@ -76,10 +76,11 @@ fn named(name: &ObjectName, modifiers: &[String]) -> Result<PgType, SqlError> {
         });
     let Some(oid) = oid else {
         return match base {
-            "money" | "inet" | "cidr" | "macaddr" | "macaddr8" | "bit" | "varbit" | "xml"
-            | "point" | "line" | "lseg" | "box" | "path" | "polygon" | "circle" | "int4range"
-            | "int8range" | "numrange" | "tsrange" | "tstzrange" | "daterange" | "timetz"
-            | "jsonpath" => Err(SqlError::unsupported(format!("type {base}")).at(position)),
+            "money" | "macaddr" | "macaddr8" | "bit" | "varbit" | "xml" | "point" | "line"
+            | "lseg" | "box" | "path" | "polygon" | "circle" | "int4range" | "int8range"
+            | "numrange" | "tsrange" | "tstzrange" | "daterange" | "timetz" | "jsonpath" => {
+                Err(SqlError::unsupported(format!("type {base}")).at(position))
+            }
             _ => Err(missing()),
         };
     };

@@ -19,7 +19,7 @@ use crate::parse::statement::{
     SequenceOptions, TableElement,
 };
 use crate::types::registry::registry;
-use crate::types::{Oid, PgType, format_type};
+use crate::types::{Oid, PgType, Representation, format_type};
 
 /// Maximum number of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
@@ -66,7 +66,7 @@ pub(crate) fn check_column_type(name: &str, ty: PgType) -> Result<(), SqlError> 
             format!("column \"{name}\" has pseudo-type {}", format_type(ty)),
         ));
     }
-    if crate::table::Stored::of(ty.oid).is_none() {
+    if Representation::of_column(ty.oid).is_none() {
         return Err(SqlError::unsupported(format!(
             "a column of type {}",
             format_type(ty)

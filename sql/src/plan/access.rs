@@ -16,7 +16,7 @@ use crate::error::SqlError;
 use crate::eval::{Row, eval};
 use crate::table::key;
 use crate::types::registry::{Comparison, EvalContext};
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, TypeOps};
 
 use super::free;
 use super::node::{Access, KeyAccess, KeyRange, KeyTerm};
@@ -43,7 +43,12 @@ fn is_text(oid: Oid) -> bool {
 
 /// Whether values of both types have, or can be given, the same sort key.
 pub fn comparable(a: Oid, b: Oid) -> bool {
-    a == b || (is_int(a) && is_int(b)) || (is_text(a) && is_text(b))
+    a == b || (is_int(a) && is_int(b)) || share_keys(a, b)
+}
+
+/// Whether a value of one type has the same sort key as a value of the other, given that a cast relabels it.
+fn share_keys(a: Oid, b: Oid) -> bool {
+    is_text(a) && is_text(b) || TypeOps::of(a).is_some() && TypeOps::of(b).is_some()
 }
 
 /// Strips casts that do not change the sort key.
@@ -54,7 +59,7 @@ pub fn strip(expr: &Expr) -> &Expr {
             kind: CastKind::Binary,
             ty,
             ..
-        } if is_text(ty.oid) && is_text(arg.ty().oid) => strip(arg),
+        } if share_keys(ty.oid, arg.ty().oid) => strip(arg),
         other => other,
     }
 }

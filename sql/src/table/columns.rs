@@ -9,11 +9,11 @@ use arrow::datatypes::{
 };
 
 use crate::error::SqlError;
-use crate::types::Datum;
 use crate::types::column_builder::{BytesBuilder, TextBuilder};
+use crate::types::{Datum, Representation};
 
 use super::layout::{Field, Layout, RowView};
-use super::stored::{Stored, damaged};
+use super::stored::damaged;
 
 /// Decodes the columns at `positions` of the descriptor from the values of rows.
 pub fn decode(
@@ -55,7 +55,7 @@ fn decode_column(
         missing,
     };
     match stored {
-        Stored::Bool => {
+        Representation::Bool => {
             let mut b = BooleanBuilder::with_capacity(rows.len());
             source.each(|v| {
                 b.append_option(v.map(|v| v != [0]));
@@ -63,19 +63,23 @@ fn decode_column(
             })?;
             Ok(Arc::new(b.finish()))
         }
-        Stored::Int2 => source.primitive::<Int16Type, 2>(i16::from_le_bytes),
-        Stored::Int4 => source.primitive::<Int32Type, 4>(i32::from_le_bytes),
-        Stored::Int8 => source.primitive::<Int64Type, 8>(i64::from_le_bytes),
-        Stored::Oid => source.primitive::<UInt32Type, 4>(u32::from_le_bytes),
-        Stored::Float4 => source.primitive::<Float32Type, 4>(f32::from_le_bytes),
-        Stored::Float8 => source.primitive::<Float64Type, 8>(f64::from_le_bytes),
-        Stored::Date => source.primitive::<Date32Type, 4>(i32::from_le_bytes),
-        Stored::Time => source.primitive::<Time64MicrosecondType, 8>(i64::from_le_bytes),
-        Stored::Timestamp | Stored::Timestamptz => {
+        Representation::Int2 => source.primitive::<Int16Type, 2>(i16::from_le_bytes),
+        Representation::Int4 => source.primitive::<Int32Type, 4>(i32::from_le_bytes),
+        Representation::Int8 => source.primitive::<Int64Type, 8>(i64::from_le_bytes),
+        Representation::Oid => source.primitive::<UInt32Type, 4>(u32::from_le_bytes),
+        Representation::Float4 => source.primitive::<Float32Type, 4>(f32::from_le_bytes),
+        Representation::Float8 => source.primitive::<Float64Type, 8>(f64::from_le_bytes),
+        Representation::Date => source.primitive::<Date32Type, 4>(i32::from_le_bytes),
+        Representation::Time => source.primitive::<Time64MicrosecondType, 8>(i64::from_le_bytes),
+        Representation::Timestamp | Representation::Timestamptz => {
             source.primitive::<TimestampMicrosecondType, 8>(i64::from_le_bytes)
         }
-        Stored::Interval | Stored::Uuid | Stored::TimeTz => {
-            let width = if stored == Stored::TimeTz { 12 } else { 16 };
+        Representation::Interval | Representation::Uuid | Representation::TimeTz => {
+            let width = if stored == Representation::TimeTz {
+                12
+            } else {
+                16
+            };
             let mut b = FixedSizeBinaryBuilder::with_capacity(rows.len(), width);
             source.each(|v| match v {
                 Some(v) => b.append_value(v).map_err(|_| damaged()),
@@ -86,12 +90,16 @@ fn decode_column(
             })?;
             Ok(Arc::new(b.finish()))
         }
-        Stored::Text | Stored::Json => {
+        Representation::Text | Representation::Json => {
             let mut b = TextBuilder::new(rows.len());
             source.each(|v| b.push(v.map(text).transpose()?))?;
             b.finish()
         }
-        Stored::Bytea | Stored::Numeric | Stored::Array => {
+        Representation::Bytea
+        | Representation::Numeric
+        | Representation::Array
+        | Representation::Record
+        | Representation::Other(_) => {
             let mut b = BytesBuilder::new(rows.len());
             source.each(|v| b.push(v))?;
             b.finish()

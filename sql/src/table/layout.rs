@@ -13,10 +13,10 @@
 
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
-use crate::types::Datum;
 use crate::types::registry::EvalContext;
+use crate::types::{Datum, Representation};
 
-use super::stored::{Stored, damaged};
+use super::stored::damaged;
 
 /// Low bits of the flags: the version of this format.
 const VERSION: u8 = 1;
@@ -30,7 +30,7 @@ const ROW_ID: u8 = 0x20;
 #[derive(Clone, Debug)]
 pub struct Slot {
     /// How the value is stored.
-    pub stored: Stored,
+    pub stored: Representation,
     /// Its fixed offset, or its number among the variable columns.
     at: usize,
     /// The value in rows that have no such slot.
@@ -79,7 +79,7 @@ impl Layout {
                 .get(position)
                 .filter(|_| slot == expected)
                 .ok_or_else(|| SqlError::internal("column numbers have a gap"))?;
-            let stored = Stored::of(column.ty.oid).ok_or_else(|| {
+            let stored = Representation::of_column(column.ty.oid).ok_or_else(|| {
                 SqlError::unsupported(format_args!("a column of type {}", column.ty.oid.0))
             })?;
             let at = match stored.width() {
@@ -283,7 +283,7 @@ impl Layout {
 /// The content of a slot.
 pub(super) enum Field<'a> {
     /// A value.
-    Bytes(Stored, &'a [u8]),
+    Bytes(Representation, &'a [u8]),
     /// NULL.
     Null,
     /// The row is older than the column.

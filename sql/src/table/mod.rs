@@ -10,7 +10,6 @@ pub mod layout;
 mod stored;
 
 pub use layout::{Layout, RowView};
-pub use stored::Stored;
 pub(crate) use stored::damaged;
 
 #[cfg(test)]

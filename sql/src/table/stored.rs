@@ -5,86 +5,21 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
 use bytes::Bytes;
 
 use crate::error::{SqlError, SqlState};
 use crate::types::numeric::Numeric;
-use crate::types::{ArrayValue, Datum, Interval, Oid};
-
-/// The stored form of a type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stored {
-    /// bool, one byte
-    Bool,
-    /// int2
-    Int2,
-    /// int4
-    Int4,
-    /// int8
-    Int8,
-    /// oid and family
-    Oid,
-    /// float4
-    Float4,
-    /// float8
-    Float8,
-    /// date
-    Date,
-    /// time
-    Time,
-    /// timestamp
-    Timestamp,
-    /// timestamptz
-    Timestamptz,
-    /// interval, 16 bytes big endian as in Arrow
-    Interval,
-    /// uuid
-    Uuid,
-    /// timetz, 12 bytes big endian as in Arrow
-    TimeTz,
-    /// UTF-8
-    Text,
-    /// json, jsonb
-    Json,
-    /// bytea
-    Bytea,
-    /// numeric, as in Arrow
-    Numeric,
-    /// arrays, as in Arrow
-    Array,
-}
+use crate::types::{ArrayValue, Datum, Interval, Oid, OtherValue, Representation};
 
 /// The error for a corrupt row.
 pub(crate) fn damaged() -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, "a stored row is damaged")
 }
 
-impl Stored {
-    /// The stored form of a type; `None` for types that no column can have.
-    pub fn of(oid: Oid) -> Option<Self> {
-        Some(match crate::types::arrow::arrow_type(oid) {
-            DataType::Boolean => Self::Bool,
-            DataType::Int16 => Self::Int2,
-            DataType::Int32 => Self::Int4,
-            DataType::Int64 => Self::Int8,
-            DataType::UInt32 => Self::Oid,
-            DataType::Float32 => Self::Float4,
-            DataType::Float64 => Self::Float8,
-            DataType::Date32 => Self::Date,
-            DataType::Time64(_) => Self::Time,
-            DataType::Timestamp(..) if oid == Oid::TIMESTAMPTZ => Self::Timestamptz,
-            DataType::Timestamp(..) => Self::Timestamp,
-            DataType::FixedSizeBinary(_) if oid == Oid::UUID => Self::Uuid,
-            DataType::FixedSizeBinary(12) => Self::TimeTz,
-            DataType::FixedSizeBinary(_) => Self::Interval,
-            DataType::Utf8 if matches!(oid, Oid::JSON | Oid::JSONB) => Self::Json,
-            DataType::Utf8 => Self::Text,
-            DataType::Binary if oid == Oid::BYTEA => Self::Bytea,
-            DataType::Binary if oid == Oid::NUMERIC => Self::Numeric,
-            DataType::Binary if oid != Oid::RECORD => Self::Array,
-            _ => return None,
-        })
+impl Representation {
+    /// `None` for types that no column can have.
+    pub fn of_column(oid: Oid) -> Option<Self> {
+        Some(Self::of(oid)).filter(|of| *of != Self::Record)
     }
 
     /// Bytes of the fixed slot; `None` for variable length.
@@ -96,7 +31,13 @@ impl Stored {
             Self::Int8 | Self::Float8 | Self::Time | Self::Timestamp | Self::Timestamptz => Some(8),
             Self::Interval | Self::Uuid => Some(16),
             Self::TimeTz => Some(12),
-            Self::Text | Self::Json | Self::Bytea | Self::Numeric | Self::Array => None,
+            Self::Text
+            | Self::Json
+            | Self::Bytea
+            | Self::Numeric
+            | Self::Array
+            | Self::Record
+            | Self::Other(_) => None,
         }
     }
 
@@ -127,6 +68,7 @@ impl Stored {
             (Self::Bytea, Datum::Bytea(v)) => to.extend_from_slice(v),
             (Self::Numeric, Datum::Numeric(v)) => v.append_bytes(to),
             (Self::Array, Datum::Array(v)) => to.extend_from_slice(&v.to_bytes()),
+            (Self::Other(_), Datum::Other(v)) => to.extend_from_slice(v.bytes()),
             (stored, value) => {
                 return Err(SqlError::internal(format!(
                     "value {value:?} does not fit a column stored as {stored:?}"
@@ -170,6 +112,8 @@ impl Stored {
             )),
             Self::Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
             Self::Numeric => Datum::Numeric(Numeric::from_bytes(bytes).ok_or_else(damaged)?),
+            Self::Other(ty) => OtherValue::stored(ty, bytes).ok_or_else(damaged)?,
+            Self::Record => return Err(damaged()),
             Self::Array => {
                 Datum::Array(Arc::new(ArrayValue::from_bytes(bytes).ok_or_else(damaged)?))
             }

@@ -2,6 +2,7 @@
 
 use super::datum::Datum;
 use super::oid::Oid;
+use super::other::OtherValue;
 use super::record::RecordValue;
 use super::registry::registry;
 use crate::error::{SqlError, SqlState};
@@ -247,6 +248,10 @@ pub fn write_datum(value: &Datum, out: &mut Vec<u8>) {
             out.push(20);
             write_record(fields, out);
         }
+        Datum::Other(v) => {
+            write_slice(21, v.bytes(), out);
+            out.extend_from_slice(&v.ty().0.to_be_bytes());
+        }
     }
 }
 
@@ -311,6 +316,10 @@ pub fn read_datum(from: &mut &[u8], depth: usize) -> Option<Datum> {
         18 => Datum::Uuid(take(from)?),
         19 => Datum::Array(std::sync::Arc::new(read_array(from, depth + 1)?)),
         20 => read_fields(from, depth + 1)?,
+        21 => {
+            let bytes = take_slice(from)?;
+            OtherValue::stored(Oid(u32::from_be_bytes(take(from)?)), bytes)?
+        }
         _ => return None,
     })
 }

@@ -17,43 +17,14 @@ use super::column_builder::{BytesBuilder, TextBuilder};
 use super::datum::{Datum, Interval};
 use super::numeric::Numeric;
 use super::oid::Oid;
-use super::registry::registry;
+use super::other::{OtherValue, TypeOps};
+use super::representation::Representation;
 use crate::error::SqlError;
 use crate::{interrupt, room};
 
 /// The Arrow type of a PostgreSQL type.
 pub fn arrow_type(ty: Oid) -> DataType {
-    match ty {
-        Oid::BOOL => DataType::Boolean,
-        Oid::INT2 => DataType::Int16,
-        Oid::INT4 => DataType::Int32,
-        Oid::INT8 => DataType::Int64,
-        Oid::OID
-        | Oid::XID
-        | Oid::CID
-        | Oid::REGCLASS
-        | Oid::REGTYPE
-        | Oid::REGPROC
-        | Oid::REGPROCEDURE
-        | Oid::REGOPER
-        | Oid::REGOPERATOR
-        | Oid::REGNAMESPACE
-        | Oid::REGCONFIG
-        | Oid::REGROLE => DataType::UInt32,
-        Oid::FLOAT4 => DataType::Float32,
-        Oid::FLOAT8 => DataType::Float64,
-        Oid::NUMERIC | Oid::BYTEA | Oid::RECORD => DataType::Binary,
-        Oid::DATE => DataType::Date32,
-        Oid::TIME => DataType::Time64(TimeUnit::Microsecond),
-        Oid::TIMESTAMP | Oid::TIMESTAMPTZ => DataType::Timestamp(TimeUnit::Microsecond, None),
-        Oid::TIMETZ => DataType::FixedSizeBinary(12),
-        Oid::INTERVAL | Oid::UUID => DataType::FixedSizeBinary(16),
-        Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY => DataType::Binary,
-        _ => match registry().type_info(ty) {
-            Some(info) if info.category == 'A' => DataType::Binary,
-            _ => DataType::Utf8,
-        },
-    }
+    Representation::of(ty).arrow_type()
 }
 
 /// The value at a row. An Arrow type other than [`arrow_type`] is converted where possible (wider integers,
@@ -162,6 +133,7 @@ fn binary(bytes: &[u8], ty: Oid) -> Datum {
         Oid::NUMERIC => Numeric::from_bytes(bytes).map_or(Datum::Null, Datum::Numeric),
         Oid::BYTEA => Datum::Bytea(Bytes::copy_from_slice(bytes)),
         Oid::RECORD => read_record(&mut &*bytes).unwrap_or_default(),
+        _ if TypeOps::of(ty).is_some() => OtherValue::datum(ty, bytes),
         _ => ArrayValue::from_bytes(bytes).map_or(Datum::Null, |a| Datum::Array(Arc::new(a))),
     }
 }
@@ -258,6 +230,7 @@ fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef,
         match value {
             Datum::Null => builder.push(None)?,
             Datum::Bytea(v) => builder.push(Some(v))?,
+            Datum::Other(v) => builder.push(Some(v.bytes()))?,
             Datum::Numeric(v) => {
                 v.append_bytes(&mut buffer);
                 builder.push(Some(&buffer))?;

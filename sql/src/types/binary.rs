@@ -13,6 +13,7 @@ use super::datum::{Datum, Interval};
 use super::io;
 use super::numeric::Numeric;
 use super::oid::{Oid, PgType};
+use super::other::TypeOps;
 use super::registry::{EvalContext, registry};
 use crate::error::{SqlError, SqlState};
 
@@ -146,6 +147,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         }
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
         Oid::VOID => Datum::void(),
+        other if let Some(ops) = TypeOps::of(other) => (ops.receive)(bytes)?,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array(bytes, info.element, cx)?,
             _ => {
@@ -272,6 +274,7 @@ pub fn send(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
             out.extend_from_slice(&v.months.to_be_bytes());
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
+        Datum::Other(v) => v.send(out),
         Datum::Array(v) => send_array(v, v.element_in(ty), out),
         Datum::Record(fields) => {
             out.extend_from_slice(&(fields.len() as i32).to_be_bytes());

@@ -40,6 +40,7 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
         (D::Timestamp(a), D::Timestamp(b)) | (D::Timestamptz(a), D::Timestamptz(b)) => a.cmp(b),
         (D::Interval(a), D::Interval(b)) => a.comparable().cmp(&b.comparable()),
         (D::Uuid(a), D::Uuid(b)) => a.cmp(b),
+        (D::Other(a), D::Other(b)) => a.bytes().cmp(b.bytes()),
         (D::Array(a), D::Array(b)) => arrays(a, b),
         (D::Record(a), D::Record(b)) => a
             .iter()
@@ -123,5 +124,6 @@ fn rank(value: &Datum) -> u8 {
         Datum::Uuid(_) => 13,
         Datum::Array(_) => 14,
         Datum::Record(_) => 15,
+        Datum::Other(_) => 16,
     }
 }

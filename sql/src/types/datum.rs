@@ -19,6 +19,7 @@
 //! | uuid | FixedSizeBinary(16) | |
 //! | arrays | Binary | [`super::array`]'s form |
 //! | record | Binary | [`super::array`]'s form |
+//! | all others | Binary | bytes that sort by value ([`super::other`]) |
 //! | void | Utf8 | the empty text |
 //!
 //! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric with equal value and
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use super::array::ArrayValue;
 use super::numeric::Numeric;
 use super::oid::Oid;
+use super::other::OtherValue;
 use super::record::{Field, RecordValue};
 
 /// A span of time in PostgreSQL's three parts.
@@ -126,6 +128,8 @@ pub enum Datum {
     Array(Arc<ArrayValue>),
     /// record
     Record(Arc<RecordValue>),
+    /// inet, cidr and every other type without a variant
+    Other(OtherValue),
 }
 
 impl Datum {
@@ -150,6 +154,7 @@ impl Datum {
             + match self {
                 Self::Text(v) | Self::Json(v) => v.len(),
                 Self::Bytea(v) => v.len(),
+                Self::Other(v) => v.bytes().len(),
                 Self::Array(v) => v.items.iter().map(Self::memory).sum(),
                 Self::Record(v) => v.iter().map(|(_, field)| field.memory()).sum(),
                 _ => 0,

@@ -229,6 +229,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
     let scalars: HashMap<&str, ScalarFn> = functions::scalars()
         .into_iter()
         .chain(text::scalars())
+        .chain(super::other::scalars())
         .chain(super::search::SCALARS.iter().copied())
         .chain(json::OP_SCALARS.iter().copied())
         .chain(json::BUILD_SCALARS.iter().copied())

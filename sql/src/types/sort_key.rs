@@ -57,6 +57,7 @@ fn append_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&((v.comparable() as u128) ^ (1 << 127)).to_be_bytes());
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
+        Datum::Other(v) => append_bytes(v.bytes(), out),
         Datum::Array(array) => {
             for item in &array.items {
                 append_item(item, out);

@@ -7,7 +7,7 @@ use crate::interrupt;
 use crate::plan::node::Plan;
 use crate::room;
 use crate::table::key::append_secondary;
-use crate::types::{Datum, Oid, sort_key};
+use crate::types::{Datum, Oid};
 
 use super::Values;
 use super::env::{Env, Slots};
@@ -16,67 +16,6 @@ use super::executor::{Executor, Subqueries};
 /// Appends a value to a key under which equal values (NULLs too) are equal.
 pub fn group_key(value: &Datum, oid: Oid, to: &mut Vec<u8>) {
     append_secondary(value, oid, false, false, to);
-}
-
-/// Appends a value of an unknown type: same bytes for the same value of one type.
-pub(super) fn append_untyped(value: &Datum, to: &mut Vec<u8>) {
-    let oid = match value {
-        Datum::Null => {
-            to.push(0);
-            return;
-        }
-        Datum::Bool(_) => Oid::BOOL,
-        Datum::Int2(_) => Oid::INT2,
-        Datum::Int4(_) => Oid::INT4,
-        Datum::Int8(_) => Oid::INT8,
-        Datum::Oid(_) => Oid::OID,
-        Datum::Float4(_) => Oid::FLOAT4,
-        Datum::Float8(_) => Oid::FLOAT8,
-        Datum::Numeric(n) => {
-            // Equal values of different scale get different keys, because a subquery may return them.
-            to.push(2);
-            n.append_bytes(to);
-            return;
-        }
-        Datum::Text(_) => Oid::TEXT,
-        Datum::Bytea(_) => Oid::BYTEA,
-        Datum::Date(_) => Oid::DATE,
-        Datum::Time(_) => Oid::TIME,
-        Datum::Timestamp(_) => Oid::TIMESTAMP,
-        Datum::Timestamptz(_) => Oid::TIMESTAMPTZ,
-        Datum::Interval(i) => {
-            to.push(3);
-            to.extend_from_slice(&i.to_bytes());
-            return;
-        }
-        Datum::Json(text) => {
-            to.push(8);
-            to.extend_from_slice(text.as_bytes());
-            to.push(0);
-            return;
-        }
-        Datum::TimeTz(..) => Oid::TIMETZ,
-        Datum::Uuid(_) => Oid::UUID,
-        Datum::Array(a) => {
-            to.push(4);
-            to.extend_from_slice(&a.element.0.to_be_bytes());
-            for (n, lower) in &a.dims {
-                to.extend_from_slice(&n.to_be_bytes());
-                to.extend_from_slice(&lower.to_be_bytes());
-            }
-            to.push(5);
-            a.items.iter().for_each(|i| append_untyped(i, to));
-            return;
-        }
-        Datum::Record(fields) => {
-            to.push(6);
-            fields.iter().for_each(|(_, v)| append_untyped(v, to));
-            to.push(7);
-            return;
-        }
-    };
-    to.push(1);
-    sort_key::append(value, oid, to);
 }
 
 /// Appends a value to a key in the order of a sort key.

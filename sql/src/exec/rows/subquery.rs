@@ -30,6 +30,7 @@ use super::Values;
 use super::deep::Deep;
 use super::env::{Env, Slots};
 use super::executor::Executor;
+use crate::types::array::write_datum;
 
 /// Cached results per subquery at which the cache is cleared.
 const REMEMBERED_MAX: usize = 10_000;
@@ -92,7 +93,7 @@ impl SubPlan {
             let value = env
                 .column(*id)
                 .ok_or_else(|| SqlError::internal(format!("column {} is not in scope", id.0)))?;
-            super::order::append_untyped(&value, &mut key);
+            write_datum(&value, &mut key);
         }
         Ok(key)
     }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use super::State;
 use crate::error::SqlError;
+use crate::types::TypeOps;
 use crate::types::compare::compare;
 use crate::types::datum::Datum;
 use crate::types::oid::{Oid, PgType};
@@ -62,6 +63,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         ($($oid:ident)*) => {
             match args {
                 $([Oid::$oid] => &[Oid::$oid],)*
+                [other] => std::slice::from_ref(&TypeOps::of(*other)?.oid),
                 _ => return None,
             }
         };

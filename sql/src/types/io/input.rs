@@ -6,7 +6,7 @@ use crate::types::datum::Datum;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{OWN_BLANKS, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{array_io, datetime, json, regclass, search};
+use crate::types::{TypeOps, array_io, datetime, json, regclass, search};
 
 /// The value of a text; `22P02`, `22007`, `22003` ... with PostgreSQL's wording.
 pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
@@ -68,6 +68,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::TSVECTOR => search::Vector::parse(text)?.value(),
         Oid::TSQUERY => search::parse_query(text, None)?,
         Oid::VOID => Datum::void(),
+        other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array_io::parse(text, info, ty.typmod, cx)?,
             Some(info) if info.kind == 'p' => {

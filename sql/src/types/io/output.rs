@@ -46,6 +46,7 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
         Datum::Timestamptz(v) => datetime::write_timestamptz(*v, cx.time_zone(), out),
         Datum::Interval(v) => datetime::write_interval(*v, out),
         Datum::Uuid(v) => write_uuid(v, out),
+        Datum::Other(v) => v.output(out),
         Datum::Array(v) => {
             if matches!(ty.oid, Oid::INT2VECTOR | Oid::OIDVECTOR) {
                 array_io::write_vector(v, cx, out);
@@ -97,6 +98,7 @@ pub(crate) fn type_of(value: &Datum) -> Oid {
         Datum::Timestamptz(_) => Oid::TIMESTAMPTZ,
         Datum::Interval(_) => Oid::INTERVAL,
         Datum::Uuid(_) => Oid::UUID,
+        Datum::Other(v) => v.ty(),
         Datum::Array(a) => registry().array_of(a.element).unwrap_or(Oid::TEXT_ARRAY),
         Datum::Record(_) => Oid::RECORD,
     }

@@ -83,6 +83,7 @@ fn scalar_text(value: &Datum, zone: Zone) -> String {
         }
         Datum::Interval(v) => datetime::write_interval(*v, &mut out),
         Datum::Uuid(v) => io::write_uuid(v, &mut out),
+        Datum::Other(v) => v.output(&mut out),
         Datum::Null | Datum::Array(_) | Datum::Record(_) => {}
     }
     out

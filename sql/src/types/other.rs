@@ -1,0 +1,86 @@
+//! Types without a [`Datum`] variant of their own.
+//!
+//! Such a type is one file with its [`TypeOps`], an entry in [`TYPES`], and the rows that `scripts/catalog` adds.
+//! Storage, keys, arrays, comparisons, `min` and `max` follow from the invariant.
+//!
+//! Invariant: the bytes of two values compare as the values do in PostgreSQL. These bytes are stored in rows and
+//! keys, so their layout is part of the data format.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::body::Scalar;
+use super::datum::Datum;
+use super::oid::Oid;
+use crate::error::SqlError;
+
+const TYPES: &[&TypeOps] = &[&super::inet::INET, &super::inet::CIDR];
+
+/// The conversions and functions of a type.
+pub(crate) struct TypeOps {
+    pub(super) oid: Oid,
+    /// Parses the text format.
+    pub(super) input: fn(&str) -> Result<Datum, SqlError>,
+    /// Parses the binary format.
+    pub(super) receive: fn(&[u8]) -> Result<Datum, SqlError>,
+    /// The text format of a value's bytes; `None` if they are malformed.
+    pub(super) output: fn(&[u8]) -> Option<String>,
+    /// The binary format of a value's bytes; `None` if they are malformed.
+    pub(super) send: fn(&[u8]) -> Option<Vec<u8>>,
+    /// The bodies of its functions and operators, other than comparisons.
+    pub(super) functions: &'static [Scalar],
+}
+
+impl TypeOps {
+    /// `None` for a type with its own variant.
+    pub(crate) fn of(ty: Oid) -> Option<&'static Self> {
+        TYPES.iter().copied().find(|ops| ops.oid == ty)
+    }
+}
+
+/// The function bodies of all these types.
+pub(super) fn scalars() -> impl Iterator<Item = Scalar> {
+    TYPES.iter().flat_map(|ops| ops.functions).copied()
+}
+
+/// A value of a type that [`TypeOps`] describes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OtherValue {
+    ty: Oid,
+    bytes: Arc<[u8]>,
+}
+
+impl OtherValue {
+    /// A value from bytes that are valid for `ty`.
+    pub(crate) fn datum(ty: Oid, bytes: &[u8]) -> Datum {
+        Datum::Other(Self {
+            ty,
+            bytes: bytes.into(),
+        })
+    }
+
+    /// A value from stored bytes; `None` if they are malformed.
+    pub(crate) fn stored(ty: Oid, bytes: &[u8]) -> Option<Datum> {
+        (TypeOps::of(ty)?.send)(bytes).map(|_| Self::datum(ty, bytes))
+    }
+
+    pub(crate) fn ty(&self) -> Oid {
+        self.ty
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Appends the text format.
+    pub(super) fn output(&self, out: &mut String) {
+        out.extend(TypeOps::of(self.ty).and_then(|ops| (ops.output)(&self.bytes)));
+    }
+
+    /// Appends the binary format.
+    pub(super) fn send(&self, out: &mut Vec<u8>) {
+        let sent = TypeOps::of(self.ty).and_then(|ops| (ops.send)(&self.bytes));
+        out.extend(sent.unwrap_or_default());
+    }
+}
