@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pontoon_raft::Timing;
 
 use crate::keys::{self, Span};
-use crate::placement::Wishes;
+use crate::placement::PlacementConfig;
 use crate::range::Descriptor;
 use crate::storage::FjallConfig;
 
@@ -26,20 +26,20 @@ pub struct DbConfig {
     /// How often applied data is made durable, so that log can be purged.
     pub persist_interval_ms: u64,
     /// How long an operation waits for a leader.
-    pub patience_ms: u64,
+    pub request_timeout_ms: u64,
     /// Bytes of the newest entries that each Raft log keeps although they are applied.
     pub log_bytes_kept: u64,
     /// Size of a Raft log segment file.
     pub log_segment_bytes: u64,
     /// Sorted keys at which the user keyspace is split at cluster bootstrap. Empty for one range.
-    pub founding_splits: Vec<Bytes>,
+    pub initial_splits: Vec<Bytes>,
     /// The size of a range's rows above which it is split. Larger ranges mean fewer multi-range
     /// commits, which cost several times as much.
     pub split_bytes: u64,
     /// Requests per second above which a range is split, if a split divides its load; 0 disables this.
     pub split_requests: u64,
     /// How many replicas ranges have, and when they are replaced.
-    pub placement: Wishes,
+    pub placement: PlacementConfig,
     /// Disk space that commits leave free; `None` derives it from the file system size.
     pub disk_reserve_bytes: Option<u64>,
     /// Called before a replica allocates its Raft group.
@@ -48,9 +48,9 @@ pub struct DbConfig {
 
 impl DbConfig {
     /// The ranges created at cluster bootstrap: the system range, then the user ranges.
-    pub(crate) fn founding_ranges(&self) -> Vec<Descriptor> {
+    pub(crate) fn initial_ranges(&self) -> Vec<Descriptor> {
         let user = keys::user_span();
-        let splits = self.founding_splits.iter();
+        let splits = self.initial_splits.iter();
         let splits = splits.filter(|key| user.start < **key && **key < user.end);
         let mut bounds = vec![user.start.clone()];
         bounds.extend(splits.cloned());
@@ -99,14 +99,14 @@ impl Default for DbConfig {
             retention_ms: 24 * 3_600 * 1_000,
             gc_interval_ms: 60_000,
             persist_interval_ms: 1_000,
-            patience_ms: 10_000,
+            request_timeout_ms: 10_000,
             log_bytes_kept: 256 << 20,
             log_segment_bytes: 16 << 20,
-            founding_splits: Vec::new(),
+            initial_splits: Vec::new(),
             split_bytes: 512 << 20,
             // A few processors' worth. A split slows every transaction that touches both halves.
             split_requests: 10_000,
-            placement: Wishes::default(),
+            placement: PlacementConfig::default(),
             disk_reserve_bytes: None,
             before_replica: || {},
         }

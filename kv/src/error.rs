@@ -158,7 +158,7 @@ impl Error {
     }
 }
 
-pub(crate) fn going_down() -> Error {
+pub(crate) fn shutting_down() -> Error {
     Error::Unavailable {
         message: "the node is going down".into(),
     }

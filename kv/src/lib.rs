@@ -33,13 +33,13 @@ pub use db::{DataStats, Db};
 pub use error::{ConflictReason, Error};
 pub use keys::{Key, Span, Value};
 pub use pontoon_raft::NodeId;
-pub use range::{AheadLock, RowWanted, StoredBytes, Watch};
-pub use storage::RoomStats;
+pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
+pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
-    Asked, CommitInfo, IsolationLevel, KvBatch, LastingLock, Led, LongWait, PRIVATE_TABLES,
-    PrivateRows, Referred, Relationship, Remembered, RowNumbers, Savepoint, Scan, ScanOptions,
-    SpanGuard, Txn, TxnOptions, WaitObserver,
+    CatalogCacheEntry, CommitInfo, IsolationLevel, KvBatch, LeaderSpan, LongWait, PRIVATE_TABLES,
+    PrivateRows, Referred, Relationship, RequestStats, RowNumbers, Savepoint, Scan, ScanOptions,
+    SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

@@ -61,7 +61,7 @@ struct State {
 }
 
 /// The delays and losses drawn for one message.
-struct Fate {
+struct Delivery {
     host: Option<Host>,
     delay: Duration,
     reply_delay: Duration,
@@ -134,7 +134,7 @@ impl MemoryNetwork {
         self.state.lock().links.clear();
     }
 
-    fn fate(&self, envelope: &Envelope) -> Fate {
+    fn fate(&self, envelope: &Envelope) -> Delivery {
         let mut state = self.state.lock();
         state.sent += 1;
         let (from, to) = (envelope.from.place.node, envelope.to.place.node);
@@ -153,7 +153,7 @@ impl MemoryNetwork {
         } else {
             state.hosts.get(&to).cloned()
         };
-        Fate {
+        Delivery {
             host,
             delay: state.draw_delay(there) + state.queue((from, to), there, envelope),
             reply_delay: state.draw_delay(back),

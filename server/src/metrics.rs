@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::time::Instant;
 
-use pontoon_kv::RoomStats;
+use pontoon_kv::DiskStats;
 use pontoon_kv::counter::{Counter, Histogram};
 use pontoon_sql::room::used_bytes;
 
@@ -30,7 +30,7 @@ pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String)
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Figures {
     /// Disk space.
-    pub(crate) room: RoomStats,
+    pub(crate) room: DiskStats,
     /// The size of the column cache.
     pub(crate) column_cache_bytes: u64,
 }

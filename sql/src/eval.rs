@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt::{Steps, caught};
 use crate::room;
 use crate::types::array::check_items;
-use crate::types::elements::{Elements, Known, are_alike, are_many};
+use crate::types::elements::{ElementSet, Elements, are_alike, are_many};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
 use crate::types::wire::with_blanks;
 use crate::types::{
@@ -418,7 +418,7 @@ impl Interpreter<'_> {
         ty: Oid,
         array: &Expr,
         elements: &Elements,
-    ) -> Result<Option<Arc<Known>>, SqlError> {
+    ) -> Result<Option<Arc<ElementSet>>, SqlError> {
         let element = registry().type_info(array.ty().oid).map(|t| t.element);
         if !element.is_some_and(|element| are_alike(element, ty)) {
             return Ok(None);

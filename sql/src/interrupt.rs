@@ -48,7 +48,7 @@ thread_local! {
     static CATCHES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The start of the clock of [`Flag::next_look_ms`].
+/// The start of the clock of [`Flag::next_check_ms`].
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Fails with `57014` if the statement running on this thread is interrupted.
@@ -189,7 +189,7 @@ struct Flag {
     changed: Notify,
     hung_up: OnceLock<HungUp>,
     /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
-    next_look_ms: AtomicU64,
+    next_check_ms: AtomicU64,
     /// See [`count_made`].
     made: AtomicUsize,
 }
@@ -230,17 +230,17 @@ impl CancelHandle {
     }
 
     /// Cancels the statement if the client has disconnected. The check is rate-limited.
-    fn look_for_client(&self, now: Instant) {
+    fn check_client(&self, now: Instant) {
         let Some(hung_up) = self.0.hung_up.get() else {
             return;
         };
         let now = now.saturating_duration_since(*EPOCH).as_millis();
         let now = u64::try_from(now).unwrap_or(u64::MAX);
-        if now < self.0.next_look_ms.load(Atomic::Relaxed) {
+        if now < self.0.next_check_ms.load(Atomic::Relaxed) {
             return;
         }
         self.0
-            .next_look_ms
+            .next_check_ms
             .store(now.saturating_add(CLIENT_EVERY_MS), Atomic::Relaxed);
         if hung_up() {
             self.cancel();
@@ -275,7 +275,7 @@ impl Bounds {
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(timed_out());
         }
-        self.cancel.look_for_client(now);
+        self.cancel.check_client(now);
         crate::place::vacate_when_long(now);
         Ok(())
     }

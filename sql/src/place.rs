@@ -1,5 +1,5 @@
-//! Moves a session between its session thread (`Home`), which reads its socket, and the thread pool for long
-//! statements (`Away`, see [`crate::threads`]).
+//! Moves a session between its session thread (`SessionThread`), which reads its socket, and the thread pool for long
+//! statements (`Pool`, see [`crate::threads`]).
 //!
 //! The session thread serves a request without a cross-core handoff, which would dominate the cost of a short
 //! statement. But a long computation there blocks the thread's other sessions, and idle threads cannot steal
@@ -29,9 +29,9 @@ const TAKEOVER_MAX: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
     /// On the thread that reads its socket.
-    Home,
+    SessionThread,
     /// On the long-statement pool.
-    Away,
+    Pool,
 }
 
 #[derive(Clone, Copy)]
@@ -86,13 +86,13 @@ pub(crate) fn pinned<T>(body: impl FnOnce() -> T) -> T {
 }
 
 /// Whether this session runs on its session thread, where computing blocks other sessions.
-pub(crate) fn is_home() -> bool {
-    STATE.get().place == Some(Place::Home)
+pub(crate) fn is_on_session_thread() -> bool {
+    STATE.get().place == Some(Place::SessionThread)
 }
 
 /// Moves to the long-statement pool, ahead of work that may be long.
 pub async fn leave() {
-    away_from(Place::Home).await;
+    away_from(Place::SessionThread).await;
 }
 
 /// Yields if this poll has run long, so that the session can handle pending events.
@@ -100,7 +100,7 @@ pub async fn pause_when_long() {
     let state = STATE.get();
     if state.began.is_some_and(|began| began.elapsed() >= LONG) {
         match state.place {
-            Some(Place::Home) => leave().await,
+            Some(Place::SessionThread) => leave().await,
             _ => tokio::task::yield_now().await,
         }
     }
@@ -114,7 +114,9 @@ pub async fn pause_when_long() {
 pub(crate) fn vacate_when_long(now: Instant) {
     let state = STATE.get();
     let is_long = |began| now.saturating_duration_since(began) >= VACATES_AFTER;
-    if state.place != Some(Place::Home) || !state.vacated.or(state.began).is_some_and(is_long) {
+    if state.place != Some(Place::SessionThread)
+        || !state.vacated.or(state.began).is_some_and(is_long)
+    {
         return;
     }
     let home = Handle::try_current().ok();
@@ -134,8 +136,8 @@ pub(crate) fn vacate_when_long(now: Instant) {
 }
 
 /// Moves back to the session thread.
-pub async fn go_home() {
-    away_from(Place::Away).await;
+pub async fn return_to_session_thread() {
+    away_from(Place::Pool).await;
 }
 
 async fn away_from(place: Place) {
@@ -171,27 +173,31 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let mut session = pin!(async {
             pause_when_long().await;
-            assert_eq!(here(), Some(Place::Home));
+            assert_eq!(here(), Some(Place::SessionThread));
             leave().await;
-            assert_eq!(here(), Some(Place::Away));
+            assert_eq!(here(), Some(Place::Pool));
             leave().await;
             pinned(|| assert_eq!(here(), None));
-            go_home().await;
-            assert_eq!(here(), Some(Place::Home));
+            return_to_session_thread().await;
+            assert_eq!(here(), Some(Place::SessionThread));
             std::thread::sleep(LONG);
             pause_when_long().await;
-            assert_eq!(here(), Some(Place::Away));
+            assert_eq!(here(), Some(Place::Pool));
             std::thread::sleep(LONG);
             pause_when_long().await;
             pause_when_long().await;
         });
         let mut at = |place| poll(place, || session.as_mut().poll(&mut cx));
-        assert_eq!(at(Place::Home), (Poll::Pending, true));
-        assert_eq!(at(Place::Home), (Poll::Pending, true), "not carried over");
-        assert_eq!(at(Place::Away), (Poll::Pending, true));
-        assert_eq!(at(Place::Home), (Poll::Pending, true));
-        assert_eq!(at(Place::Away), (Poll::Pending, false), "gives way once");
-        assert_eq!(at(Place::Away), (Poll::Ready(()), false));
+        assert_eq!(at(Place::SessionThread), (Poll::Pending, true));
+        assert_eq!(
+            at(Place::SessionThread),
+            (Poll::Pending, true),
+            "not carried over"
+        );
+        assert_eq!(at(Place::Pool), (Poll::Pending, true));
+        assert_eq!(at(Place::SessionThread), (Poll::Pending, true));
+        assert_eq!(at(Place::Pool), (Poll::Pending, false), "gives way once");
+        assert_eq!(at(Place::Pool), (Poll::Ready(()), false));
         assert_eq!(here(), None);
     }
 
@@ -200,7 +206,7 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let mut nowhere = pin!(async {
             leave().await;
-            go_home().await;
+            return_to_session_thread().await;
         });
         assert_eq!(nowhere.as_mut().poll(&mut cx), Poll::Ready(()));
     }

@@ -35,9 +35,9 @@ const PIECE: usize = 1 << 20;
 /// Bytes reserved for the text form of a short value.
 const SHORT: usize = 128;
 /// How long a statement waits for memory.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Process memory above which large allocations are refused.
 static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
@@ -61,9 +61,9 @@ pub fn used_bytes() -> Option<usize> {
 
 /// A memory reservation, held until the value is built and counts towards the resident set size.
 #[derive(Debug)]
-pub struct Room(usize);
+pub struct Reservation(usize);
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if self.0 > 0 {
             *TAKEN.lock() -= self.0;
@@ -76,38 +76,38 @@ impl Drop for Room {
 /// # Errors
 /// `53200` if the memory is still unavailable after a short wait; those of [`interrupt::check`].
 #[inline]
-pub fn take(bytes: usize) -> Result<Room, SqlError> {
+pub fn take(bytes: usize) -> Result<Reservation, SqlError> {
     if bytes < LARGE {
-        return Ok(Room(0));
+        return Ok(Reservation(0));
     }
     take_large(bytes)
 }
 
-fn take_large(bytes: usize) -> Result<Room, SqlError> {
+fn take_large(bytes: usize) -> Result<Reservation, SqlError> {
     // Building a value of this size is slow.
     interrupt::check()?;
     let most = BYTES_MAX.load(Ordering::Relaxed);
     if most == usize::MAX {
-        return Ok(Room(0));
+        return Ok(Reservation(0));
     }
     let since = Instant::now();
     loop {
         let mut taken = TAKEN.lock();
         let Some(used) = used_bytes() else {
-            return Ok(Room(0));
+            return Ok(Reservation(0));
         };
         let used = used.saturating_add(*taken);
         if used.saturating_add(bytes) <= most {
             *taken += bytes;
-            return Ok(Room(bytes));
+            return Ok(Reservation(bytes));
         }
         drop(taken);
         // Waiting on a session thread would block its other sessions.
-        if place::is_home() || since.elapsed() > PATIENCE {
+        if place::is_on_session_thread() || since.elapsed() > TIMEOUT {
             return Err(no_room(bytes, used, most));
         }
         interrupt::check()?;
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

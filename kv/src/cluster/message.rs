@@ -8,11 +8,13 @@ use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{NodeRow, NodeState, Report, Request, Response, View, Watched, Watching};
+use crate::cluster::{
+    NodeRow, NodeState, Report, Request, Response, View, WatchRequest, WatchResponse,
+};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
 use crate::oracle::Moment;
-use crate::range::{Absorbable, Descriptor, User};
+use crate::range::{Descriptor, FrozenRange, RequestSource};
 use crate::timestamp::Timestamp;
 
 /// A request to a node. Append new variants at the end: the variant index is part of the encoding.
@@ -33,11 +35,11 @@ pub enum Call {
         count: u32,
     },
     /// A new node's request to join the cluster.
-    Join(Candidate),
+    Join(JoinRequest),
     /// A node's heartbeat to the coordinator.
     Heartbeat(Report),
     /// Creates an empty replica, unless the node already has one that awaits a snapshot.
-    Open(Opening),
+    Open(OpenReplica),
     /// Removes a replica that is no longer a member of its range.
     Close {
         /// The range.
@@ -48,11 +50,11 @@ pub enum Call {
         membership: Option<LogPosition>,
     },
     /// Changes the membership, leader or bounds of a range that the node leads.
-    Change(Change),
+    Change(RangeChange),
     /// Requests the cluster overview; other nodes forward this to the coordinator.
-    Look,
+    Overview,
     /// Sets a node's lifecycle state on behalf of an operator.
-    Want {
+    SetNodeState {
         /// The node.
         node: NodeId,
         /// Its new state.
@@ -63,9 +65,9 @@ pub enum Call {
     /// A forwarded [`Self::Heartbeat`], which is not forwarded again.
     PassedOn(Report),
     /// Waits until the node's replica of a range is durably frozen for a merge.
-    Settle(Absorbable),
+    Settle(FrozenRange),
     /// Asks whether the node knows that a range was merged into another.
-    IsAbsorbed {
+    IsMerged {
         /// The range.
         range: u64,
     },
@@ -73,14 +75,14 @@ pub enum Call {
     /// which knows nothing of certificates.
     JoinByToken {
         /// The node.
-        candidate: Candidate,
+        candidate: JoinRequest,
         /// The secret of its join token.
         secret: Secret,
         /// Its certificate signing request.
         request: Bytes,
     },
     /// Stores a join token, identified by the hash of its secret.
-    KeepToken {
+    StoreToken {
         /// SHA-256 of the secret.
         hash: TokenHash,
         /// The token's time to live.
@@ -88,9 +90,9 @@ pub enum Call {
     },
     /// An operator's request to the coordinator to change a range. For a move, the response only
     /// means that it is scheduled.
-    WantRange(RangeWish),
+    Operate(OperatorRequest),
     /// Requests changes to the cluster metadata. Other nodes redirect this to the coordinator.
-    Watch(Watching),
+    Watch(WatchRequest),
     /// Like [`Self::Now`], for one commit timestamp that the oracle then announces with every later
     /// timestamp, so that all nodes notice a catalog change.
     Announce,
@@ -205,21 +207,21 @@ pub struct Move {
     /// The range.
     pub range: u64,
     /// What changes.
-    pub what: Alteration,
+    pub what: ChangeKind,
     /// A human-readable reason.
     pub why: String,
 }
 
 /// A node that requests to join.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Candidate {
+pub struct JoinRequest {
     /// Its node row; the cluster assigns the node id.
     pub row: NodeRow,
 }
 
 /// A request to create a replica on a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Opening {
+pub struct OpenReplica {
     /// The leader's descriptor of the range.
     pub descriptor: Descriptor,
     /// The replica id.
@@ -228,18 +230,18 @@ pub struct Opening {
 
 /// A change of a range's membership, leader or bounds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Change {
+pub struct RangeChange {
     /// The range.
     pub range: u64,
     /// The log position of the membership entry that the change is conditional on.
     pub membership: Option<LogPosition>,
     /// What changes.
-    pub what: Alteration,
+    pub what: ChangeKind,
 }
 
 /// The kind of range change. Append new variants at the end: the variant index is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Alteration {
+pub enum ChangeKind {
     /// Adds a learner on the node.
     Add(NodeId),
     /// Makes exactly these members the voters; other former voters leave the range.
@@ -249,12 +251,12 @@ pub enum Alteration {
     /// Transfers leadership to the member.
     Lead(ReplicaId),
     /// Merges the right neighbour, which has this id, into the range.
-    Absorb(u64),
+    Merge(u64),
     /// Splits the range at this key.
     Split(Bytes),
 }
 
-impl Alteration {
+impl ChangeKind {
     /// Describes the change for humans; `membership` maps replicas to nodes.
     pub fn describe(&self, membership: &Membership) -> String {
         let node = |replica: &ReplicaId| {
@@ -269,7 +271,7 @@ impl Alteration {
             }
             Self::Remove(replica) => format!("gives up its replica on {}", node(replica)),
             Self::Lead(replica) => format!("gets its leader on {}", node(replica)),
-            Self::Absorb(range) => format!("absorbs range {range}"),
+            Self::Merge(range) => format!("absorbs range {range}"),
             Self::Split(_) => "is split".to_owned(),
         }
     }
@@ -277,18 +279,18 @@ impl Alteration {
 
 /// An operator's request to change a range.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RangeWish {
+pub struct OperatorRequest {
     /// The range.
     pub range: u64,
     /// The log position of the membership entry that the operator saw.
     pub membership: Option<LogPosition>,
     /// The requested change.
-    pub what: Wanted,
+    pub what: OperatorAction,
 }
 
 /// A range change that an operator can request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum OperatorAction {
     /// Moves a replica between nodes.
     Move {
         /// The source node.
@@ -299,7 +301,7 @@ pub enum Wanted {
     /// Transfers leadership to the replica on the node.
     Lead(NodeId),
     /// Merges the right neighbour, which has this id, into the range.
-    Absorb(u64),
+    Merge(u64),
 }
 
 /// The response to a successful join request.
@@ -330,12 +332,12 @@ pub enum Answer {
     Opened(ReplicaId),
     /// To [`Call::Open`]: the node has removed this replica permanently.
     Closed,
-    /// To [`Call::Look`].
+    /// To [`Call::Overview`].
     Overview(Overview),
     /// To [`Call::Drain`]: the number of ranges that remain to be transferred.
     Drained(u64),
-    /// To [`Call::IsAbsorbed`].
-    Absorbed(bool),
+    /// To [`Call::IsMerged`].
+    Merged(bool),
     /// To [`Call::JoinByToken`].
     Certified {
         /// As in [`Self::Joined`].
@@ -348,7 +350,7 @@ pub enum Answer {
     /// To [`Call::Join`] and [`Call::JoinByToken`].
     Denied(Denial),
     /// To [`Call::Watch`].
-    Watched(Watched),
+    Watched(WatchResponse),
     /// To [`Call::OpenTxns`].
     OpenTxns(Vec<Timestamp>),
     /// To [`Call::BlockersOf`]; `None` when the session is not waiting.
@@ -393,18 +395,18 @@ pub struct RangeReport {
     /// Requests per second at the leader.
     pub requests: u64,
     /// The node that sends most of the requests.
-    pub user: Option<User>,
+    pub user: Option<RequestSource>,
     /// The leader's term.
     pub term: u64,
 }
 
 /// Sends join requests, with the authentication that the cluster requires.
-pub trait Joining: Send + Sync {
+pub trait JoinClient: Send + Sync {
     /// Sends one join request to `address` (`host:port`), without retries.
     fn ask(
         &self,
         address: String,
-        candidate: Candidate,
+        candidate: JoinRequest,
     ) -> BoxFuture<'static, Result<Joined, NotJoined>>;
 }
 

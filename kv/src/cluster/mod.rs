@@ -8,27 +8,28 @@
 //! ```
 //!
 //! The durable state is the rows of the system range. Each node persists a cached copy, its
-//! [`Book`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
+//! [`ViewCache`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
 //! every node as live until one heartbeat timeout has passed.
 
-mod book;
+mod coordinator_hint;
 mod message;
 mod request;
 mod row;
 mod rule;
-mod search;
+mod view_cache;
 mod watch;
 
-pub use book::Book;
+pub(crate) use coordinator_hint::CoordinatorHint;
 pub use message::{
-    Alteration, Answer, Blocked, Call, Candidate, Change, Denial, Joined, Joining, Move, NotJoined,
-    Opening, Overview, RangeReport, RangeWish, Secret, TokenHash, Wanted,
+    Answer, Blocked, Call, ChangeKind, Denial, JoinClient, JoinRequest, Joined, Move, NotJoined,
+    OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport, Secret,
+    TokenHash,
 };
 pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, NoConstraint, RETENTION_MIN_MS, Rule, Rules};
-pub(crate) use search::Search;
-pub use watch::{Metadata, Topic, WatchEvent, Watched, WatchedKind, Watching};
+pub use view_cache::ViewCache;
+pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 // Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};
-pub use request::{PeerError, Peers, Request, Response, Whom};
+pub use request::{PeerError, Peers, Recipient, Request, Response};

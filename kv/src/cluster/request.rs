@@ -13,9 +13,9 @@ use crate::concurrency::Owner;
 use crate::keys::Span;
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
-    Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
-    Prewritten, Push, ReadEntry, Refusal, Renounce, RowAhead, Status, StoredBytes, Trace, Unlock,
-    plain,
+    AbortMerge, AheadRequest, CommitRequest, Frozen, FrozenRange, LockRequest, Locked,
+    MergeOutcome, PrewriteRequest, Prewritten, Probe, Push, ReadEntry, Refusal, RowAhead, Status,
+    StoredBytes, Unlock, plain,
 };
 use crate::timestamp::Timestamp;
 
@@ -99,7 +99,7 @@ pub enum Request {
         push: Push,
     },
     /// Probes one key of an async commit.
-    Trace {
+    Probe {
         /// The key.
         key: Bytes,
         /// The transaction.
@@ -122,7 +122,7 @@ pub enum Request {
         at: Timestamp,
     },
     /// A transaction heartbeat.
-    Hear {
+    TxnHeartbeat {
         /// The transaction's primary key.
         primary: Bytes,
         /// The transaction.
@@ -158,7 +158,7 @@ pub enum Request {
     /// Freezes the range for a merge.
     Freeze(Frozen),
     /// Queries the outcome of a merge, aborting it if undecided.
-    Fate(Renounce),
+    MergeOutcome(AbortMerge),
     /// Unfreezes the range after an aborted merge.
     Thaw {
         /// The generation as of which it is frozen.
@@ -245,8 +245,8 @@ pub enum Response {
     Ending(Ending),
     /// To [`Request::Push`].
     Status(Status),
-    /// To [`Request::Trace`].
-    Trace(Trace),
+    /// To [`Request::Probe`].
+    Probe(Probe),
     /// To [`Request::CloseUpto`].
     Closed(Timestamp, Option<LogPosition>),
     /// To [`Request::Resolve`]: the resume key, if intents remain.
@@ -254,9 +254,9 @@ pub enum Response {
     /// To everything else.
     Done,
     /// To [`Request::Freeze`].
-    Frozen(Absorbable),
-    /// To [`Request::Fate`].
-    Fate(Fate),
+    Frozen(FrozenRange),
+    /// To [`Request::MergeOutcome`].
+    MergeOutcome(MergeOutcome),
     /// To [`Request::Lock`]: the results for a prefix of the rows.
     Locked(Vec<Locked>),
     /// To [`Request::Ahead`]: a prefix of the rows.
@@ -286,14 +286,14 @@ pub enum PeerError {
 
 /// The target of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Whom {
+pub enum Recipient {
     /// A node of the cluster.
     Node(NodeId),
     /// A network address, `host:port`.
     Address(String),
 }
 
-impl fmt::Display for Whom {
+impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(node) => node.fmt(f),
@@ -309,5 +309,9 @@ impl fmt::Display for Whom {
 /// processing. Cancellation: dropping the future discards the response; the request may still execute.
 pub trait Peers: Send + Sync + 'static {
     /// Sends a request, which the target handles in [`crate::db::Node::answer`].
-    fn call(&self, whom: Whom, call: Call) -> BoxFuture<'static, Result<Answer, PeerError>>;
+    fn call(
+        &self,
+        recipient: Recipient,
+        call: Call,
+    ) -> BoxFuture<'static, Result<Answer, PeerError>>;
 }

@@ -66,7 +66,7 @@ impl Topic {
             Self::Nodes => keys::node_span(),
             Self::Ranges => keys::address_span(),
             Self::Settings => keys::setting_span(),
-            Self::Splits => keys::wanted_split_span(),
+            Self::Splits => keys::pinned_split_span(),
             Self::Rules => keys::placement_rule_span(),
         }
     }
@@ -86,7 +86,7 @@ impl fmt::Display for Topic {
 
 /// A watch request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Watching {
+pub struct WatchRequest {
     /// The topics to watch.
     pub topics: Vec<Topic>,
     /// The revision of the last response. Zero requests a snapshot of the current rows.
@@ -97,7 +97,7 @@ pub struct Watching {
 
 /// A watch response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Watched {
+pub struct WatchResponse {
     /// Every commit at or below this revision has now been delivered.
     pub revision: Timestamp,
     /// Whether the events are changes or a snapshot.

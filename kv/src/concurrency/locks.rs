@@ -3,7 +3,7 @@
 //! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
 //! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
-//! ([`crate::db::Node::look_for_deadlock`]).
+//! ([`crate::db::Node::detect_deadlock`]).
 //!
 //! A remote transaction (a *guest*) sends requests that may be lost, so it keeps its queue position between
 //! requests ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
-use crate::concurrency::crowds::{CROWD_MIN, Crowds};
+use crate::concurrency::compressed::{CompressedLocks, RUN_MIN};
 use crate::error::Error;
 use crate::timestamp::Timestamp;
 
@@ -143,14 +143,14 @@ struct Row {
 }
 
 #[derive(Default)]
-struct Rows {
+struct LockedRows {
     rows: BTreeMap<Bytes, Row>,
     /// Rows with waiters.
     contended: BTreeSet<Bytes>,
     /// The keys requested by each remote transaction.
-    guests: BTreeMap<Owner, BTreeSet<Bytes>>,
+    remote_holders: BTreeMap<Owner, BTreeSet<Bytes>>,
     /// Locks of statements that lock many rows.
-    crowds: Crowds,
+    key_runs: CompressedLocks,
 }
 
 /// Locks in transfer to a new leader, or to the new range of a split.
@@ -158,27 +158,27 @@ struct Rows {
 pub struct MovedLocks {
     /// By row, holders before waiters.
     rows: Vec<LockInfo>,
-    crowds: Crowds,
+    key_runs: CompressedLocks,
 }
 
 impl MovedLocks {
     /// Whether there are no locks.
     pub fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.crowds.is_empty()
+        self.rows.is_empty() && self.key_runs.is_empty()
     }
 
     /// The transactions that hold or wait for them.
     pub(crate) fn owners(&self) -> BTreeSet<TxnId> {
         let rows = self.rows.iter().map(|lock| lock.owner.txn);
-        let crowds = self.crowds.owners().map(|owner| owner.txn);
-        rows.chain(crowds).collect()
+        let key_runs = self.key_runs.owners().map(|owner| owner.txn);
+        rows.chain(key_runs).collect()
     }
 }
 
 /// The row locks of one range.
 #[derive(Default)]
 pub struct LockTable {
-    rows: Mutex<Rows>,
+    rows: Mutex<LockedRows>,
     /// Number of locked rows, to spare the lock when there is none.
     count: AtomicUsize,
 }
@@ -247,7 +247,7 @@ impl Row {
     }
 }
 
-impl Rows {
+impl LockedRows {
     /// Grants the lock to compatible waiters in queue order. Returns true if the row has neither holders nor
     /// waiters and was removed.
     fn promote(&mut self, key: &Bytes) -> bool {
@@ -295,9 +295,9 @@ impl LockTable {
 
     /// The same for a transaction of another node.
     ///
-    /// Invariant: a remote transaction's lock is acquired and registered in `guests` atomically, because the
+    /// Invariant: a remote transaction's lock is acquired and registered in `remote_holders` atomically, because the
     /// table may be cleared at any time.
-    pub fn acquire_as_guest(
+    pub fn acquire_remote(
         self: &Arc<Self>,
         owner: Owner,
         key: &Bytes,
@@ -313,20 +313,23 @@ impl LockTable {
         key: &Bytes,
         strength: LockStrength,
         queue: bool,
-        guest: bool,
+        remote_holder: bool,
     ) -> Result<LockOutcome, Error> {
         let txn = owner.txn;
         let mut rows = self.rows.lock();
         let rows = &mut *rows;
         let mut met = Vec::new();
-        if !rows.crowds.is_empty() && !rows.rows.contains_key(key) {
-            if rows.crowds.held_by(txn, key) >= Some(strength) {
+        if !rows.key_runs.is_empty() && !rows.rows.contains_key(key) {
+            if rows.key_runs.held_by(txn, key) >= Some(strength) {
                 return Ok(LockOutcome::Held);
             }
-            met = rows.crowds.meet(key);
+            met = rows.key_runs.meet(key);
         }
-        if guest {
-            rows.guests.entry(owner).or_default().insert(key.clone());
+        if remote_holder {
+            rows.remote_holders
+                .entry(owner)
+                .or_default()
+                .insert(key.clone());
         }
         let row = rows.rows.entry(key.clone()).or_insert_with(|| {
             self.count.fetch_add(1, Ordering::Relaxed);
@@ -393,12 +396,12 @@ impl LockTable {
         owner: Owner,
         keys: &[Bytes],
         strength: LockStrength,
-        guest: bool,
+        remote_holder: bool,
     ) -> usize {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return 0;
         };
-        if keys.len() < CROWD_MIN {
+        if keys.len() < RUN_MIN {
             return 0;
         }
         let mut rows = self.rows.lock();
@@ -406,14 +409,14 @@ impl LockTable {
         let before = known.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
         let free = keys.get(..before).unwrap_or_default();
         let free = free
-            .get(..rows.crowds.free(owner.txn, free))
+            .get(..rows.key_runs.free(owner.txn, free))
             .unwrap_or_default();
-        if free.len() < CROWD_MIN {
+        if free.len() < RUN_MIN {
             return 0;
         }
-        rows.crowds.add(owner, strength, free);
-        if guest {
-            rows.guests.entry(owner).or_default();
+        rows.key_runs.add(owner, strength, free);
+        if remote_holder {
+            rows.remote_holders.entry(owner).or_default();
         }
         free.len()
     }
@@ -421,7 +424,7 @@ impl LockTable {
     /// Releases the locks that a transaction took with [`Self::acquire_many`].
     pub fn disperse(&self, txn: TxnId) {
         let mut rows = self.rows.lock();
-        for key in rows.crowds.remove(txn) {
+        for key in rows.key_runs.remove(txn) {
             if let Some(row) = rows.rows.get_mut(&key) {
                 row.holders.retain(|(holder, _)| holder.txn != txn);
                 self.promote(&mut rows, &key);
@@ -443,7 +446,7 @@ impl LockTable {
         let mut rows = self.rows.lock();
         let mut moved = MovedLocks {
             rows: Vec::new(),
-            crowds: rows.crowds.from(from),
+            key_runs: rows.key_runs.from(from),
         };
         let from = Bytes::copy_from_slice(from);
         for (key, row) in rows.rows.range::<Bytes, _>(&from..) {
@@ -474,7 +477,7 @@ impl LockTable {
         let mut rows = self.rows.lock();
         let rows = &mut *rows;
         for info in moved.rows {
-            rows.guests
+            rows.remote_holders
                 .entry(info.owner)
                 .or_default()
                 .insert(info.key.clone());
@@ -493,10 +496,10 @@ impl LockTable {
             });
             rows.contended.insert(info.key);
         }
-        for owner in moved.crowds.owners() {
-            rows.guests.entry(owner).or_default();
+        for owner in moved.key_runs.owners() {
+            rows.remote_holders.entry(owner).or_default();
         }
-        rows.crowds = moved.crowds;
+        rows.key_runs = moved.key_runs;
     }
 
     /// Leaves the queue of a row; whether the transaction was in it.
@@ -513,7 +516,7 @@ impl LockTable {
         place.is_some()
     }
 
-    fn promote(&self, rows: &mut Rows, key: &Bytes) {
+    fn promote(&self, rows: &mut LockedRows, key: &Bytes) {
         if rows.promote(key) {
             self.count.fetch_sub(1, Ordering::Relaxed);
         }
@@ -539,11 +542,18 @@ impl LockTable {
             node: NodeId(0),
             session: i32::MIN,
         };
-        let next = rows.guests.range(from..).next();
-        let Some(guest) = next.map(|(guest, _)| *guest).filter(|g| g.txn == txn) else {
+        let next = rows.remote_holders.range(from..).next();
+        let Some(remote_holder) = next
+            .map(|(remote_holder, _)| *remote_holder)
+            .filter(|g| g.txn == txn)
+        else {
             return;
         };
-        for key in rows.guests.remove(&guest).unwrap_or_default() {
+        for key in rows
+            .remote_holders
+            .remove(&remote_holder)
+            .unwrap_or_default()
+        {
             if let Some(row) = rows.rows.get_mut(&key) {
                 row.holders.retain(|(holder, _)| holder.txn != txn);
                 row.queue.retain(|waiter| waiter.owner.txn != txn);
@@ -553,8 +563,8 @@ impl LockTable {
     }
 
     /// The remote transactions that have requested locks here and not released them.
-    pub fn guests(&self) -> Vec<Owner> {
-        self.rows.lock().guests.keys().copied().collect()
+    pub fn remote_holders(&self) -> Vec<Owner> {
+        self.rows.lock().remote_holders.keys().copied().collect()
     }
 
     /// The transactions that block `txn` on a row: the conflicting holders or, if there are none, the
@@ -603,7 +613,7 @@ impl LockTable {
 
     /// Drops all locks and wakes the waiters, when the replica loses leadership or starts a new term.
     pub fn clear(&self) {
-        *self.rows.lock() = Rows::default();
+        *self.rows.lock() = LockedRows::default();
         self.count.store(0, Ordering::Relaxed);
     }
 
@@ -614,7 +624,7 @@ impl LockTable {
 
     /// Whether no row is locked.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0 && self.rows.lock().crowds.is_empty()
+        self.len() == 0 && self.rows.lock().key_runs.is_empty()
     }
 }
 

@@ -9,18 +9,18 @@
 //! Both are in memory and independent of MVCC, the oracle and replication. [`Waits`] is per node: it tracks
 //! the locks that the node's transactions are waiting for.
 
-mod crowds;
+mod compressed;
 mod latches;
 mod locks;
 mod waits;
 
-pub(crate) use crowds::CROWD_MIN;
+pub(crate) use compressed::RUN_MIN;
 pub use latches::{LatchGuard, LatchRequest, Latches, ReadSpan};
 pub use locks::{
     LockInfo, LockOutcome, LockStrength, LockTable, LockTicket, LockWait, MovedLocks, Owner,
     blocking_sessions,
 };
-pub use waits::{Waiting, Waits, WaitsFor};
+pub use waits::{WaitGuard, Waits, WaitsFor};
 
 #[cfg(test)]
 mod tests;

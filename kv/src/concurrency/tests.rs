@@ -332,39 +332,39 @@ fn it_is_told_who_is_in_the_way() {
 fn a_guest_keeps_its_place_while_nobody_listens() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");
-    let guest = Owner {
+    let remote_holder = Owner {
         node: NodeId(2),
         ..owner(2)
     };
     let ask = |owner: Owner| {
-        let asked = match owner == guest {
-            true => table.acquire_as_guest(owner, &key, LockStrength::Update, true),
+        let asked = match owner == remote_holder {
+            true => table.acquire_remote(owner, &key, LockStrength::Update, true),
             false => table.acquire(owner, &key, LockStrength::Update, true),
         };
         asked.unwrap()
     };
     ask(owner(1));
-    let LockOutcome::Queued(ticket) = ask(guest) else {
+    let LockOutcome::Queued(ticket) = ask(remote_holder) else {
         panic!("queued")
     };
     ticket.park();
     let mut last = granted(ask(owner(3)));
     // The repeated request resumes its position ahead of the later waiter.
-    let mut again = granted(ask(guest));
+    let mut again = granted(ask(remote_holder));
     table.release(Timestamp(1), [&key]);
     assert_eq!(ready(&mut again), Some(true));
     assert!(ready(&mut last).is_none());
-    assert_eq!(table.guests(), [guest]);
+    assert_eq!(table.remote_holders(), [remote_holder]);
     table.dismiss(Timestamp(2));
     assert_eq!(ready(&mut last), Some(true));
-    assert!(table.guests().is_empty());
+    assert!(table.remote_holders().is_empty());
     // A lock granted to a parked waiter is held until its transaction is dismissed.
-    let LockOutcome::Queued(ticket) = ask(guest) else {
+    let LockOutcome::Queued(ticket) = ask(remote_holder) else {
         panic!("queued")
     };
     ticket.park();
     table.release(Timestamp(3), [&key]);
-    assert!(matches!(ask(guest), LockOutcome::Held));
+    assert!(matches!(ask(remote_holder), LockOutcome::Held));
     table.dismiss(Timestamp(2));
     assert!(table.is_empty());
 }
@@ -424,7 +424,7 @@ fn many_rows_are_locked_at_once_and_each_can_be_waited_for() {
         for key in held {
             assert!(taken(&other, 3, key), "{key}");
         }
-        assert!(other.guests().contains(&owner(1)));
+        assert!(other.remote_holders().contains(&owner(1)));
         other.dismiss(owner(1).txn);
         assert!(
             !taken(&other, 3, "c") && taken(&other, 3, "b"),

@@ -10,9 +10,9 @@ use crate::timestamp::Timestamp;
 
 /// Identifies a session, or a transaction without one. A session may hold locks through several transactions
 /// but waits in one at a time.
-type Waiter = (i32, Timestamp);
+type WaiterId = (i32, Timestamp);
 
-fn waiter(owner: &Owner) -> Waiter {
+fn waiter(owner: &Owner) -> WaiterId {
     match owner.session {
         0 => (0, owner.txn),
         session => (session, Timestamp::ZERO),
@@ -38,31 +38,31 @@ pub enum WaitsFor {
 /// The current lock waits of a node.
 #[derive(Debug, Default)]
 pub struct Waits {
-    waiting: Mutex<BTreeMap<Waiter, (Owner, WaitsFor)>>,
+    waiting: Mutex<BTreeMap<WaiterId, (Owner, WaitsFor)>>,
 }
 
 /// Keeps a wait registered until dropped.
 #[derive(Debug)]
-pub struct Waiting<'a> {
+pub struct WaitGuard<'a> {
     waits: &'a Waits,
-    waiter: Waiter,
+    waiter: WaiterId,
 }
 
 impl Waits {
     /// Registers a wait for a row lock.
-    pub fn begin(&self, owner: Owner, key: Bytes) -> Waiting<'_> {
+    pub fn begin(&self, owner: Owner, key: Bytes) -> WaitGuard<'_> {
         self.begin_for(owner, WaitsFor::Row(key))
     }
 
     /// Registers a wait for the holders of a session lock.
-    pub fn begin_behind(&self, owner: Owner, holders: Vec<Owner>) -> Waiting<'_> {
+    pub fn begin_behind(&self, owner: Owner, holders: Vec<Owner>) -> WaitGuard<'_> {
         self.begin_for(owner, WaitsFor::Holders(holders))
     }
 
-    fn begin_for(&self, owner: Owner, what: WaitsFor) -> Waiting<'_> {
+    fn begin_for(&self, owner: Owner, what: WaitsFor) -> WaitGuard<'_> {
         let waiter = waiter(&owner);
         self.waiting.lock().insert(waiter, (owner, what));
-        Waiting {
+        WaitGuard {
             waits: self,
             waiter,
         }
@@ -74,7 +74,7 @@ impl Waits {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.waits.waiting.lock().remove(&self.waiter);
     }

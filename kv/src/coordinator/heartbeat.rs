@@ -8,7 +8,7 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 
 use crate::cluster::{
-    Address, Answer, Call, PeerError, Report, View, Whom, decode_row, encode_row,
+    Address, Answer, Call, PeerError, Recipient, Report, View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -18,33 +18,33 @@ use crate::storage::{Space, WriteBatch};
 use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The heartbeat interval.
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for a heartbeat request.
-const ANSWER: Duration = Duration::from_millis(1_000);
-/// Timeout for a forwarded heartbeat; the original sender waits for [`ANSWER`].
+const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Timeout for a forwarded heartbeat; the original sender waits for [`RPC_TIMEOUT`].
 const PASSED_ON: Duration = Duration::from_millis(700);
 
 /// The last published generation and membership position of each range.
-type Told = BTreeMap<u64, (u64, Option<LogPosition>)>;
+type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
 
 /// Publishes addresses and sends heartbeats until the node is dropped.
-pub(crate) async fn keep_in_touch(coordinator: Weak<Coordinator>) {
-    let mut told = Told::new();
+pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
+    let mut told = PublishedVersions::new();
     loop {
         {
             let Some(coordinator) = coordinator.upgrade() else {
                 return;
             };
             let report = coordinator.store.report();
-            if let Err(error) = coordinator.tell_addresses(&report, &mut told).await {
+            if let Err(error) = coordinator.publish_addresses(&report, &mut told).await {
                 tracing::debug!(%error, "where ranges are could not be made known");
             }
-            coordinator.say_that_it_lives(report).await;
+            coordinator.send_heartbeat(report).await;
         }
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (strong.runtime.clone(), strong.router.every(EVERY));
+        let (runtime, every) = (strong.runtime.clone(), strong.router.every(INTERVAL));
         drop(strong);
         runtime.sleep(every).await;
     }
@@ -52,7 +52,11 @@ pub(crate) async fn keep_in_touch(coordinator: Weak<Coordinator>) {
 
 impl Coordinator {
     /// Writes the changed addresses of the ranges that this node leads to the system range.
-    async fn tell_addresses(&self, own: &Report, told: &mut Told) -> Result<(), Error> {
+    async fn publish_addresses(
+        &self,
+        own: &Report,
+        told: &mut PublishedVersions,
+    ) -> Result<(), Error> {
         let mut changed = Vec::new();
         for report in &own.leads {
             let now = (report.descriptor.generation, report.membership.position);
@@ -63,7 +67,7 @@ impl Coordinator {
         if changed.is_empty() {
             return Ok(());
         }
-        let Some(txn) = self.gateway.own_txn(TxnOptions::default()).await? else {
+        let Some(txn) = self.gateway.internal_txn(TxnOptions::default()).await? else {
             return Ok(());
         };
         for (report, _) in &changed {
@@ -86,7 +90,7 @@ impl Coordinator {
             if known.is_none_or(|known| address.is_newer_than(&known)) {
                 txn.put(key.into(), encode_row(&address)?)?;
             }
-            forget_absorbed(&txn, &address).await?;
+            forget_merged(&txn, &address).await?;
         }
         if txn.has_writes() {
             txn.commit().await?;
@@ -99,31 +103,31 @@ impl Coordinator {
     }
 
     /// Sends a heartbeat to the coordinator, which may be this node.
-    async fn say_that_it_lives(&self, report: Report) {
+    async fn send_heartbeat(&self, report: Report) {
         let said = self.runtime.monotonic();
         let own = self
             .router
             .system()
             .filter(|system| system.leadership().is_some());
         let heard = match (own, &self.router.peers) {
-            (Some(_), _) => self.hear_report(report),
+            (Some(_), _) => self.receive_report(report),
             (None, Some(peers)) => {
-                let Some(whom) = self.router.next_coordinator() else {
+                let Some(recipient) = self.router.next_coordinator() else {
                     return;
                 };
-                let called = peers.call(whom.clone(), Call::Heartbeat(report));
-                match self.runtime.timeout(ANSWER, called).await {
+                let called = peers.call(recipient.clone(), Call::Heartbeat(report));
+                match self.runtime.timeout(RPC_TIMEOUT, called).await {
                     Some(Ok(Answer::View(view))) => {
-                        self.router.search.found(view.coordinator);
+                        self.router.coordinator_hint.found(view.coordinator);
                         Ok(view)
                     }
                     Some(Err(PeerError::Refused(Refusal::Elsewhere(leader)))) => {
                         let named = leader.map(|leader| leader.place.node);
-                        self.router.search.sent_on(&whom, named);
+                        self.router.coordinator_hint.sent_on(&recipient, named);
                         return;
                     }
                     _ => {
-                        self.router.search.failed(&whom);
+                        self.router.coordinator_hint.failed(&recipient);
                         return;
                     }
                 }
@@ -132,7 +136,7 @@ impl Coordinator {
         };
         match heard {
             Ok(view) => {
-                self.gateway.was_heard(said);
+                self.gateway.renew_lease(said);
                 self.learn(view).await;
             }
             Err(refusal) => {
@@ -143,9 +147,9 @@ impl Coordinator {
 
     /// Records another node's heartbeat, or forwards it to the coordinator: the two may not know
     /// each other's current address.
-    pub(crate) async fn hear_or_pass_on(&self, report: Report) -> Result<Answer, Refusal> {
+    pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
         let from = report.row.place.node;
-        let refused = match self.hear_report(report.clone()) {
+        let refused = match self.receive_report(report.clone()) {
             Err(Refusal::Elsewhere(Some(leader))) if leader.place.node != from => leader,
             heard => return heard.map(Answer::View),
         };
@@ -153,8 +157,8 @@ impl Coordinator {
         let Some(peers) = &self.router.peers else {
             return elsewhere;
         };
-        let whom = Whom::Node(refused.place.node);
-        let called = peers.call(whom, Call::PassedOn(report));
+        let recipient = Recipient::Node(refused.place.node);
+        let called = peers.call(recipient, Call::PassedOn(report));
         match self.runtime.timeout(PASSED_ON, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),
             _ => elsewhere,
@@ -167,19 +171,19 @@ impl Coordinator {
         if view.nodes.is_empty() {
             return;
         }
-        let changed = self.router.book.learn(view);
-        self.wake_what_the_dead_led();
+        let changed = self.router.view_cache.learn(view);
+        self.wake_ranges_of_dead_leaders();
         if !changed {
             return;
         }
-        if let Err(error) = self.remember_book().await {
+        if let Err(error) = self.persist_view().await {
             tracing::warn!("could not store the addresses of the other nodes: {error}");
         }
     }
 
     /// Wakes quiescent ranges whose leader's node is down, so that they elect a leader before the
     /// next request.
-    fn wake_what_the_dead_led(&self) {
+    fn wake_ranges_of_dead_leaders(&self) {
         for replica in self.router.replicas() {
             let group = replica.group();
             if !group.is_quiescent() {
@@ -187,16 +191,20 @@ impl Coordinator {
             }
             let leader = group.leader_hint().map(|leader| leader.place.node);
             if leader.is_some_and(|node| {
-                node != self.router.me.place.node && !self.router.book.is_alive(node)
+                node != self.router.me.place.node && !self.router.view_cache.is_alive(node)
             }) {
                 group.wake();
             }
         }
     }
 
-    async fn remember_book(&self) -> Result<(), Error> {
+    async fn persist_view(&self) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
-        batch.put(Space::Meta, meta::BOOK, self.router.book.encode()?);
+        batch.put(
+            Space::Meta,
+            meta::VIEW_CACHE,
+            self.router.view_cache.encode()?,
+        );
         self.store.write_engine(batch).await?;
         // Rare enough to sync. If a node loses its peers' addresses, they may not find it either.
         self.store.sync_engine().await
@@ -204,7 +212,7 @@ impl Coordinator {
 }
 
 /// Deletes the addresses of ranges that were merged into `of`.
-async fn forget_absorbed(txn: &Txn, of: &Address) -> Result<(), Error> {
+async fn forget_merged(txn: &Txn, of: &Address) -> Result<(), Error> {
     let Descriptor {
         generation, span, ..
     } = &of.descriptor;

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use pontoon_raft::{NodeId, Place, StoreId};
 
 use crate::cluster::{
-    Answer, Candidate, Denial, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View, decode_row,
-    encode_row,
+    Answer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
+    decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::coordinator::token::use_token;
-use crate::error::{Error, going_down};
+use crate::error::{Error, shutting_down};
 use crate::keys::{self, Span};
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Txn, TxnOptions};
@@ -22,15 +22,15 @@ const ADMISSIONS_MAX: usize = 16;
 impl Coordinator {
     /// The nodes of the cluster.
     pub(super) async fn node_rows(&self) -> Result<Vec<NodeRow>, Error> {
-        let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-        let txn = txn.ok_or_else(going_down)?;
+        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(shutting_down)?;
         rows(&txn, keys::node_span()).await
     }
 
     /// Writes rows of nodes.
     pub(crate) async fn write_rows(&self, rows: &[NodeRow]) -> Result<(), Error> {
-        let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-        let txn = txn.ok_or_else(going_down)?;
+        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(shutting_down)?;
         for row in rows {
             let key = keys::node_key(row.place.node.0);
             txn.put(key.into(), encode_row(row)?)?;
@@ -42,13 +42,13 @@ impl Coordinator {
     /// required, is consumed by the transaction that writes the node's row.
     pub(crate) async fn admit(
         &self,
-        candidate: Candidate,
+        candidate: JoinRequest,
         token: Option<&TokenHash>,
     ) -> Result<Answer, Refusal> {
         let mut number = None;
         for _ in 0..ADMISSIONS_MAX {
-            let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-            let txn = txn.ok_or_else(going_down)?;
+            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(shutting_down)?;
             if let Some(token) = token
                 && !use_token(&txn, token, candidate.row.birth).await?
             {
@@ -92,7 +92,7 @@ impl Coordinator {
             if is_new {
                 tracing::info!("{} at {} has joined the cluster", row.place.node, row.rpc);
             }
-            return self.welcome(row).map(Answer::Joined);
+            return self.join_response(row).map(Answer::Joined);
         }
         let message = "too many nodes join at this moment".into();
         Err(Error::Unavailable { message }.into())
@@ -106,9 +106,9 @@ impl Coordinator {
     }
 
     /// Builds the response to a successful join.
-    fn welcome(&self, row: NodeRow) -> Result<Joined, Refusal> {
+    fn join_response(&self, row: NodeRow) -> Result<Joined, Refusal> {
         let node = row.place.node;
-        let mut view = self.router.book.view();
+        let mut view = self.router.view_cache.view();
         if view.system.is_empty() {
             let system = self.router.system().ok_or(Refusal::Elsewhere(None))?;
             view = self.view_of(&system);
@@ -148,7 +148,7 @@ impl Coordinator {
             });
         let now = self.runtime.monotonic();
         let view = self
-            .roll
+            .node_reports
             .view(self.router.me.place.node, members.collect(), now);
         View {
             system_position: membership.position,
@@ -158,7 +158,7 @@ impl Coordinator {
 }
 
 /// The row of a node that has joined before; `None` if it is new.
-fn recognise(candidate: &Candidate, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
+fn recognise(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut born = known.iter();
     match born.find(|row| row.birth == candidate.row.birth) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),

@@ -1,4 +1,4 @@
-//! [`Used`]: carries a range's load statistics across leader changes.
+//! [`LoadHistory`]: carries a range's load statistics across leader changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::RangeReport;
-use crate::range::User;
+use crate::range::RequestSource;
 
 /// The time that a new leader needs to measure its range's request rate.
 const MEASURED_AFTER: Duration = Duration::from_secs(5);
@@ -18,23 +18,23 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// a node that has just gained leaderships would look idle and be given too many, and a leader that
 /// was moved to its request source would be moved away again.
 #[derive(Debug, Default)]
-pub(super) struct Used(BTreeMap<u64, Known>);
+pub(super) struct LoadHistory(BTreeMap<u64, LoadSample>);
 
 #[derive(Debug)]
-struct Known {
+struct LoadSample {
     leader: NodeId,
     since: Duration,
     requests: u64,
-    user: Option<User>,
+    user: Option<RequestSource>,
 }
 
-impl Used {
+impl LoadHistory {
     /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
     pub(super) fn note(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
         self.0.retain(|range, _| ranges.contains_key(range));
         for (number, range) in ranges {
             let leader = range.leader.place.node;
-            let known = self.0.entry(*number).or_insert(Known {
+            let known = self.0.entry(*number).or_insert(LoadSample {
                 leader,
                 since: now,
                 requests: 0,
@@ -91,7 +91,7 @@ pub(super) mod tests {
             behind: Vec::new(),
             bytes: 0,
             requests,
-            user: Some(User {
+            user: Some(RequestSource {
                 node: NodeId(leader),
                 requests,
                 of: requests,
@@ -102,7 +102,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_new_leader_is_used_as_the_old_one_was_until_it_has_measured() {
-        let mut used = Used::default();
+        let mut used = LoadHistory::default();
         let mut seen = |seconds, leader, requests| {
             let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
             used.note(&mut ranges, Duration::from_secs(seconds));

@@ -10,7 +10,7 @@ mod rounds;
 mod state;
 mod token;
 
-pub(crate) use heartbeat::keep_in_touch;
-pub(crate) use reports::Roll;
+pub(crate) use heartbeat::send_heartbeats;
+pub(crate) use reports::NodeReports;
 pub(crate) use rounds::coordinate;
 pub use state::Coordinator;

@@ -15,10 +15,12 @@ use futures::FutureExt;
 use futures::future::{self, BoxFuture};
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Alteration, Call, Change, Move, RangeReport, RangeWish, Wanted};
+use crate::cluster::{
+    Call, ChangeKind, Move, OperatorAction, OperatorRequest, RangeChange, RangeReport,
+};
 use crate::coordinator::Coordinator;
 use crate::error::Error;
-use crate::placement::{self, Picture, Wishes};
+use crate::placement::{self, PlacementConfig, PlannerInput};
 use crate::range::Refusal;
 
 /// How long a range that an operator has placed stays pinned.
@@ -28,28 +30,33 @@ const MOVE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Pending operator moves and pinned ranges.
 #[derive(Debug, Default)]
-pub(super) struct Wanting {
+pub(super) struct OperatorRequests {
     /// Pending moves by range: source, target and request time.
     moves: BTreeMap<u64, (NodeId, NodeId, Duration)>,
     /// Pinned ranges, and when each was pinned.
     held: BTreeMap<u64, Duration>,
 }
 
-impl Wanting {
+impl OperatorRequests {
     /// The pending moves, as changes.
     pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
         self.moves.iter().map(|(range, (from, to, _))| Move {
             range: *range,
-            what: Alteration::Add(*to),
+            what: ChangeKind::Add(*to),
             why: format!("an operator wants it in place of the one on {from}"),
         })
     }
 
     /// Drops completed and invalid requests, and adds the remaining ones to the planner's input.
-    fn heed(&mut self, picture: &mut Picture, wishes: &Wishes, now: Duration) {
+    fn apply_to(
+        &mut self,
+        planner_input: &mut PlannerInput,
+        placement_config: &PlacementConfig,
+        now: Duration,
+    ) {
         let Self { moves, held } = self;
         moves.retain(|number, (from, to, since)| {
-            let found = picture.ranges.iter();
+            let found = planner_input.ranges.iter();
             let mut found = found.filter(|range| range.descriptor.range == *number);
             let Some(range) = found.next().filter(|range| range.settled) else {
                 return now.saturating_sub(*since) < MOVE_MAX;
@@ -59,9 +66,9 @@ impl Wanting {
                 held.insert(*number, now);
                 return false;
             }
-            let wanted = Wanted::Move { from, to };
+            let wanted = OperatorAction::Move { from, to };
             let why = match now.saturating_sub(*since) < MOVE_MAX {
-                true => placement::objection(picture, wishes, range, &wanted),
+                true => placement::objection(planner_input, placement_config, range, &wanted),
                 false => Some("it takes too long".to_owned()),
             };
             if let Some(why) = &why {
@@ -73,8 +80,8 @@ impl Wanting {
         let wanted = moves
             .iter()
             .map(|(range, (from, to, _))| (*range, (*from, *to)));
-        picture.wanted_moves = wanted.collect();
-        picture.held = held.keys().copied().collect();
+        planner_input.requested_moves = wanted.collect();
+        planner_input.held = held.keys().copied().collect();
     }
 }
 
@@ -86,29 +93,30 @@ fn refuse(message: impl Into<String>) -> Refusal {
 
 impl Coordinator {
     /// Adds operator requests to the planner's input.
-    pub(super) fn heed_operators(&self, picture: &mut Picture, now: Duration) {
-        let wishes = &self.router.config.placement;
-        self.roll
-            .wanting(|wanting| wanting.heed(picture, wishes, now));
+    pub(super) fn apply_operator_requests(&self, planner_input: &mut PlannerInput, now: Duration) {
+        let placement_config = &self.router.config.placement;
+        self.node_reports.operator_requests(|operator_requests| {
+            operator_requests.apply_to(planner_input, placement_config, now)
+        });
     }
 
     /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
     ///
     /// Invariant: the range changes only if it still has the membership that the operator saw.
-    pub(crate) async fn want_range(&self, wish: RangeWish) -> Result<(), Refusal> {
+    pub(crate) async fn operate_range(&self, wish: OperatorRequest) -> Result<(), Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let (number, now) = (wish.range, self.runtime.monotonic());
         // Refresh the local report without waiting for a heartbeat.
-        self.roll.note(self.store.report(), now);
-        let mut picture = self.picture(now);
+        self.node_reports.note(self.store.report(), now);
+        let mut planner_input = self.planner_input(now);
         let known = self.metadata.metadata(&system, leadership.term).await?;
-        (_, picture.wanted_splits, picture.rules) = known;
-        self.heed_operators(&mut picture, now);
-        let mut ranges = picture.ranges.iter();
+        (_, planner_input.pinned_splits, planner_input.rules) = known;
+        self.apply_operator_requests(&mut planner_input, now);
+        let mut ranges = planner_input.ranges.iter();
         let range = ranges.find(|range| range.descriptor.range == number);
         let range = range.ok_or_else(|| refuse(format!("no node leads a range {number}")))?;
-        let changes = picture.changing.contains(&number) || !range.settled;
-        if changes || picture.wanted_moves.contains_key(&number) {
+        let changes = planner_input.changing.contains(&number) || !range.settled;
+        if changes || planner_input.requested_moves.contains_key(&number) {
             let message = format!("range {number} is being changed at this moment; try it again");
             return Err(refuse(message));
         }
@@ -116,32 +124,36 @@ impl Coordinator {
             let message = format!("the members of range {number} have changed; look at it again");
             return Err(refuse(message));
         }
-        let wishes = &self.router.config.placement;
-        if let Some(why) = placement::objection(&picture, wishes, range, &wish.what) {
+        let placement_config = &self.router.config.placement;
+        if let Some(why) = placement::objection(&planner_input, placement_config, range, &wish.what)
+        {
             return Err(refuse(why));
         }
         tracing::debug!(range = number, what = ?wish.what, "an operator wants a range changed");
         let what = match wish.what {
-            Wanted::Move { from, to } => {
+            OperatorAction::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.
                 let wanted = (from, to, now);
-                self.roll
-                    .wanting(|wanting| wanting.moves.insert(number, wanted));
+                self.node_reports.operator_requests(|operator_requests| {
+                    operator_requests.moves.insert(number, wanted)
+                });
                 return Ok(());
             }
-            Wanted::Lead(node) => {
+            OperatorAction::Lead(node) => {
                 let members = range.membership.members.iter();
                 let mut on_node = members.filter(|(_, place)| place.node == node);
                 let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
-                self.roll
-                    .wanting(|wanting| wanting.held.insert(number, now));
-                Alteration::Lead(*replica)
+                self.node_reports.operator_requests(|operator_requests| {
+                    operator_requests.held.insert(number, now)
+                });
+                ChangeKind::Lead(*replica)
             }
-            Wanted::Absorb(right) => Alteration::Absorb(right),
+            OperatorAction::Merge(right) => ChangeKind::Merge(right),
         };
         let done = self.change_for_operator(range, what, now).await;
         if done.is_err() {
-            self.roll.wanting(|wanting| wanting.held.remove(&number));
+            self.node_reports
+                .operator_requests(|operator_requests| operator_requests.held.remove(&number));
         }
         done
     }
@@ -150,7 +162,7 @@ impl Coordinator {
     fn change_for_operator(
         &self,
         range: &RangeReport,
-        what: Alteration,
+        what: ChangeKind,
         now: Duration,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let Some(strong) = self.myself.upgrade() else {
@@ -162,15 +174,15 @@ impl Coordinator {
             what: what.clone(),
             why: "an operator wants it".to_owned(),
         };
-        let change = Change {
+        let change = RangeChange {
             range: number,
             membership: range.membership.position,
             what,
         };
-        self.roll.begin_change(begun, now);
+        self.node_reports.begin_change(begun, now);
         async move {
-            let done = strong.router.have_done(leader, Call::Change(change)).await;
-            strong.roll.end_change(number);
+            let done = strong.router.call_node(leader, Call::Change(change)).await;
+            strong.node_reports.end_change(number);
             done.map(|_| ())
         }
         .boxed()

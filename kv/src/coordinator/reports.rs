@@ -1,4 +1,4 @@
-//! [`Roll`]: the coordinator's in-memory state, built from node heartbeats.
+//! [`NodeReports`]: the coordinator's in-memory state, built from node heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,9 +6,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pontoon_raft::{NodeId, Peer, ReplicaId};
 
-use crate::cluster::{Move, NodeRow, NodeState, NodeStatus, Opening, RangeReport, Report, View};
-use crate::coordinator::load_history::Used;
-use crate::coordinator::operator::Wanting;
+use crate::cluster::{
+    Move, NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Report, View,
+};
+use crate::coordinator::load_history::LoadHistory;
+use crate::coordinator::operator::OperatorRequests;
 use crate::placement;
 
 /// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
@@ -27,12 +29,12 @@ struct Transfer {
 
 /// The node reports and range changes of one term of range 1.
 #[derive(Debug, Default)]
-pub(crate) struct Roll {
-    heard: Mutex<Heard>,
+pub(crate) struct NodeReports {
+    heard: Mutex<ReportState>,
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct ReportState {
     /// The coordinator's term; state from earlier terms is discarded.
     term: u64,
     /// When this node began coordinating in the term.
@@ -50,28 +52,28 @@ struct Heard {
     /// The first and the last of the consecutive failures to change a range.
     failures: BTreeMap<u64, (Duration, Duration)>,
     /// Orphaned replicas, which are not members of their range, and when each was first seen.
-    strays: BTreeMap<Stray, Duration>,
+    orphans: BTreeMap<OrphanId, Duration>,
     /// Members that are missing from their nodes, and since when.
-    missing: BTreeMap<Stray, Duration>,
+    missing: BTreeMap<OrphanId, Duration>,
     /// Members that their nodes have removed permanently.
     lost: BTreeSet<(u64, ReplicaId)>,
     /// Each range's descriptor generation, and when it was first seen.
     bounds: BTreeMap<u64, (u64, Duration)>,
     /// The load of each range.
-    used: Used,
+    used: LoadHistory,
     /// Operator requests for ranges.
-    wanting: Wanting,
+    operator_requests: OperatorRequests,
 }
 
-impl Roll {
+impl NodeReports {
     /// Resets the state if `term` has changed.
     pub(super) fn begin(&self, term: u64, now: Duration) {
         let mut heard = self.heard.lock();
         if heard.term != term {
-            *heard = Heard {
+            *heard = ReportState {
                 term,
                 since: now,
-                ..Heard::default()
+                ..ReportState::default()
             };
         }
     }
@@ -153,7 +155,7 @@ impl Roll {
     }
 
     /// Builds the planner's input.
-    pub(super) fn picture(&self, now: Duration) -> placement::Picture {
+    pub(super) fn planner_input(&self, now: Duration) -> placement::PlannerInput {
         let mut heard = self.heard.lock();
         heard
             .changing
@@ -161,7 +163,7 @@ impl Roll {
         // A deposed leader may still report a range; the highest term wins.
         let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
         for (report, at) in heard.reports.values() {
-            if now.saturating_sub(*at) > SILENCE {
+            if now.saturating_sub(*at) > HEARTBEAT_TIMEOUT {
                 continue;
             }
             for range in &report.leads {
@@ -190,20 +192,20 @@ impl Roll {
             }
             steady.insert(report.descriptor.range, now.saturating_sub(since.1));
         }
-        placement::Picture {
+        placement::PlannerInput {
             next_leaders: heard.next_leaders(&ranges, now),
             steady,
             nodes: heard.statuses(now),
             ranges: ranges.into_values().collect(),
             changing: heard.changing.keys().copied().collect(),
             lost: heard.lost.clone(),
-            ..placement::Picture::default()
+            ..placement::PlannerInput::default()
         }
     }
 
     /// Runs `of` on the operator requests, under the lock.
-    pub(super) fn wanting<T>(&self, of: impl FnOnce(&mut Wanting) -> T) -> T {
-        of(&mut self.heard.lock().wanting)
+    pub(super) fn operator_requests<T>(&self, of: impl FnOnce(&mut OperatorRequests) -> T) -> T {
+        of(&mut self.heard.lock().operator_requests)
     }
 
     /// Records that a member's node has removed it permanently.
@@ -237,7 +239,7 @@ impl Roll {
     pub(super) fn moves(&self) -> Vec<Move> {
         let heard = self.heard.lock();
         let begun = heard.changing.values().map(|(of, _)| of.clone());
-        let wanted = heard.wanting.moves();
+        let wanted = heard.operator_requests.moves();
         begun.chain(wanted).collect()
     }
 
@@ -261,8 +263,12 @@ impl Roll {
     }
 
     /// Orphaned replicas: held by a node, but absent from their range's membership for a grace period.
-    pub(super) fn strays(&self, picture: &placement::Picture, now: Duration) -> Vec<Stray> {
-        let members: BTreeMap<u64, BTreeSet<ReplicaId>> = picture
+    pub(super) fn orphans(
+        &self,
+        planner_input: &placement::PlannerInput,
+        now: Duration,
+    ) -> Vec<OrphanId> {
+        let members: BTreeMap<u64, BTreeSet<ReplicaId>> = planner_input
             .ranges
             .iter()
             .filter(|range| range.settled)
@@ -274,53 +280,54 @@ impl Roll {
         let mut heard = self.heard.lock();
         // An unresponsive node is not asked to close anything; it reports its replicas when it returns.
         let reports = heard.reports.iter();
-        let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= SILENCE);
+        let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= HEARTBEAT_TIMEOUT);
         let held = recent.flat_map(|(node, (report, _))| {
             let held = report.replicas.iter();
             held.map(|(range, replica, placed)| ((*node, *range, *replica), *placed))
         });
-        let unknown = |(stray, _): &(Stray, bool)| {
-            let (_, range, replica) = stray;
+        let unknown = |(orphan, _): &(OrphanId, bool)| {
+            let (_, range, replica) = orphan;
             let known = members.get(range);
             // A change in progress may be about to make it a member.
-            known.is_some_and(|known| !known.contains(replica)) && !picture.changing.contains(range)
+            known.is_some_and(|known| !known.contains(replica))
+                && !planner_input.changing.contains(range)
         };
-        let now_strays: BTreeMap<Stray, bool> = held.filter(unknown).collect();
+        let now_strays: BTreeMap<OrphanId, bool> = held.filter(unknown).collect();
         heard
-            .strays
-            .retain(|stray, _| now_strays.contains_key(stray));
-        for stray in now_strays.keys() {
-            heard.strays.entry(*stray).or_insert(now);
+            .orphans
+            .retain(|orphan, _| now_strays.contains_key(orphan));
+        for orphan in now_strays.keys() {
+            heard.orphans.entry(*orphan).or_insert(now);
         }
-        let old = |(stray, placed): &(&Stray, &bool)| {
-            let since = heard.strays.get(*stray).copied().unwrap_or(now);
-            let patience = if **placed { LEFT } else { STRAY };
-            now.saturating_sub(since) >= patience
+        let old = |(orphan, placed): &(&OrphanId, &bool)| {
+            let since = heard.orphans.get(*orphan).copied().unwrap_or(now);
+            let time_limit = if **placed { LEFT } else { EMPTY_ORPHAN_GRACE };
+            now.saturating_sub(since) >= time_limit
         };
-        let strays = now_strays.iter().filter(old);
-        strays.map(|(stray, _)| *stray).collect()
+        let orphans = now_strays.iter().filter(old);
+        orphans.map(|(orphan, _)| *orphan).collect()
     }
 }
 
-impl Roll {
+impl NodeReports {
     /// Members that have been missing from their live nodes for a grace period. This happens when a
     /// replica catches up by snapshot and so skips a split.
     pub(super) fn missing(
         &self,
-        picture: &placement::Picture,
+        planner_input: &placement::PlannerInput,
         now: Duration,
-    ) -> Vec<(NodeId, Opening)> {
+    ) -> Vec<(NodeId, OpenReplica)> {
         let mut heard = self.heard.lock();
         let mut missing = BTreeMap::new();
-        for range in picture.ranges.iter().filter(|range| range.settled) {
+        for range in planner_input.ranges.iter().filter(|range| range.settled) {
             let number = range.descriptor.range;
             for (replica, place) in &range.membership.members {
                 let Some((report, at)) = heard.reports.get(&place.node) else {
                     continue;
                 };
-                let silent = now.saturating_sub(*at) > SILENCE;
+                let silent = now.saturating_sub(*at) > HEARTBEAT_TIMEOUT;
                 if !silent && !report.holds(number, *replica) {
-                    let opening = Opening {
+                    let opening = OpenReplica {
                         descriptor: range.descriptor.clone(),
                         replica: *replica,
                     };
@@ -334,7 +341,7 @@ impl Roll {
         for missed in missing.keys() {
             heard.missing.entry(*missed).or_insert(now);
         }
-        let old = |missed: &Stray| {
+        let old = |missed: &OrphanId| {
             let since = heard.missing.get(missed);
             since.is_some_and(|since| now.saturating_sub(*since) >= MISSING)
         };
@@ -344,21 +351,21 @@ impl Roll {
 }
 
 /// An orphaned or missing replica: node, range and replica id.
-pub(super) type Stray = (NodeId, u64, ReplicaId);
+pub(super) type OrphanId = (NodeId, u64, ReplicaId);
 
 /// The heartbeat timeout, after which a node counts as down.
-pub(super) const SILENCE: Duration = Duration::from_millis(4_000);
+pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4_000);
 /// A range change that takes longer than this may be retried.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 /// The grace period of an initialized orphaned replica. Its node makes the final check before
 /// closing it.
 const LEFT: Duration = Duration::from_secs(5);
 /// The grace period of an empty orphaned replica; by then the change that was to add it has failed.
-const STRAY: Duration = Duration::from_secs(70);
+const EMPTY_ORPHAN_GRACE: Duration = Duration::from_secs(70);
 /// A member that is missing from its node for this long is created there.
 const MISSING: Duration = Duration::from_secs(3);
 
-impl Heard {
+impl ReportState {
     /// Drops the transfers that are over, and returns the targets of the others.
     fn next_leaders(
         &mut self,
@@ -382,7 +389,7 @@ impl Heard {
             let report = report.map(|(report, _)| report);
             let status = NodeStatus {
                 row: row.clone(),
-                alive: silent <= SILENCE,
+                alive: silent <= HEARTBEAT_TIMEOUT,
                 stopping: report.is_some_and(|report| report.stopping),
                 usage: report.map(|report| report.usage).unwrap_or_default(),
                 replicas: report.map_or(0, |report| report.replicas.len() as u64),
@@ -404,8 +411,8 @@ mod tests {
 
     #[test]
     fn a_success_or_a_pause_ends_a_series_of_failures() {
-        let roll = Roll::default();
-        let note = |is_done, now| roll.note_outcome(7, is_done, Duration::from_secs(now));
+        let node_reports = NodeReports::default();
+        let note = |is_done, now| node_reports.note_outcome(7, is_done, Duration::from_secs(now));
         assert_eq!(note(false, 10), Duration::ZERO);
         assert_eq!(note(false, 45).as_secs(), 35);
         assert_eq!(note(false, 80).as_secs(), 70);
@@ -418,8 +425,8 @@ mod tests {
     fn of_two_leaders_the_newer_one_counts() {
         let now = Duration::from_secs(1);
         for (old, new) in [(1, 2), (2, 1)] {
-            let roll = Roll::default();
-            roll.begin(1, now);
+            let node_reports = NodeReports::default();
+            node_reports.begin(1, now);
             for (leader, term) in [(old, 4), (new, 5)] {
                 let mut row = NodeRow::default();
                 row.place.node = NodeId(leader);
@@ -434,10 +441,10 @@ mod tests {
                     replicas: Vec::new(),
                     stopping: false,
                 };
-                roll.note(heard, now);
+                node_reports.note(heard, now);
             }
-            let picture = roll.picture(now);
-            let leaders: Vec<u64> = picture
+            let planner_input = node_reports.planner_input(now);
+            let leaders: Vec<u64> = planner_input
                 .ranges
                 .iter()
                 .map(|of| of.leader.place.node.0)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Alteration, Answer, Call, Move, NodeRow, NodeState, Opening, Overview, RangeReport, Report,
+    Answer, Call, ChangeKind, Move, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
     View,
 };
 use crate::coordinator::Coordinator;
@@ -18,11 +18,11 @@ use crate::range::{Refusal, plain};
 use crate::routing::mismatch;
 
 /// The interval between coordinator rounds.
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// The replanning interval when no input has changed: nodes still time out, and disks fill up.
 const PLANNED_ANEW: Duration = Duration::from_secs(2);
 /// Timeout for a cluster overview request.
-const LOOK: Duration = Duration::from_secs(3);
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of range changes started per round.
 const BEGUN_MAX: usize = 8;
 
@@ -37,14 +37,14 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
             let Some(coordinator) = coordinator.upgrade() else {
                 return;
             };
-            if let Err(error) = coordinator.look_around(&mut planned).await {
+            if let Err(error) = coordinator.run_round(&mut planned).await {
                 tracing::debug!(%error, "the coordinator cannot work");
             }
         }
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (strong.runtime.clone(), strong.router.every(EVERY));
+        let (runtime, every) = (strong.runtime.clone(), strong.router.every(INTERVAL));
         drop(strong);
         runtime.sleep(every).await;
     }
@@ -55,7 +55,7 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
 struct Planned {
     term: u64,
     /// The count of metadata writes.
-    stirred: u64,
+    metadata_writes: u64,
     news: u64,
     at: Duration,
 }
@@ -70,16 +70,16 @@ impl Planned {
 
 impl Coordinator {
     /// Records a heartbeat and returns the current cluster view.
-    pub(crate) fn hear_report(&self, report: Report) -> Result<View, Refusal> {
+    pub(crate) fn receive_report(&self, report: Report) -> Result<View, Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.roll.begin(leadership.term, now);
-        self.roll.note(report, now);
+        self.node_reports.begin(leadership.term, now);
+        self.node_reports.note(report, now);
         Ok(self.view_of(&system))
     }
 
     /// One round of the coordinator.
-    async fn look_around(&self, planned: &mut Option<Planned>) -> Result<(), Error> {
+    async fn run_round(&self, planned: &mut Option<Planned>) -> Result<(), Error> {
         let Some(system) = self.router.system() else {
             return Ok(());
         };
@@ -87,13 +87,13 @@ impl Coordinator {
             return Ok(());
         };
         let now = self.runtime.monotonic();
-        self.roll.begin(leadership.term, now);
+        self.node_reports.begin(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
-        if !self.roll.has_heard_of(self.router.me.place.node) {
-            self.roll.note(self.store.report(), now);
+        if !self.node_reports.has_heard_of(self.router.me.place.node) {
+            self.node_reports.note(self.store.report(), now);
         }
         // Sample the counter before reading the metadata, so that no write is missed.
-        let stirred = system.state().stirred.count();
+        let metadata_writes = system.state().metadata_writes.count();
         let (mut rows, splits, rules) = self.metadata.metadata(&system, leadership.term).await?;
         if !rows.iter().any(|row| row.place == self.router.me.place) {
             // The bootstrap node never joins, so it writes its own row.
@@ -101,7 +101,7 @@ impl Coordinator {
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
         }
-        let changed: Vec<NodeRow> = self.roll.take_rows(rows);
+        let changed: Vec<NodeRow> = self.node_reports.take_rows(rows);
         if !changed.is_empty() {
             self.write_rows(&changed).await?;
         }
@@ -112,20 +112,20 @@ impl Coordinator {
         }
         let plan = Planned {
             term: leadership.term,
-            stirred,
-            news: self.roll.news(),
+            metadata_writes,
+            news: self.node_reports.news(),
             at: now,
         };
         if planned.as_ref().is_some_and(|before| before.holds(&plan)) {
             return Ok(());
         }
         *planned = Some(plan);
-        let mut picture = self.picture(now);
-        (picture.wanted_splits, picture.rules) = (splits, rules);
-        self.heed_operators(&mut picture, now);
-        for (node, range, replica) in self.roll.strays(&picture, now) {
+        let mut planner_input = self.planner_input(now);
+        (planner_input.pinned_splits, planner_input.rules) = (splits, rules);
+        self.apply_operator_requests(&mut planner_input, now);
+        for (node, range, replica) in self.node_reports.orphans(&planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
-            let known = picture
+            let known = planner_input
                 .ranges
                 .iter()
                 .find(|of| of.descriptor.range == range);
@@ -134,29 +134,29 @@ impl Coordinator {
                 replica,
                 membership: known.and_then(|known| known.membership.position),
             };
-            self.have(node, call, None);
+            self.spawn_call(node, call, None);
         }
-        for (node, opening) in self.roll.missing(&picture, now) {
+        for (node, opening) in self.node_reports.missing(&planner_input, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
             tracing::debug!(%node, range, %replica, "opening a member that is not there");
-            self.have_opened(node, opening);
+            self.spawn_open(node, opening);
         }
-        let steps = placement::plan(&picture, &self.router.config.placement);
+        let steps = placement::plan(&planner_input, &self.router.config.placement);
         for step in steps.into_iter().take(BEGUN_MAX) {
             // The message omits the range so that the log rate-limits it to once a minute.
-            if let Some(taker) = step.mends_on() {
+            if let Some(taker) = step.repairs_on() {
                 tracing::info!(
                     "{taker} gets replicas that ranges lack; pontoon_internal.moves lists them"
                 );
             }
             let Step { node, change, why } = step;
             let range = change.range;
-            let mut reports = picture.ranges.iter();
+            let mut reports = planner_input.ranges.iter();
             if let Some(report) = reports.find(|of| of.descriptor.range == range) {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
-                if let Alteration::Lead(to) = change.what {
-                    self.roll.begin_transfer(report, to, now);
+                if let ChangeKind::Lead(to) = change.what {
+                    self.node_reports.begin_transfer(report, to, now);
                 }
             }
             let begun = Move {
@@ -164,58 +164,62 @@ impl Coordinator {
                 what: change.what.clone(),
                 why: why.to_owned(),
             };
-            self.roll.begin_change(begun, now);
-            self.have(node, Call::Change(change), Some(range));
+            self.node_reports.begin_change(begun, now);
+            self.spawn_call(node, Call::Change(change), Some(range));
         }
         Ok(())
     }
 
     /// The planner's input.
-    pub(super) fn picture(&self, now: Duration) -> placement::Picture {
+    pub(super) fn planner_input(&self, now: Duration) -> placement::PlannerInput {
         let notices = self.store.full_notices().into_iter();
-        placement::Picture {
+        placement::PlannerInput {
             were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
-            ..self.roll.picture(now)
+            ..self.node_reports.planner_input(now)
         }
     }
 
     /// Returns the cluster overview from the coordinator, which may be another node.
     pub async fn overview(&self) -> Result<Overview, Refusal> {
         let Ok((system, leadership)) = self.router.coordinating() else {
-            return match self.router.ask_coordinator(Call::Look, LOOK).await? {
+            return match self
+                .router
+                .ask_coordinator(Call::Overview, OVERVIEW_TIMEOUT)
+                .await?
+            {
                 Answer::Overview(overview) => Ok(overview),
                 _ => Err(mismatch()),
             };
         };
         // Refresh the local report without waiting for a heartbeat.
         let now = self.runtime.monotonic();
-        self.roll.begin(leadership.term, now);
-        self.roll.note(self.store.report(), now);
+        self.node_reports.begin(leadership.term, now);
+        self.node_reports.note(self.store.report(), now);
         // A new coordinator must load the node rows first, or it would report an empty cluster.
-        while !self.roll.knows_nodes() {
-            if self.runtime.monotonic() - now >= LOOK {
+        while !self.node_reports.knows_nodes() {
+            if self.runtime.monotonic() - now >= OVERVIEW_TIMEOUT {
                 return Err(Refusal::Elsewhere(None));
             }
-            self.runtime.sleep(self.router.every(EVERY) / 10).await;
+            self.runtime.sleep(self.router.every(INTERVAL) / 10).await;
         }
-        let mut picture = self.picture(now);
+        let mut planner_input = self.planner_input(now);
         let start = |range: &RangeReport| range.descriptor.span.start.clone();
-        picture.ranges.sort_by_key(start);
-        let wishes = &self.router.config.placement;
+        planner_input.ranges.sort_by_key(start);
+        let placement_config = &self.router.config.placement;
         let stuck = |range: &RangeReport| {
-            let why = placement::stuck(&picture, wishes, range)?;
+            let why = placement::stuck(&planner_input, placement_config, range)?;
             Some((range.descriptor.range, why))
         };
         Ok(Overview {
             view: self.view_of(&system),
-            stuck: picture.ranges.iter().filter_map(stuck).collect(),
-            ranges: picture.ranges,
-            moves: self.roll.moves(),
+            stuck: planner_input.ranges.iter().filter_map(stuck).collect(),
+            ranges: planner_input.ranges,
+            moves: self.node_reports.moves(),
         })
     }
 
     /// Persists the lifecycle state that an operator sets for a node.
-    pub(crate) async fn want(&self, node: NodeId, state: NodeState) -> Result<(), Error> {
+    pub(crate) async fn set_node_state(&self, node: NodeId, state: NodeState) -> Result<(), Error> {
         let rows = self.node_rows().await?;
         let row = rows.into_iter().find(|row| row.place.node == node);
         let row = row.filter(|row| row.state != NodeState::Gone);
@@ -233,16 +237,16 @@ impl Coordinator {
     }
 
     /// Sends a request to a node in the background.
-    pub(super) fn have(&self, node: NodeId, call: Call, range: Option<u64>) {
+    pub(super) fn spawn_call(&self, node: NodeId, call: Call, range: Option<u64>) {
         let Some(strong) = self.myself.upgrade() else {
             return;
         };
         self.runtime.spawn(async move {
-            let done = strong.router.have_done(node, call).await;
+            let done = strong.router.call_node(node, call).await;
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
             let is_over = matches!(done, Ok(_) | Err(Refusal::Elsewhere(_) | Refusal::Moved));
-            let failing = range.map(|range| strong.roll.note_outcome(range, is_over, now));
+            let failing = range.map(|range| strong.node_reports.note_outcome(range, is_over, now));
             match (done.map_err(plain), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {
@@ -255,21 +259,21 @@ impl Coordinator {
                 (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
             }
             if let Some(range) = range {
-                strong.roll.end_change(range);
+                strong.node_reports.end_change(range);
             }
         });
     }
 
     /// Asks a node, in the background, to create a missing member. If the node has removed that
     /// replica permanently, marks it as lost.
-    fn have_opened(&self, node: NodeId, opening: Opening) {
+    fn spawn_open(&self, node: NodeId, opening: OpenReplica) {
         let Some(strong) = self.myself.upgrade() else {
             return;
         };
         self.runtime.spawn(async move {
             let member = (opening.descriptor.range, opening.replica);
-            match strong.router.have_done(node, Call::Open(opening)).await {
-                Ok(Answer::Closed) => strong.roll.lose(member),
+            match strong.router.call_node(node, Call::Open(opening)).await {
+                Ok(Answer::Closed) => strong.node_reports.lose(member),
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = plain(refusal);
@@ -280,10 +284,10 @@ impl Coordinator {
     }
 
     /// The time since this node, as the coordinator, received a heartbeat from `node`.
-    pub(crate) fn silence_heard(&self, node: NodeId) -> Result<Duration, Refusal> {
+    pub(crate) fn time_since_heartbeat(&self, node: NodeId) -> Result<Duration, Refusal> {
         let (_, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.roll.begin(leadership.term, now);
-        Ok(self.roll.silence_of(node, now))
+        self.node_reports.begin(leadership.term, now);
+        Ok(self.node_reports.silence_of(node, now))
     }
 }

@@ -9,9 +9,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Answer, Candidate, TokenHash, decode_row, encode_row};
+use crate::cluster::{Answer, JoinRequest, TokenHash, decode_row, encode_row};
 use crate::coordinator::Coordinator;
-use crate::error::{Error, going_down};
+use crate::error::{Error, shutting_down};
 use crate::keys::{self, Span};
 use crate::range::Refusal;
 use crate::txn::{ScanOptions, Txn, TxnOptions};
@@ -25,14 +25,14 @@ const ATTEMPTS_MAX: usize = 16;
 
 /// A token that may be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Unused {
+struct UnusedToken {
     /// The expiry time, in milliseconds of cluster time.
     until_ms: u64,
 }
 
 /// A token that was used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Used {
+struct UsedToken {
     token: TokenHash,
     /// The same node may retry its join until this time.
     until_ms: u64,
@@ -44,8 +44,8 @@ impl Coordinator {
     /// # Errors
     /// When the system range is unavailable.
     pub async fn authority(&self) -> Result<Option<Bytes>, Error> {
-        let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-        let txn = txn.ok_or_else(going_down)?;
+        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(shutting_down)?;
         let stored = txn.get(&keys::authority_key()).await;
         txn.rollback();
         stored
@@ -56,11 +56,11 @@ impl Coordinator {
     ///
     /// # Errors
     /// When the system range is unavailable.
-    pub async fn found_authority(&self, proposed: Bytes) -> Result<Bytes, Error> {
+    pub async fn create_authority(&self, proposed: Bytes) -> Result<Bytes, Error> {
         let key = Bytes::from(keys::authority_key());
         for _ in 0..ATTEMPTS_MAX {
-            let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-            let txn = txn.ok_or_else(going_down)?;
+            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(shutting_down)?;
             if let Some(stored) = txn.get(&key).await? {
                 txn.rollback();
                 return Ok(stored);
@@ -81,31 +81,31 @@ impl Coordinator {
     /// When the system range is unavailable. An invalid token yields a denial, not an error.
     pub async fn admit_by_token(
         &self,
-        candidate: Candidate,
+        candidate: JoinRequest,
         token: &TokenHash,
     ) -> Result<Answer, Refusal> {
         self.admit(candidate, Some(token)).await
     }
 
     /// Stores a join token and deletes expired ones.
-    pub(crate) async fn keep_token(&self, token: &TokenHash, ttl_ms: u64) -> Result<(), Error> {
+    pub(crate) async fn store_token(&self, token: &TokenHash, ttl_ms: u64) -> Result<(), Error> {
         for _ in 0..ATTEMPTS_MAX {
-            let txn = self.gateway.own_txn(TxnOptions::default()).await?;
-            let txn = txn.ok_or_else(going_down)?;
+            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(shutting_down)?;
             let now_ms = txn.start_timestamp().millis();
             let waiting = sweep(&txn, keys::join_token_span(), |stored| {
-                Ok(decode_row::<Unused>(stored)?.until_ms <= now_ms)
+                Ok(decode_row::<UnusedToken>(stored)?.until_ms <= now_ms)
             });
             if waiting.await? >= TOKENS_MAX {
                 let message = format!("{TOKENS_MAX} join tokens wait to be used already");
                 return Err(Error::Unavailable { message });
             }
             let used = sweep(&txn, keys::let_in_span(), |stored| {
-                Ok(decode_row::<Used>(stored)?.until_ms <= now_ms)
+                Ok(decode_row::<UsedToken>(stored)?.until_ms <= now_ms)
             });
             used.await?;
             let until_ms = now_ms.saturating_add(ttl_ms.min(TTL_MS_MAX));
-            let row = encode_row(&Unused { until_ms })?;
+            let row = encode_row(&UnusedToken { until_ms })?;
             txn.put(keys::join_token_key(token).into(), row)?;
             match txn.commit().await {
                 Ok(_) => return Ok(()),
@@ -124,20 +124,20 @@ pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Resul
     let (unused, used) = (keys::join_token_key(token), keys::let_in_key(birth));
     let (unused, used) = (Bytes::from(unused), Bytes::from(used));
     if let Some(stored) = txn.get(&unused).await? {
-        let Unused { until_ms } = decode_row(&stored)?;
+        let UnusedToken { until_ms } = decode_row(&stored)?;
         if until_ms <= now_ms {
             return Ok(false);
         }
         let token = *token;
         txn.delete(unused)?;
-        txn.put(used, encode_row(&Used { token, until_ms })?)?;
+        txn.put(used, encode_row(&UsedToken { token, until_ms })?)?;
         return Ok(true);
     }
     // This may be a retry by the admitted node after a lost response.
     let Some(stored) = txn.get(&used).await? else {
         return Ok(false);
     };
-    let used: Used = decode_row(&stored)?;
+    let used: UsedToken = decode_row(&stored)?;
     Ok(same(&used.token, token) && now_ms < used.until_ms)
 }
 
@@ -192,8 +192,8 @@ mod tests {
         start_in_memory(DbConfig::default(), None).await.unwrap()
     }
 
-    fn born(birth: u64) -> Candidate {
-        Candidate {
+    fn born(birth: u64) -> JoinRequest {
+        JoinRequest {
             row: NodeRow {
                 birth,
                 ..NodeRow::default()
@@ -218,14 +218,14 @@ mod tests {
     async fn a_token_lets_one_node_in_however_often_it_asks() {
         let node = node().await;
         assert_eq!(ask(&node, 1, &TOKEN).await, Err(Denial::Token));
-        node.coordinator.keep_token(&TOKEN, HOUR_MS).await.unwrap();
+        node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
         assert_eq!(ask(&node, 1, &[8; 32]).await, Err(Denial::Token));
         let first = ask(&node, 1, &TOKEN).await.unwrap();
         assert_eq!(ask(&node, 1, &TOKEN).await, Ok(first));
         assert_eq!(ask(&node, 2, &TOKEN).await, Err(Denial::Token));
         // With another token, the same node gets the same id.
         node.coordinator
-            .keep_token(&[9; 32], HOUR_MS)
+            .store_token(&[9; 32], HOUR_MS)
             .await
             .unwrap();
         assert_eq!(ask(&node, 1, &[9; 32]).await, Ok(first));
@@ -235,16 +235,16 @@ mod tests {
     #[tokio::test]
     async fn a_token_expires() {
         let node = node().await;
-        node.coordinator.keep_token(&TOKEN, 0).await.unwrap();
+        node.coordinator.store_token(&TOKEN, 0).await.unwrap();
         assert_eq!(ask(&node, 1, &TOKEN).await, Err(Denial::Token));
         // Storing the next token deletes the expired one.
         node.coordinator
-            .keep_token(&[8; 32], HOUR_MS)
+            .store_token(&[8; 32], HOUR_MS)
             .await
             .unwrap();
         let txn = node
             .gateway
-            .own_txn(TxnOptions::default())
+            .internal_txn(TxnOptions::default())
             .await
             .unwrap()
             .unwrap();
@@ -255,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn only_one_of_two_that_ask_at_once_is_let_in() {
         let node = node().await;
-        node.coordinator.keep_token(&TOKEN, HOUR_MS).await.unwrap();
+        node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
         let (one, two) = tokio::join!(ask(&node, 1, &TOKEN), ask(&node, 2, &TOKEN));
         assert!(one.is_ok() != two.is_ok(), "{one:?} {two:?}");
     }
@@ -276,12 +276,12 @@ mod tests {
             .write_rows(std::slice::from_ref(&gone))
             .await
             .unwrap();
-        node.coordinator.keep_token(&TOKEN, HOUR_MS).await.unwrap();
+        node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
         assert_eq!(ask(&node, 5, &TOKEN).await, Err(Denial::Gone(NodeId(4))));
         let row = NodeRow { birth: 6, ..gone };
         let answer = node
             .coordinator
-            .admit_by_token(Candidate { row }, &TOKEN)
+            .admit_by_token(JoinRequest { row }, &TOKEN)
             .await;
         assert!(matches!(answer, Ok(Answer::Denied(Denial::Foreign))));
         // Neither has used the token up.
@@ -295,7 +295,7 @@ mod tests {
         for proposed in ["first", "second"] {
             let stored = node
                 .coordinator
-                .found_authority(proposed.into())
+                .create_authority(proposed.into())
                 .await
                 .unwrap();
             assert_eq!(stored, "first");

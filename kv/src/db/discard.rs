@@ -6,7 +6,7 @@
 //!    versions and transaction records.
 //! 2. The span is split into its own ranges, which are not merged with their neighbours.
 //! 3. The safe point of those ranges advances, so that older reads fail with [`Error::HistoryGone`].
-//! 4. Each replica that has applied the safe point removes its versions ([`super::reclaim`]).
+//! 4. Each replica that has applied the safe point removes its versions (`store::reclaim`).
 //!
 //! Each step is idempotent, and any node may run it.
 
@@ -28,7 +28,7 @@ impl Db {
     /// caller repeats the call, and ensures that no transaction that began at `at` or later uses
     /// these keys.
     ///
-    /// The bounds of the span stay bounds of ranges until [`Self::unwant_splits`]: a merge would raise the
+    /// The bounds of the span stay bounds of ranges until [`Self::unpin_splits`]: a merge would raise the
     /// safe point of the neighbour.
     pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
         let node = self.node();
@@ -40,8 +40,8 @@ impl Db {
         if !cover_all_keys(settled.collect()) {
             return Ok(false);
         }
-        self.want_split(&span.start).await?;
-        self.want_split(&span.end).await?;
+        self.pin_split(&span.start).await?;
+        self.pin_split(&span.end).await?;
         let span = span.clone();
         let answers = node.router.ask_all(Call::Discard { span, at }).await;
         let is_done = |answer: &Option<Answer>| matches!(answer, Some(Answer::Discarded(true)));

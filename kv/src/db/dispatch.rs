@@ -13,7 +13,7 @@ use crate::routing::CallHandler;
 use crate::txn::whole_ms;
 
 /// Timeout for draining a node's leaderships.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Handles a request from another node.
@@ -42,12 +42,12 @@ impl Node {
             Call::JoinByToken { .. } => Err(Refusal::Error(Error::Unavailable {
                 message: "the nodes of this cluster have no certificates".into(),
             })),
-            Call::KeepToken { hash, ttl_ms } => {
-                self.coordinator.keep_token(&hash, ttl_ms).await?;
+            Call::StoreToken { hash, ttl_ms } => {
+                self.coordinator.store_token(&hash, ttl_ms).await?;
                 Ok(Answer::Done)
             }
-            Call::Heartbeat(report) => self.coordinator.hear_or_pass_on(report).await,
-            Call::PassedOn(report) => self.coordinator.hear_report(report).map(Answer::View),
+            Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
+            Call::PassedOn(report) => self.coordinator.receive_report(report).map(Answer::View),
             Call::Open(opening) => {
                 let opened = self.store.open_member(&opening).await?;
                 Ok(opened.map_or(Answer::Closed, Answer::Opened))
@@ -65,15 +65,15 @@ impl Node {
                 self.store.settle_frozen(&frozen.descriptor()).await?;
                 Ok(Answer::Done)
             }
-            Call::IsAbsorbed { range } => Ok(Answer::Absorbed(self.store.is_absorbed(range)?)),
-            Call::Look => self.coordinator.overview().await.map(Answer::Overview),
+            Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
+            Call::Overview => self.coordinator.overview().await.map(Answer::Overview),
             Call::Watch(asked) => self.metadata.watch_here(&asked).await.map(Answer::Watched),
-            Call::Want { node, state } => {
-                self.coordinator.want(node, state).await?;
+            Call::SetNodeState { node, state } => {
+                self.coordinator.set_node_state(node, state).await?;
                 Ok(Answer::Done)
             }
-            Call::WantRange(wish) => {
-                self.coordinator.want_range(wish).await?;
+            Call::Operate(wish) => {
+                self.coordinator.operate_range(wish).await?;
                 Ok(Answer::Done)
             }
             Call::OpenTxns(txns) => {
@@ -85,7 +85,7 @@ impl Node {
                 Ok(Answer::Blocked(self.gateway.blockers_of_own(&owner).await))
             }
             Call::SilenceOf(node) => {
-                let silence = self.coordinator.silence_heard(node)?;
+                let silence = self.coordinator.time_since_heartbeat(node)?;
                 Ok(Answer::Silence(whole_ms(silence)))
             }
             Call::SettledBefore(at) => Ok(Answer::Settled(self.store.settled_before(at).await)),
@@ -104,7 +104,7 @@ impl Node {
                 Ok(Answer::Done)
             }
             Call::Drain => {
-                let left = self.store.drain(DRAIN_PATIENCE).await;
+                let left = self.store.drain(DRAIN_TIMEOUT).await;
                 Ok(Answer::Drained(left as u64))
             }
         }

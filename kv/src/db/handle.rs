@@ -13,12 +13,12 @@ use pontoon_raft::{
 use crate::cluster::NodeRow;
 use crate::config::DbConfig;
 use crate::db::node::{DataStats, Node};
-use crate::db::open::{self, Belonging, NoTransport};
-use crate::db::{Founding, NodeParts};
+use crate::db::open::{self, ClusterOptions, NoTransport};
+use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
 use crate::range::plain;
 use crate::shell::{OwnRuntime, Scratch, Volume};
-use crate::storage::{MemoryEngine, MemoryScratch, Reserve, RoomStats};
+use crate::storage::{DiskStats, MemoryEngine, MemoryScratch, Reserve};
 use crate::timestamp::Timestamp;
 use crate::txn::{Txn, TxnOptions};
 
@@ -66,10 +66,10 @@ pub(crate) async fn start_in_memory(
         events: Arc::new(LogFailure),
         seed: 1,
         me,
-        founding: Founding::Found(vec![me]),
+        bootstrap: Bootstrap::Found(vec![me]),
         row: NodeRow::default(),
         cluster: 0,
-        book: Arc::default(),
+        view_cache: Arc::default(),
         peers: None,
         scratch: Arc::new(MemoryScratch),
         disk,
@@ -103,10 +103,10 @@ impl Db {
     pub async fn open_in_cluster(
         path: &Path,
         config: DbConfig,
-        belonging: Belonging,
+        cluster_options: ClusterOptions,
     ) -> Result<Self, Error> {
         Ok(Self {
-            node: open::open(path, config, Some(belonging)).await?,
+            node: open::open(path, config, Some(cluster_options)).await?,
             _runtime: None,
         })
     }
@@ -160,7 +160,7 @@ impl Db {
     }
 
     /// Disk space metrics.
-    pub fn room(&self) -> RoomStats {
+    pub fn room(&self) -> DiskStats {
         self.node.store.room.stats()
     }
 

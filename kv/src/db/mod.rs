@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A cluster starts with range 1 (its metadata) and range 2 (all user keys), or several user ranges
-//! ([`DbConfig::founding_splits`]). A range is found by its bounds ([`crate::range::HeldRanges`]).
+//! ([`DbConfig::initial_splits`]). A range is found by its bounds ([`crate::range::LocalReplicas`]).
 //! Reads, read validation and commits may span any number of ranges.
 
 mod discard;
@@ -25,8 +25,8 @@ pub use handle::Db;
 #[cfg(test)]
 pub(crate) use handle::start_in_memory;
 pub use node::{DataStats, Node};
-pub use open::Belonging;
-pub use parts::{Founding, NodeParts};
+pub use open::ClusterOptions;
+pub use parts::{Bootstrap, NodeParts};
 
 #[cfg(test)]
 mod tests;

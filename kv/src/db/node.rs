@@ -75,9 +75,9 @@ impl Node {
         node.router.local.get_or_init(|| handler);
         let mut tasks = node.store.start_tasks(events);
         tasks.extend([
-            runtime.spawn(txn::keep_settled(Arc::downgrade(&node.gateway))),
-            runtime.spawn(txn::forget_old_ones(Arc::downgrade(&node.gateway))),
-            runtime.spawn(coordinator::keep_in_touch(Arc::downgrade(
+            runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.gateway))),
+            runtime.spawn(txn::expire_lock_state(Arc::downgrade(&node.gateway))),
+            runtime.spawn(coordinator::send_heartbeats(Arc::downgrade(
                 &node.coordinator,
             ))),
             runtime.spawn(coordinator::coordinate(Arc::downgrade(&node.coordinator))),

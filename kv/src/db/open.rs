@@ -28,11 +28,11 @@ use pontoon_raft::{
 };
 
 use crate::cluster::{
-    Book, Candidate, Joined, Joining, NodeRow, NotJoined, Peers, decode_row, encode_row,
+    JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache, decode_row, encode_row,
 };
 use crate::config::DbConfig;
 use crate::db::node::Node;
-use crate::db::{Founding, NodeParts};
+use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
 use crate::keys::meta;
 use crate::shell::disk::DirectoryVolume;
@@ -60,7 +60,7 @@ impl HostEvents for EndProcess {
 }
 
 /// A store's cluster settings, and its connections to the other nodes.
-pub struct Belonging {
+pub struct ClusterOptions {
     /// The node's row; its id is filled in when the store opens.
     pub row: NodeRow,
     /// The locality in `row` is only a default: the locality of the last start overrides it.
@@ -70,13 +70,13 @@ pub struct Belonging {
     /// Joins even if the store has a node id, because it no longer has valid credentials.
     pub rejoin: bool,
     /// Sends the join requests.
-    pub joining: Arc<dyn Joining>,
+    pub joining: Arc<dyn JoinClient>,
     /// Carries the messages of Raft groups.
     pub transport: Arc<dyn Transport>,
     /// Carries all other requests between nodes.
     pub peers: Arc<dyn Peers>,
     /// The cached cluster view, in which the transports look up addresses.
-    pub book: Arc<Book>,
+    pub view_cache: Arc<ViewCache>,
     /// Called with the cluster id and node id before the node sends anything but join requests.
     pub identify: Arc<dyn Fn(u64, NodeId) + Send + Sync>,
 }
@@ -144,10 +144,10 @@ impl Identity {
     /// Persists the identity; must precede its use in any message or bootstrap. The cluster view is
     /// written in the same batch: a node with an id soon holds replicas, and needs the view to find
     /// its peers after a restart.
-    fn keep(&self, engine: &dyn Engine, book: Option<&Book>) -> Result<(), Error> {
+    fn keep(&self, engine: &dyn Engine, view_cache: Option<&ViewCache>) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
-        if let Some(book) = book {
-            batch.put(Space::Meta, meta::BOOK, book.encode()?);
+        if let Some(view_cache) = view_cache {
+            batch.put(Space::Meta, meta::VIEW_CACHE, view_cache.encode()?);
         }
         batch.put(Space::Meta, meta::STORE, self.encode());
         engine.write(batch)?;
@@ -155,7 +155,7 @@ impl Identity {
     }
 
     /// Adopts the ids and the view from a join response.
-    fn accept(&mut self, joined: Joined, book: &Book) -> Result<(), Error> {
+    fn accept(&mut self, joined: Joined, view_cache: &ViewCache) -> Result<(), Error> {
         let Joined {
             cluster,
             node,
@@ -171,13 +171,13 @@ impl Identity {
             return Err(Error::NotAdmitted { message });
         }
         (self.cluster, self.place) = (cluster, place);
-        book.learn(view);
+        view_cache.learn(view);
         tracing::info!("this node has joined the cluster as {node}");
         Ok(())
     }
 
     /// The identity of a store that bootstraps a cluster.
-    fn founding() -> Self {
+    fn bootstrap() -> Self {
         Self {
             place: Place {
                 node: NodeId(1),
@@ -191,7 +191,7 @@ impl Identity {
 }
 
 /// A directory with its engine open.
-struct Store {
+struct OpenDirectory {
     directory: Arc<DataDirectory>,
     engine: Arc<FjallEngine>,
     volume: Arc<DirectoryVolume>,
@@ -203,7 +203,7 @@ struct Store {
 }
 
 /// Opens the directory and the engine. Blocks on the disk.
-fn open_store(path: &Path, mut config: DbConfig) -> Result<Store, Error> {
+fn open_store(path: &Path, mut config: DbConfig) -> Result<OpenDirectory, Error> {
     let directory = Arc::new(DataDirectory::open(path)?);
     let volume = Arc::new(DirectoryVolume::open(path));
     let volume_bytes = volume.total_bytes().unwrap_or_default();
@@ -215,7 +215,7 @@ fn open_store(path: &Path, mut config: DbConfig) -> Result<Store, Error> {
         config.engine,
     )?);
     let identity = Identity::of(&*engine)?;
-    Ok(Store {
+    Ok(OpenDirectory {
         directory,
         engine,
         volume,
@@ -286,11 +286,15 @@ fn has_applied(engine: &dyn Engine) -> Result<bool, Error> {
 ///
 /// # Errors
 /// [`Error::NotAdmitted`] if the cluster rejects the node, or every address fails permanently.
-async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> Result<(), Error> {
+async fn join(
+    runtime: &Runtime,
+    with: &ClusterOptions,
+    identity: &mut Identity,
+) -> Result<(), Error> {
     let mut addresses: VecDeque<String> = with.join.iter().cloned().collect();
     loop {
         let address = addresses.pop_front().unwrap_or_default();
-        let candidate = Candidate {
+        let candidate = JoinRequest {
             row: NodeRow {
                 birth: identity.birth,
                 place: identity.place,
@@ -299,7 +303,7 @@ async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> R
         };
         let called = with.joining.ask(address.clone(), candidate);
         let reason = match runtime.timeout(JOIN_ANSWER, called).await {
-            Some(Ok(joined)) => return identity.accept(joined, &with.book),
+            Some(Ok(joined)) => return identity.accept(joined, &with.view_cache),
             Some(Err(NotJoined::Here(message))) if !addresses.is_empty() => {
                 tracing::warn!("an address is left out: {message}");
                 continue;
@@ -320,8 +324,17 @@ async fn join(runtime: &Runtime, with: &Belonging, identity: &mut Identity) -> R
 }
 
 /// Compares the node's row with that of its last start, and stores it for the next.
-fn renew_own_row(engine: &dyn Engine, with: &mut Belonging, place: Place) -> Result<(), Error> {
-    let mut rows = with.book.view().nodes.into_iter().map(|status| status.row);
+fn renew_own_row(
+    engine: &dyn Engine,
+    with: &mut ClusterOptions,
+    place: Place,
+) -> Result<(), Error> {
+    let mut rows = with
+        .view_cache
+        .view()
+        .nodes
+        .into_iter()
+        .map(|status| status.row);
     let last = match engine.get(Space::Meta, meta::OWN_ROW)? {
         Some(stored) => Some(decode_row(&stored)?),
         None => rows.find(|row| row.place == place),
@@ -335,7 +348,7 @@ fn renew_own_row(engine: &dyn Engine, with: &mut Belonging, place: Place) -> Res
 }
 
 /// Keeps the locality of the last start where none is given, and logs what has changed since then.
-fn compare_rows(with: &mut Belonging, last: &NodeRow) {
+fn compare_rows(with: &mut ClusterOptions, last: &NodeRow) {
     if with.keeps_locality {
         with.row.locality.clone_from(&last.locality);
     }
@@ -354,8 +367,10 @@ fn compare_rows(with: &mut Belonging, last: &NodeRow) {
 }
 
 /// Whether the node has the `data` role.
-fn with_data(belonging: &Option<Belonging>) -> bool {
-    belonging.as_ref().is_none_or(|with| with.row.roles.data)
+fn with_data(cluster_options: &Option<ClusterOptions>) -> bool {
+    cluster_options
+        .as_ref()
+        .is_none_or(|with| with.row.roles.data)
 }
 
 /// Timeout for a join request.
@@ -363,11 +378,11 @@ const JOIN_ANSWER: Duration = Duration::from_secs(5);
 /// The delay between join attempts.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Opens the store in a directory, as a cluster node or, without `belonging`, standalone.
+/// Opens the store in a directory, as a cluster node or, without `cluster_options`, standalone.
 pub(super) async fn open(
     path: &Path,
     config: DbConfig,
-    mut belonging: Option<Belonging>,
+    mut cluster_options: Option<ClusterOptions>,
 ) -> Result<Arc<Node>, Error> {
     let runtime = Runtime::current()?;
     let path = path.to_path_buf();
@@ -378,7 +393,7 @@ pub(super) async fn open(
                   then restore the directory or replace the store"
             .into(),
     };
-    let Store {
+    let OpenDirectory {
         directory,
         engine,
         volume,
@@ -386,7 +401,9 @@ pub(super) async fn open(
         config,
         identity,
     } = opened.ok_or_else(stopping)??;
-    let joins = belonging.as_ref().is_some_and(|with| !with.join.is_empty());
+    let joins = cluster_options
+        .as_ref()
+        .is_some_and(|with| !with.join.is_empty());
     let mut identity = match identity {
         Some(identity) => identity,
         None if joins => Identity {
@@ -395,11 +412,11 @@ pub(super) async fn open(
             birth: random_id(),
             founder: false,
         },
-        None if with_data(&belonging) => {
+        None if with_data(&cluster_options) => {
             tracing::info!(
                 "this node founds a new cluster: its data directory is empty, and --join is not given"
             );
-            Identity::founding()
+            Identity::bootstrap()
         }
         None => {
             let message = "no node of it was named (--join HOST:PORT), and a node without the \
@@ -409,19 +426,19 @@ pub(super) async fn open(
             });
         }
     };
-    if let Some(with) = &mut belonging {
-        if let Some(stored) = engine.get(Space::Meta, meta::BOOK)? {
-            with.book.recall(&stored)?;
+    if let Some(with) = &mut cluster_options {
+        if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
+            with.view_cache.recall(&stored)?;
         }
         renew_own_row(&*engine, with, identity.place)?;
     }
     // Persist `birth` before joining, so that a repeated request is recognized as the same node.
     identity.keep(&*engine, None)?;
-    if let Some(with) = &belonging {
-        with.book.note_seeds(with.join.clone());
+    if let Some(with) = &cluster_options {
+        with.view_cache.note_seeds(with.join.clone());
         if identity.place == Place::default() || with.rejoin {
             join(&runtime, with, &mut identity).await?;
-            identity.keep(&*engine, Some(&*with.book))?;
+            identity.keep(&*engine, Some(&*with.view_cache))?;
         }
         (with.identify)(identity.cluster, identity.place.node);
     }
@@ -439,8 +456,8 @@ pub(super) async fn open(
     let reserve = Reserve::new(volume_bytes, config.disk_reserve_bytes);
     let spool = Arc::new(open_spool(&directory, reserve)?);
     let scratch = Arc::new(open_scratch(&directory, reserve)?);
-    let (transport, peers, book, row): (Arc<dyn Transport>, _, _, _) = match belonging {
-        Some(with) => (with.transport, Some(with.peers), with.book, with.row),
+    let (transport, peers, view_cache, row): (Arc<dyn Transport>, _, _, _) = match cluster_options {
+        Some(with) => (with.transport, Some(with.peers), with.view_cache, with.row),
         None => (
             Arc::new(NoTransport),
             None,
@@ -458,17 +475,17 @@ pub(super) async fn open(
         events: Arc::new(EndProcess),
         seed: entropy_seed(),
         me,
-        founding: if identity.founder {
-            Founding::Found(vec![me])
+        bootstrap: if identity.founder {
+            Bootstrap::Found(vec![me])
         } else {
-            Founding::Nothing
+            Bootstrap::Nothing
         },
         row: NodeRow {
             birth: identity.birth,
             ..row
         },
         cluster: identity.cluster,
-        book,
+        view_cache,
         peers,
         scratch,
         disk: Some((volume, reserve)),

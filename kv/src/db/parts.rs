@@ -10,22 +10,22 @@ use pontoon_raft::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::cluster::{Book, NodeRow, Peers, Search};
+use crate::cluster::{CoordinatorHint, NodeRow, Peers, ViewCache};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::fault::Planted;
 use crate::metadata::MetadataWatch;
 use crate::oracle::TimestampSource;
-use crate::range::{COMMAND_BYTES_MAX, Descriptor, HeldRanges, News, finish_installing};
-use crate::routing::{AwayRanges, ClusterTimestamps, OracleService, Router};
+use crate::range::{COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, finish_installing};
+use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
-use crate::storage::{Engine, Reserve, Room};
-use crate::store::{FullNodes, Opening, Store, open_error};
+use crate::storage::{DiskBudget, Engine, Reserve};
+use crate::store::{FullNodes, ReplicaOpener, Store, open_error};
 use crate::txn::Gateway;
 
 /// A node's role in bootstrapping the cluster's initial ranges.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Founding {
+pub enum Bootstrap {
     /// It initializes them with these members. One node of a new cluster does this.
     Found(Vec<Peer>),
     /// It is one of the members, and waits for the leader to contact it.
@@ -55,13 +55,13 @@ pub struct NodeParts {
     /// This node's replica identity in the initial ranges.
     pub me: Peer,
     /// The node's role in the bootstrap.
-    pub founding: Founding,
+    pub bootstrap: Bootstrap,
     /// The node's row; its place is taken from `me`.
     pub row: NodeRow,
     /// The cluster id; 0 if it is not assigned yet.
     pub cluster: u64,
     /// The cached cluster view.
-    pub book: Arc<Book>,
+    pub view_cache: Arc<ViewCache>,
     /// The RPC client for other nodes; `None` on a standalone node.
     pub peers: Option<Arc<dyn Peers>>,
     /// Scratch space to which large transactions spill.
@@ -75,8 +75,8 @@ impl NodeParts {
     pub(super) async fn open_storage(
         &self,
         runtime: &Runtime,
-        news: UnboundedSender<News>,
-    ) -> Result<Opening, Error> {
+        news: UnboundedSender<ReplicaEvent>,
+    ) -> Result<ReplicaOpener, Error> {
         let mut host_config = HostConfig::new(self.me.place);
         host_config.timing = self.config.timing;
         host_config.quiesce_after_ms = self.config.quiesce_after_ms;
@@ -107,16 +107,16 @@ impl NodeParts {
         };
         runtime.try_blocking(settle).await?;
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
-        let room = Arc::new(Room::new(reserve.unwrap_or_default()));
-        Ok(Opening {
+        let room = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
+        Ok(ReplicaOpener {
             host,
             engine: Arc::clone(&self.engine),
             me: self.me,
-            found: match &self.founding {
-                Founding::Found(members) => Some(members.clone()),
-                Founding::Member | Founding::Nothing => None,
+            found: match &self.bootstrap {
+                Bootstrap::Found(members) => Some(members.clone()),
+                Bootstrap::Member | Bootstrap::Nothing => None,
             },
-            patience: Duration::from_millis(self.config.patience_ms),
+            time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
             room,
             news,
@@ -126,27 +126,27 @@ impl NodeParts {
 
     /// The ranges of a new cluster, if this node is one of their members.
     pub(super) fn initial_ranges(&self) -> Vec<Descriptor> {
-        match &self.founding {
-            Founding::Nothing => Vec::new(),
-            Founding::Found(_) | Founding::Member => self.config.founding_ranges(),
+        match &self.bootstrap {
+            Bootstrap::Nothing => Vec::new(),
+            Bootstrap::Found(_) | Bootstrap::Member => self.config.initial_ranges(),
         }
     }
 
     pub(super) fn router(
         &self,
         runtime: &Runtime,
-        ranges: HeldRanges,
+        ranges: LocalReplicas,
         oracle: &Arc<OracleService>,
     ) -> Arc<Router> {
-        let search = Arc::new(Search::default());
+        let coordinator_hint = Arc::new(CoordinatorHint::default());
         let timestamps: Arc<dyn TimestampSource> = match &self.peers {
             Some(peers) => Arc::new(ClusterTimestamps::new(
                 Arc::clone(oracle),
                 Arc::clone(peers),
-                (Arc::clone(&self.book), Arc::clone(&search)),
+                (Arc::clone(&self.view_cache), Arc::clone(&coordinator_hint)),
                 self.me.place.node,
                 runtime.clone(),
-                Duration::from_millis(self.config.patience_ms),
+                Duration::from_millis(self.config.request_timeout_ms),
             )),
             None => Arc::clone(oracle) as Arc<dyn TimestampSource>,
         };
@@ -164,9 +164,9 @@ impl NodeParts {
             stopping: AtomicBool::new(false),
             peers: self.peers.clone(),
             ranges,
-            away: AwayRanges::default(),
-            book: Arc::clone(&self.book),
-            search,
+            range_cache: RangeCache::default(),
+            view_cache: Arc::clone(&self.view_cache),
+            coordinator_hint,
             timestamps,
             planted: Planted::default(),
         })
@@ -175,7 +175,7 @@ impl NodeParts {
     pub(super) fn store(
         &self,
         router: &Arc<Router>,
-        opening: Opening,
+        opening: ReplicaOpener,
         oracle: Arc<OracleService>,
     ) -> Arc<Store> {
         let volume_bytes = self

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::cluster::{Alteration, Call, Change};
+use crate::cluster::{Call, ChangeKind, RangeChange};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys::{self, Span};
@@ -11,10 +11,10 @@ use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 impl Db {
     /// Splits at `key` and pins the boundary, so that the ranges are not merged however small they are.
-    pub async fn want_split(&self, key: &Bytes) -> Result<(), Error> {
+    pub async fn pin_split(&self, key: &Bytes) -> Result<(), Error> {
         self.split_at(key).await?;
         let txn = self.begin(TxnOptions::default()).await?;
-        let wanted = Bytes::from(keys::wanted_split_key(key));
+        let wanted = Bytes::from(keys::pinned_split_key(key));
         // A transaction that only reads needs no commit.
         if txn.get(&wanted).await?.is_none() {
             txn.put(wanted, Bytes::from_static(b"1"))?;
@@ -24,21 +24,21 @@ impl Db {
     }
 
     /// Unpins the split keys within `span`, and returns them.
-    pub async fn unwant_splits(&self, span: &Span) -> Result<Vec<Bytes>, Error> {
-        self.unwant_splits_if(span, |_| true).await
+    pub async fn unpin_splits(&self, span: &Span) -> Result<Vec<Bytes>, Error> {
+        self.unpin_splits_if(span, |_| true).await
     }
 
-    /// Like [`Self::unwant_splits`], for the keys that match `ends`.
-    pub async fn unwant_splits_if(
+    /// Like [`Self::unpin_splits`], for the keys that match `ends`.
+    pub async fn unpin_splits_if(
         &self,
         span: &Span,
         ends: fn(&Bytes) -> bool,
     ) -> Result<Vec<Bytes>, Error> {
         let txn = self.begin(TxnOptions::default()).await?;
-        let mut wanted = wanted_splits(&txn, span).await?;
+        let mut wanted = pinned_splits(&txn, span).await?;
         wanted.retain(ends);
         for key in &wanted {
-            txn.delete(keys::wanted_split_key(key).into())?;
+            txn.delete(keys::pinned_split_key(key).into())?;
         }
         if wanted.is_empty() {
             txn.rollback();
@@ -78,14 +78,14 @@ impl Db {
                 return Ok(());
             }
             let (left, _) = node.router.route_part(&before, true)?;
-            let change = Change {
+            let change = RangeChange {
                 range: left.range(),
                 membership: None,
-                what: Alteration::Absorb(right.range()),
+                what: ChangeKind::Merge(right.range()),
             };
-            let leader = node.router.led_by(&left).or_else(|| left.whom());
+            let leader = node.router.led_by(&left).or_else(|| left.recipient());
             let leader = leader.unwrap_or(node.id());
-            match node.router.have_done(leader, Call::Change(change)).await {
+            match node.router.call_node(leader, Call::Change(change)).await {
                 Err(Refusal::Elsewhere(Some(other))) => {
                     left.ask_another(other.place.node);
                     Err(Refusal::Moved)
@@ -98,10 +98,10 @@ impl Db {
 }
 
 /// The pinned split keys within `span`.
-async fn wanted_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
+async fn pinned_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
     let rows = Span {
-        start: keys::wanted_split_key(&span.start).into(),
-        end: keys::wanted_split_key(&span.end).into(),
+        start: keys::pinned_split_key(&span.start).into(),
+        end: keys::pinned_split_key(&span.end).into(),
     };
     let mut scan = txn.scan(rows, ScanOptions::default());
     let mut found = Vec::new();

@@ -121,7 +121,7 @@ async fn a_directory_whose_log_was_purged_is_reopened() {
 /// Opens a node that syncs often, so that a kill leaves some writes synced.
 async fn reopen(path: &Path) -> Db {
     let config = DbConfig {
-        patience_ms: 500,
+        request_timeout_ms: 500,
         persist_interval_ms: 50,
         ..DbConfig::default()
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Topic, Watched, Watching};
+use crate::cluster::{Topic, WatchRequest, WatchResponse};
 use crate::db::Db;
 use crate::error::Error;
 use crate::metadata::WAIT_MAX;
@@ -10,7 +10,7 @@ use crate::range::plain;
 use crate::timestamp::Timestamp;
 
 /// The retry delay when no coordinator is found.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 impl Db {
     /// Returns the changes to the cluster metadata after `since`; zero requests a snapshot. Waits
@@ -19,20 +19,20 @@ impl Db {
     /// Cancellation: dropping the future only discards the response.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no coordinator is found within `patience_ms`.
+    /// [`Error::Unavailable`] if no coordinator is found within `request_timeout_ms`.
     pub async fn watch(
         &self,
         topics: &[Topic],
         mut since: Timestamp,
         wait: Duration,
-    ) -> Result<Watched, Error> {
+    ) -> Result<WatchResponse, Error> {
         let node = self.node();
-        let patience = Duration::from_millis(node.router.config.patience_ms.max(1));
+        let time_limit = Duration::from_millis(node.router.config.request_timeout_ms.max(1));
         let until = node.router.runtime.monotonic() + wait;
-        let mut lost_at = node.router.runtime.monotonic() + patience;
+        let mut lost_at = node.router.runtime.monotonic() + time_limit;
         loop {
             let left = until.saturating_sub(node.router.runtime.monotonic());
-            let asked = Watching {
+            let asked = WatchRequest {
                 topics: topics.to_vec(),
                 since,
                 wait_ms: u32::try_from(left.min(WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
@@ -40,18 +40,18 @@ impl Db {
             match node.metadata.watch(asked).await {
                 Ok(watched) => {
                     let now = node.router.runtime.monotonic();
-                    if watched.tells() || now >= until {
+                    if watched.has_events() || now >= until {
                         return Ok(watched);
                     }
                     since = watched.revision;
-                    lost_at = now + patience;
+                    lost_at = now + time_limit;
                 }
                 Err(refusal) => match plain(refusal) {
                     error @ Error::Unavailable { .. }
                         if node.router.runtime.monotonic() < lost_at =>
                     {
                         tracing::debug!(%error, "a watch looks for the coordinator");
-                        node.router.runtime.sleep(AGAIN).await;
+                        node.router.runtime.sleep(RETRY_DELAY).await;
                     }
                     error => return Err(error),
                 },

@@ -87,7 +87,7 @@ mod tests {
                     history_key(key, Timestamp::ZERO).len() + 1,
                     meta::intent(key).len(),
                     meta::record(key, Timestamp::ZERO).len(),
-                    meta::fate(key, 1, 1).len(),
+                    meta::merge_outcome(key, 1, 1).len(),
                 ]
             };
             let longest = forms(&key).into_iter().chain(forms(&address)).max();

@@ -28,7 +28,7 @@ use crate::timestamp::Timestamp;
 
 const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
-const FATE: u8 = b'm';
+const MERGE_OUTCOME: u8 = b'm';
 
 /// A key that never has a value, so removing it is a no-op write.
 pub const UNUSED: &[u8] = b"x";
@@ -60,9 +60,9 @@ pub fn record(primary: &[u8], start: Timestamp) -> Vec<u8> {
 
 /// The record of the attempt to merge range `right`, frozen at `generation`, into the range that starts at
 /// `start`.
-pub fn fate(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
+pub fn merge_outcome(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
     let mut to = Vec::with_capacity(20 + start.len());
-    to.push(FATE);
+    to.push(MERGE_OUTCOME);
     encode_bytes(&mut to, start, false);
     to.extend_from_slice(&right.to_be_bytes());
     to.extend_from_slice(&generation.to_be_bytes());
@@ -70,8 +70,8 @@ pub fn fate(start: &[u8], right: u64, generation: u64) -> Vec<u8> {
 }
 
 /// Maps a span bound to a bound for scanning merge records.
-pub fn fate_bound(key: &[u8]) -> Vec<u8> {
-    at_key(FATE, key)
+pub fn merge_outcome_bound(key: &[u8]) -> Vec<u8> {
+    at_key(MERGE_OUTCOME, key)
 }
 
 /// Maps a span bound to a bound for scanning transaction records.
@@ -104,7 +104,7 @@ pub fn decode_record(meta: &[u8]) -> Result<(Bytes, Timestamp), Malformed> {
 pub const STORE: &[u8] = b"s";
 
 /// The node's cached cluster view.
-pub const BOOK: &[u8] = b"n";
+pub const VIEW_CACHE: &[u8] = b"n";
 
 /// The node's own row at its last start. Directories of format 1 may lack it.
 pub const OWN_ROW: &[u8] = b"o";

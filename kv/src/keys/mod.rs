@@ -50,13 +50,13 @@ pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_room, has_room};
 pub(crate) use space::is_watched;
 pub use space::{
     ADDRESS, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
-    LASTING_LOCK, LET_IN, NODE, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SETTING, SQL_STATE,
-    SYSTEM_MIN, TABLE, USER_MIN, WANTED_SPLIT, address_key, address_span, authority_key,
+    LET_IN, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING,
+    SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, authority_key,
     catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span,
-    lasting_lock_key, lasting_lock_name, lasting_lock_span, let_in_key, let_in_span, next_node_key,
-    next_range_key, next_replica_key, node_key, node_span, placement_rule_key, placement_rule_span,
-    probe_key, setting_key, setting_span, sql_state_prefix, system_span, table_prefix, table_span,
-    user_span, wanted_split_key, wanted_split_span,
+    let_in_key, let_in_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
+    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
+    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
+    sql_state_prefix, system_span, table_prefix, table_span, user_span,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

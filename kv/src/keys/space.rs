@@ -19,7 +19,7 @@ pub const JOIN_TOKEN: u8 = 0x08;
 /// Used join tokens, by the random store id of the node that joined.
 pub const LET_IN: u8 = 0x09;
 /// Manually requested split points.
-pub const WANTED_SPLIT: u8 = 0x0a;
+pub const PINNED_SPLIT: u8 = 0x0a;
 /// Placement rules of tables.
 pub const PLACEMENT_RULE: u8 = 0x0b;
 /// Catalog rows.
@@ -29,7 +29,7 @@ pub const JOBS: u8 = 0x11;
 /// Other state of the SQL layer (roles, comments, statistics).
 pub const SQL_STATE: u8 = 0x12;
 /// Holders of session locks, which outlive transactions.
-pub const LASTING_LOCK: u8 = 0x13;
+pub const SESSION_LOCK: u8 = 0x13;
 /// Rows and index entries.
 pub const TABLE: u8 = 0x20;
 
@@ -63,16 +63,16 @@ pub fn address_span() -> Span {
 }
 
 /// A request for a range boundary at `start`, regardless of range size.
-pub fn wanted_split_key(start: &[u8]) -> Vec<u8> {
+pub fn pinned_split_key(start: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + start.len());
-    key.push(WANTED_SPLIT);
+    key.push(PINNED_SPLIT);
     key.extend_from_slice(start);
     key
 }
 
-/// The span of every [`wanted_split_key`].
-pub fn wanted_split_span() -> Span {
-    Span::prefix(&[WANTED_SPLIT])
+/// The span of every [`pinned_split_key`].
+pub fn pinned_split_span() -> Span {
+    Span::prefix(&[PINNED_SPLIT])
 }
 
 /// The placement rule of a table.
@@ -89,21 +89,21 @@ pub fn placement_rule_span() -> Span {
 }
 
 /// The holders of the session lock `name`.
-pub fn lasting_lock_key(name: &[u8]) -> Vec<u8> {
+pub fn session_lock_key(name: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + name.len());
-    key.push(LASTING_LOCK);
+    key.push(SESSION_LOCK);
     key.extend_from_slice(name);
     key
 }
 
-/// Extracts the name from a [`lasting_lock_key`].
-pub fn lasting_lock_name(key: &[u8]) -> Option<&[u8]> {
-    key.strip_prefix(&[LASTING_LOCK])
+/// Extracts the name from a [`session_lock_key`].
+pub fn session_lock_name(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(&[SESSION_LOCK])
 }
 
-/// The span of every [`lasting_lock_key`].
-pub fn lasting_lock_span() -> Span {
-    Span::prefix(&[LASTING_LOCK])
+/// The span of every [`session_lock_key`].
+pub fn session_lock_span() -> Span {
+    Span::prefix(&[SESSION_LOCK])
 }
 
 /// All nodes.
@@ -113,7 +113,7 @@ pub fn node_span() -> Span {
 
 /// Whether a key belongs to cluster metadata that can be watched.
 pub(crate) fn is_watched(key: &[u8]) -> bool {
-    let watched = [NODE, SETTING, ADDRESS, WANTED_SPLIT, PLACEMENT_RULE];
+    let watched = [NODE, SETTING, ADDRESS, PINNED_SPLIT, PLACEMENT_RULE];
     key.first().is_some_and(|first| watched.contains(first))
 }
 

@@ -1,4 +1,4 @@
-//! [`Known`]: a node's copy of the cluster metadata, updated by a watch.
+//! [`MetadataCache`]: a node's copy of the cluster metadata, updated by a watch.
 //!
 //! The coordinator plans from this copy, and every node learns range addresses from the watch. Lag
 //! is harmless: a misrouted request is rejected, and the sender looks the range up.
@@ -13,7 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cluster::{
-    Address, Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, Watched, WatchedKind, Watching,
+    Address, Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, WatchRequest, WatchResponse,
+    WatchedKind,
 };
 use crate::error::Error;
 use crate::keys::Span;
@@ -31,25 +32,25 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// A node's copy of the cluster metadata.
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct MetadataCache {
     /// The copy includes all commits up to this revision.
     revision: Timestamp,
     /// The term and the metadata write count at which this node, as the coordinator, read the copy.
-    stirred: Option<(u64, u64)>,
+    metadata_writes: Option<(u64, u64)>,
     nodes: BTreeMap<Bytes, NodeRow>,
     splits: BTreeSet<Bytes>,
     rules: BTreeMap<u32, Rule>,
 }
 
-impl Known {
+impl MetadataCache {
     /// Applies the changes after `since` and returns the updated range addresses. Does nothing if a
-    /// concurrent request has moved the copy to another revision. `stirred` is the term and write
+    /// concurrent request has moved the copy to another revision. `metadata_writes` is the term and write
     /// count, sampled before a local read.
     fn take_over(
         &mut self,
         since: Timestamp,
-        watched: Watched,
-        stirred: Option<(u64, u64)>,
+        watched: WatchResponse,
+        metadata_writes: Option<(u64, u64)>,
     ) -> Result<Vec<Address>, Error> {
         if since != self.revision {
             return Ok(Vec::new());
@@ -61,7 +62,7 @@ impl Known {
         }
         // Another page of changes may follow.
         let all = watched.kind != WatchedKind::Changes || watched.events.is_empty();
-        known.stirred = stirred.filter(|_| all);
+        known.metadata_writes = metadata_writes.filter(|_| all);
         let mut addresses = Vec::new();
         for event in watched.events {
             addresses.extend(known.apply(event)?);
@@ -148,8 +149,8 @@ impl MetadataWatch {
         self.take_over(since, watched, None)
     }
 
-    fn next_question(&self, wait_ms: u32) -> Watching {
-        Watching {
+    fn next_question(&self, wait_ms: u32) -> WatchRequest {
+        WatchRequest {
             topics: TOPICS.to_vec(),
             since: self.known.lock().revision,
             wait_ms,
@@ -159,10 +160,10 @@ impl MetadataWatch {
     fn take_over(
         &self,
         since: Timestamp,
-        watched: Watched,
-        stirred: Option<(u64, u64)>,
+        watched: WatchResponse,
+        metadata_writes: Option<(u64, u64)>,
     ) -> Result<(), Error> {
-        let addresses = self.known.lock().take_over(since, watched, stirred);
+        let addresses = self.known.lock().take_over(since, watched, metadata_writes);
         for address in addresses? {
             self.router.learn_address(address);
         }
@@ -178,10 +179,10 @@ impl MetadataWatch {
     ) -> Result<(Vec<NodeRow>, BTreeSet<Bytes>, Rules), Error> {
         loop {
             // Sample the counter before the read: see `watch_here`.
-            let stirred = Some((term, system.state().stirred.count()));
+            let metadata_writes = Some((term, system.state().metadata_writes.count()));
             {
                 let known = self.known.lock();
-                if known.stirred == stirred {
+                if known.metadata_writes == metadata_writes {
                     let rows = known.nodes.values().cloned().collect();
                     let rules = known.rules.iter();
                     let rules = rules.map(|(table, rule)| (*table, rule.clone()));
@@ -190,7 +191,7 @@ impl MetadataWatch {
             }
             let asked = self.next_question(0);
             let watched = self.watch_here(&asked).await.map_err(plain)?;
-            self.take_over(asked.since, watched, stirred)?;
+            self.take_over(asked.since, watched, metadata_writes)?;
         }
     }
 }

@@ -8,6 +8,6 @@ mod serve;
 mod tests;
 mod watch;
 
-pub(crate) use cache::{Known, follow};
+pub(crate) use cache::{MetadataCache, follow};
 pub(crate) use serve::WAIT_MAX;
 pub use watch::MetadataWatch;

@@ -12,21 +12,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::{Answer, Call, Topic, WatchEvent, Watched, WatchedKind, Watching};
+use crate::cluster::{Answer, Call, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 use crate::fault::Fault;
 use crate::keys::Span;
 use crate::metadata::MetadataWatch;
-use crate::mvcc::Change;
-use crate::range::{Refusal, Replica, Told};
-use crate::routing::{Wish, mismatch};
+use crate::mvcc::KeyChange;
+use crate::range::{ChangePage, Refusal, Replica};
+use crate::routing::{PushPolicy, mismatch};
 use crate::timestamp::Timestamp;
 
 /// The longest that one request waits for a change.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often a waiting request checks that this node is still the coordinator.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Added to a request's wait to give its RPC timeout.
-const ANSWER: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of changes per response, unless one commit has more.
 pub(super) const CHANGES_MAX: usize = 1_000;
 /// The delay of the injected late-subscription fault.
@@ -37,14 +37,14 @@ impl MetadataWatch {
     ///
     /// # Errors
     /// [`Refusal::Elsewhere`] if the target is not the coordinator, with a hint if it has one.
-    pub(crate) async fn watch(&self, asked: Watching) -> Result<Watched, Refusal> {
+    pub(crate) async fn watch(&self, asked: WatchRequest) -> Result<WatchResponse, Refusal> {
         if self.router.coordinating().is_ok() {
             return self.watch_here(&asked).await;
         }
-        let patience = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX) + ANSWER;
+        let time_limit = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX) + RPC_TIMEOUT;
         match self
             .router
-            .ask_coordinator(Call::Watch(asked), patience)
+            .ask_coordinator(Call::Watch(asked), time_limit)
             .await?
         {
             Answer::Watched(watched) => Ok(watched),
@@ -53,31 +53,32 @@ impl MetadataWatch {
     }
 
     /// Serves a watch on the coordinator. Returns as soon as there are events, or when the wait ends.
-    pub(crate) async fn watch_here(&self, asked: &Watching) -> Result<Watched, Refusal> {
+    pub(crate) async fn watch_here(&self, asked: &WatchRequest) -> Result<WatchResponse, Refusal> {
         let wait = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
         let until = self.runtime.monotonic() + wait;
         loop {
             let (system, _) = self.router.coordinating()?;
             // Sample the counter first: the read sees earlier writes, and later ones end the wait.
-            let stirred = system.state().stirred.count();
+            let metadata_writes = system.state().metadata_writes.count();
             let watched = self.read_metadata(&system, asked).await?;
-            if watched.tells() || self.runtime.monotonic() >= until {
+            if watched.has_events() || self.runtime.monotonic() >= until {
                 return Ok(watched);
             }
-            let stirred = match self.router.planted.has(Fault::SubscribesLate) {
+            let metadata_writes = match self.router.planted.has(Fault::SubscribesLate) {
                 true => {
                     self.runtime.sleep(LATE).await;
-                    system.state().stirred.count()
+                    system.state().metadata_writes.count()
                 }
-                false => stirred,
+                false => metadata_writes,
             };
-            self.wait_for_stir(&system, stirred, until).await?;
+            self.wait_for_metadata_write(&system, metadata_writes, until)
+                .await?;
         }
     }
 
     /// Waits for a metadata write or the deadline. Fails if this node stops coordinating or is
     /// draining.
-    async fn wait_for_stir(
+    async fn wait_for_metadata_write(
         &self,
         system: &Replica,
         seen: u64,
@@ -85,9 +86,9 @@ impl MetadataWatch {
     ) -> Result<(), Refusal> {
         loop {
             let left = until.saturating_sub(self.runtime.monotonic());
-            let look = left.min(LOOK_EVERY);
-            let stirred = system.state().stirred.beyond(seen);
-            let heard = self.runtime.timeout(look, stirred).await;
+            let look = left.min(POLL_INTERVAL);
+            let metadata_writes = system.state().metadata_writes.beyond(seen);
+            let heard = self.runtime.timeout(look, metadata_writes).await;
             if heard.is_some() || look == left {
                 return Ok(());
             }
@@ -98,7 +99,11 @@ impl MetadataWatch {
         }
     }
 
-    async fn read_metadata(&self, system: &Replica, asked: &Watching) -> Result<Watched, Refusal> {
+    async fn read_metadata(
+        &self,
+        system: &Replica,
+        asked: &WatchRequest,
+    ) -> Result<WatchResponse, Refusal> {
         let spans: Vec<Span> = asked.topics.iter().map(|topic| topic.span()).collect();
         let told = loop {
             let at = match self.router.timestamps.try_now() {
@@ -109,7 +114,7 @@ impl MetadataWatch {
             match told {
                 Ok(told) => break (told, at),
                 Err(Refusal::Intent(foreign)) => {
-                    let wish = Wish {
+                    let wish = PushPolicy {
                         upto: at,
                         force: false,
                     };
@@ -123,15 +128,15 @@ impl MetadataWatch {
             }
         };
         Ok(match told {
-            (Told::Changes(changes, upto), _) => {
+            (ChangePage::Changes(changes, upto), _) => {
                 debug_assert!(asked.since <= upto, "Invariant: revisions do not go back");
-                Watched {
+                WatchResponse {
                     revision: upto,
                     kind: WatchedKind::Changes,
                     events: changes.into_iter().filter_map(event).collect(),
                 }
             }
-            (Told::Rows(rows), at) => Watched {
+            (ChangePage::Rows(rows), at) => WatchResponse {
                 revision: at,
                 kind: match asked.since {
                     Timestamp::ZERO => WatchedKind::Rows,
@@ -143,7 +148,7 @@ impl MetadataWatch {
     }
 }
 
-fn event(change: Change) -> Option<WatchEvent> {
+fn event(change: KeyChange) -> Option<WatchEvent> {
     let topic = Topic::of(&change.key)?;
     // A topic's span is a one-byte key prefix.
     let prefix = topic.span().start.len();
@@ -156,9 +161,9 @@ fn event(change: Change) -> Option<WatchEvent> {
     })
 }
 
-impl Watched {
+impl WatchResponse {
     /// Whether the response carries more than a new revision.
-    pub(crate) fn tells(&self) -> bool {
+    pub(crate) fn has_events(&self) -> bool {
         !self.events.is_empty() || self.kind != WatchedKind::Changes
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::cluster::{Topic, WatchEvent, Watched, WatchedKind};
+use crate::cluster::{Topic, WatchEvent, WatchResponse, WatchedKind};
 use crate::config::DbConfig;
 use crate::db::{Db, Node, start_in_memory};
 use crate::fault::Fault;
@@ -40,7 +40,7 @@ async fn set(db: &Db, settings: &[(&str, Option<&str>)]) -> Timestamp {
     txn.commit().await.unwrap().timestamp
 }
 
-async fn settings(db: &Db, since: Timestamp, wait: Duration) -> Watched {
+async fn settings(db: &Db, since: Timestamp, wait: Duration) -> WatchResponse {
     db.watch(&[Topic::Settings], since, wait).await.unwrap()
 }
 
@@ -207,7 +207,7 @@ async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
 async fn what_nodes_write_of_themselves_is_watched() {
     let (node, db) = db_with(DbConfig::default()).await;
     let split = Bytes::from(keys::table_prefix(7, 1));
-    db.want_split(&split).await.unwrap();
+    db.pin_split(&split).await.unwrap();
     let mut since = Timestamp::ZERO;
     let mut seen = Vec::new();
     while !["nodes", "ranges", "splits"]
@@ -228,7 +228,7 @@ async fn what_nodes_write_of_themselves_is_watched() {
         .unwrap();
     assert_eq!(rows.len(), 1);
     assert_eq!(splits.iter().collect::<Vec<_>>(), [&split]);
-    db.unwant_splits(&keys::user_span()).await.unwrap();
+    db.unpin_splits(&keys::user_span()).await.unwrap();
     let (_, splits, _) = node
         .metadata
         .metadata(&system, leadership.term)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::metadata::Known;
+use crate::metadata::MetadataCache;
 use crate::routing::Router;
 use crate::shell::Runtime;
 
@@ -13,7 +13,7 @@ pub struct MetadataWatch {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// This node's watched copy of the cluster metadata.
-    pub(crate) known: Mutex<Known>,
+    pub(crate) known: Mutex<MetadataCache>,
 }
 
 impl MetadataWatch {

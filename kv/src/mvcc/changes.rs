@@ -15,7 +15,7 @@ use crate::timestamp::Timestamp;
 
 /// A version of a key, and the one it has replaced.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
+pub struct KeyChange {
     /// The key.
     pub key: Bytes,
     /// When it was written.
@@ -31,7 +31,7 @@ pub struct Change {
 /// Invariant: it holds all changes of the commits at or below [`Self::upto`], and no others.
 #[derive(Debug)]
 pub struct Changes {
-    found: BTreeMap<(Timestamp, Bytes), Change>,
+    found: BTreeMap<(Timestamp, Bytes), KeyChange>,
     since: Timestamp,
     at: Timestamp,
     upto: Timestamp,
@@ -115,7 +115,7 @@ impl Changes {
             return;
         }
         let key = Bytes::copy_from_slice(key);
-        let change = Change {
+        let change = KeyChange {
             key: key.clone(),
             commit,
             value,
@@ -139,7 +139,7 @@ impl Changes {
     }
 
     /// The changes, by commit and key.
-    pub fn into_vec(self) -> Vec<Change> {
+    pub fn into_vec(self) -> Vec<KeyChange> {
         debug_assert!(
             self.found
                 .keys()
@@ -155,7 +155,7 @@ pub fn rows_at(
     snapshot: &dyn EngineSnapshot,
     (start, end): (&[u8], &[u8]),
     at: Timestamp,
-) -> Result<Vec<Change>, Error> {
+) -> Result<Vec<KeyChange>, Error> {
     let mut rows = snapshot.scan(Space::Kv, start, end, false);
     let mut found = Vec::new();
     while let Some((key, stored)) = rows.next()? {
@@ -168,7 +168,7 @@ pub fn rows_at(
         let Some(visible) = visible else { continue };
         let commit = visible.header.commit;
         if let Some(value) = visible.into_value() {
-            found.push(Change {
+            found.push(KeyChange {
                 key,
                 commit,
                 value: Some(value),

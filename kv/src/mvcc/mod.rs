@@ -33,7 +33,7 @@ mod scan;
 mod version;
 mod write;
 
-pub use changes::{Change, Changes, rows_at};
+pub use changes::{Changes, KeyChange, rows_at};
 pub use gc::{GcProgress, collect};
 pub use intent::{Intent, Mark, Outcome, Record};
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored};

@@ -3,7 +3,7 @@
 //! Load-based rebalancing ([`super::load`]) keeps these counts nearly equal, so that neither undoes
 //! the other.
 
-use crate::cluster::{Alteration, NodeStatus, RangeReport};
+use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
 use crate::placement::plan::{Plan, Planned, shared};
 use crate::range::SYSTEM_RANGE;
 
@@ -18,7 +18,7 @@ impl Plan<'_> {
     pub(super) fn some<'r>(
         &mut self,
         calm: &[&'r RangeReport],
-        next: impl Fn(&Self, &RangeReport) -> Option<(Alteration, &'static str)>,
+        next: impl Fn(&Self, &RangeReport) -> Option<(ChangeKind, &'static str)>,
     ) -> Vec<Planned<'r>> {
         let mut planned = Vec::new();
         for range in calm {
@@ -34,7 +34,10 @@ impl Plan<'_> {
     }
 
     /// A step that evens out the replica or leader counts.
-    pub(super) fn more_alike(&self, range: &RangeReport) -> Option<(Alteration, &'static str)> {
+    pub(super) fn even_out_counts(
+        &self,
+        range: &RangeReport,
+    ) -> Option<(ChangeKind, &'static str)> {
         let system = range.descriptor.range == SYSTEM_RANGE;
         if system || !range.membership.learners().is_empty() {
             return None;
@@ -52,7 +55,7 @@ impl Plan<'_> {
             && self.keeps_apart(range, least.status, most.status)
         {
             return Some((
-                Alteration::Add(*node),
+                ChangeKind::Add(*node),
                 "nodes hold unequal numbers of replicas",
             ));
         }
@@ -64,7 +67,7 @@ impl Plan<'_> {
         let alike = leader.requests.saturating_sub(successor.requests) >= range.requests;
         let uneven =
             more > LEADERS_APART || more == LEADERS_APART && (alike || range.requests == 0);
-        uneven.then_some((Alteration::Lead(to), "nodes lead unequal numbers of ranges"))
+        uneven.then_some((ChangeKind::Lead(to), "nodes lead unequal numbers of ranges"))
     }
 
     /// Whether replacing `old` by `new` preserves the locality diversity of the replicas.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pontoon_raft::ReplicaId;
 
-use crate::cluster::{Alteration, RangeReport};
+use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::plan::{Members, Plan, has_caught_up};
 
 impl Plan<'_> {
@@ -15,7 +15,7 @@ impl Plan<'_> {
         range: &RangeReport,
         members: &Members,
         target: usize,
-    ) -> Option<(Alteration, &'static str)> {
+    ) -> Option<(ChangeKind, &'static str)> {
         let leader = range.leader.replica;
         let ready = |learner: &ReplicaId| has_caught_up(range, *learner);
         if !members.learners.iter().all(ready) {
@@ -36,7 +36,7 @@ impl Plan<'_> {
                     let others: BTreeSet<_> = others.intersection(&members.good).copied().collect();
                     match self.successor(range, &others) {
                         Some(to) => {
-                            return Some((Alteration::Lead(to), "its leader is to be replaced"));
+                            return Some((ChangeKind::Lead(to), "its leader is to be replaced"));
                         }
                         // Only learners remain: promote them first, so that one of them can lead.
                         None if others.is_empty() => break,
@@ -49,13 +49,13 @@ impl Plan<'_> {
         }
         if !voters.contains(&leader) {
             match self.successor(range, &members.good) {
-                Some(to) => return Some((Alteration::Lead(to), "its leader is to be replaced")),
+                Some(to) => return Some((ChangeKind::Lead(to), "its leader is to be replaced")),
                 // A successor must be promoted first.
                 None if members.good.is_empty() => voters.insert(leader),
                 None => return None,
             };
         }
         (voters != range.membership.voters())
-            .then_some((Alteration::Voters(voters), "its replicas are ready"))
+            .then_some((ChangeKind::Voters(voters), "its replicas are ready"))
     }
 }

@@ -18,11 +18,11 @@ use std::collections::BTreeSet;
 
 use pontoon_raft::{NodeId, ReplicaId};
 
-use crate::cluster::{Alteration, RangeReport};
+use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADERS_APART};
-use crate::placement::home::is_home;
-use crate::placement::plan::{Picture, Plan, Planned, Spot};
-use crate::placement::supposed::{joined, moved, stays, voter};
+use crate::placement::follow_workload::is_led_at_source;
+use crate::placement::hypothetical::{joined, moved, stays, voter};
+use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
 use crate::range::SYSTEM_RANGE;
 
 /// The minimum load difference that moves a leader, in requests per second.
@@ -36,13 +36,13 @@ const GOES: &str = "it makes room on a node that is used less and shall lead ano
 
 /// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]
-struct Load {
+struct NodeLoad {
     ranges: usize,
     requests: u64,
 }
 
-impl Load {
-    fn of(spot: &Spot<'_>) -> Self {
+impl NodeLoad {
+    fn of(spot: &PlannedNode<'_>) -> Self {
         Self {
             ranges: spot.leaders,
             requests: spot.requests,
@@ -78,7 +78,7 @@ impl Load {
 }
 
 /// The target of a leadership transfer and, if needed, a transfer in the opposite direction.
-type Relief<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
+type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
 impl<'a> Plan<'a> {
     /// Plans leadership transfers to much less loaded nodes. `calm` is sorted by load.
@@ -100,7 +100,7 @@ impl<'a> Plan<'a> {
             let both = [Some((*range, to)), back];
             for (range, to) in both.into_iter().flatten() {
                 left.retain(|of| of.descriptor.range != range.descriptor.range);
-                let what = Alteration::Lead(to);
+                let what = ChangeKind::Lead(to);
                 self.note(&what, range);
                 planned.push((range, what, LEADS));
             }
@@ -110,13 +110,13 @@ impl<'a> Plan<'a> {
     }
 
     /// The least loaded member to which a leadership transfer is worthwhile, if any.
-    fn relief<'r>(&self, range: &RangeReport, calm: &[&'r RangeReport]) -> Option<Relief<'r>> {
+    fn relief<'r>(&self, range: &RangeReport, calm: &[&'r RangeReport]) -> Option<LoadMove<'r>> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
         }
         let leader = self.spots.get(&range.leader.place.node)?;
         let others = self.successors(range, &self.equals(range)).into_iter();
-        let mut others: Vec<(ReplicaId, &Spot<'_>)> = others
+        let mut others: Vec<(ReplicaId, &PlannedNode<'_>)> = others
             .filter_map(|to| Some((to, self.spot(range, to)?)))
             .collect();
         others.sort_by_key(|(to, spot)| (spot.requests, *to));
@@ -131,11 +131,11 @@ impl<'a> Plan<'a> {
     fn in_return<'r>(
         &self,
         range: &RangeReport,
-        leader: &Spot<'_>,
-        other: &Spot<'_>,
+        leader: &PlannedNode<'_>,
+        other: &PlannedNode<'_>,
         calm: &[&'r RangeReport],
     ) -> Option<Option<(&'r RangeReport, ReplicaId)>> {
-        let even = |moves| Load::of(leader).evens(other.requests, moves);
+        let even = |moves| NodeLoad::of(leader).evens(other.requests, moves);
         if other.leaders < leader.leaders {
             return even(range.requests).then_some(None);
         }
@@ -150,8 +150,8 @@ impl<'a> Plan<'a> {
     fn goes_back<'r>(
         &self,
         range: &RangeReport,
-        leader: &Spot<'_>,
-        other: &Spot<'_>,
+        leader: &PlannedNode<'_>,
+        other: &PlannedNode<'_>,
         calm: &[&'r RangeReport],
     ) -> Option<(&'r RangeReport, ReplicaId)> {
         let node = leader.status.row.place.node;
@@ -160,20 +160,22 @@ impl<'a> Plan<'a> {
                 && of.descriptor.range != SYSTEM_RANGE
                 && of.membership.learners().is_empty()
         });
-        let (back, heir) = led.find_map(|of| {
-            let heir = voter(of, node)?;
+        let (back, transfer_target) = led.find_map(|of| {
+            let transfer_target = voter(of, node)?;
             let heirs = self.successors(of, &self.equals(of));
-            heirs.contains(&heir).then_some((*of, heir))
+            heirs
+                .contains(&transfer_target)
+                .then_some((*of, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
         let moves = range.requests.saturating_sub(back.requests);
-        (moves >= back.requests && Load::of(leader).evens(other.requests, moves))
-            .then_some((back, heir))
+        (moves >= back.requests && NodeLoad::of(leader).evens(other.requests, moves))
+            .then_some((back, transfer_target))
     }
 
     /// Whether all leader counts stay within [`LEADERS_APART`] of each other when one leadership
     /// moves from `less` to `more`.
-    fn stays_even(&self, less: &Spot<'_>, more: &Spot<'_>) -> bool {
+    fn stays_even(&self, less: &PlannedNode<'_>, more: &PlannedNode<'_>) -> bool {
         let spots = self.spots.values().filter(|spot| spot.leads);
         let counts = || spots.clone().map(|spot| spot.leaders);
         let least = counts()
@@ -189,14 +191,14 @@ impl<'a> Plan<'a> {
     /// yet.
     pub(super) fn spread_replicas<'r>(
         &mut self,
-        picture: &Picture,
+        planner_input: &PlannerInput,
         calm: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let under_way = under_way(picture);
+        let under_way = under_way(planner_input);
         let mut best = Vec::new();
         for range in calm
             .iter()
-            .filter(|range| is_copied(range) && !is_home(range))
+            .filter(|range| is_copied(range) && !is_led_at_source(range))
         {
             let from = range.leader.place.node;
             let Some(leader) = self.spots.get(&from) else {
@@ -207,7 +209,7 @@ impl<'a> Plan<'a> {
             }
             for (node, spot) in self.candidates(range) {
                 let (most, least) = (leader.requests, spot.requests);
-                let worth = Load::of(leader).is_worth_a_copy(least, range.requests);
+                let worth = NodeLoad::of(leader).is_worth_a_copy(least, range.requests);
                 if worth && !under_way.contains(node) {
                     let more = most.saturating_sub(least);
                     // Proportional to the decrease in the sum of squared loads.
@@ -246,7 +248,7 @@ impl<'a> Plan<'a> {
         let Some(leaves) = self.leaves_for(range, node, calm) else {
             return Vec::new();
         };
-        let comes = (range, Alteration::Add(node), COMES);
+        let comes = (range, ChangeKind::Add(node), COMES);
         let (here, there) = (self.count(node), self.count(leaves));
         if here < there {
             return vec![comes];
@@ -261,7 +263,7 @@ impl<'a> Plan<'a> {
         self.note(&comes.1, range);
         let mut others = calm.iter().filter(|other| !is_same(other, range));
         if let Some(other) = others.find(|other| self.can_go(other, node, leaves)) {
-            return vec![comes, (*other, Alteration::Add(leaves), GOES)];
+            return vec![comes, (*other, ChangeKind::Add(leaves), GOES)];
         }
         if let Some(spot) = self.spots.get_mut(&node) {
             spot.replicas -= 1;
@@ -294,7 +296,7 @@ impl<'a> Plan<'a> {
             let has_room = leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
             self.shift(to, node);
             if has_room {
-                return Some((*other, Alteration::Add(to), GOES));
+                return Some((*other, ChangeKind::Add(to), GOES));
             }
         }
         None
@@ -350,7 +352,8 @@ impl<'a> Plan<'a> {
             return false;
         };
         let rule = self.rule(range);
-        let prefers = |spot: &Spot<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
+        let prefers =
+            |spot: &PlannedNode<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
         if prefers(leader) && !prefers(comes) {
             return false;
         }
@@ -359,12 +362,13 @@ impl<'a> Plan<'a> {
         }
         // The leader's replica is removed, so another member leads in the interim.
         let voters = range.membership.voters();
-        let heir = self.successor(range, &voters);
-        let heir = heir.and_then(|heir| self.spot(range, heir));
-        heir.is_some_and(|heir| {
-            let meanwhile = Load {
-                ranges: heir.leaders + 1,
-                requests: heir.requests + range.requests,
+        let transfer_target = self.successor(range, &voters);
+        let transfer_target =
+            transfer_target.and_then(|transfer_target| self.spot(range, transfer_target));
+        transfer_target.is_some_and(|transfer_target| {
+            let meanwhile = NodeLoad {
+                ranges: transfer_target.leaders + 1,
+                requests: transfer_target.requests + range.requests,
             };
             comes.leaders < leader.leaders && meanwhile.evens(comes.requests, range.requests)
         })
@@ -395,14 +399,14 @@ fn is_copied(range: &RangeReport) -> bool {
 }
 
 /// The nodes of ranges with a learner, and the leaders of ranges that are being changed.
-fn under_way(picture: &Picture) -> BTreeSet<NodeId> {
+fn under_way(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
-    for range in &picture.ranges {
+    for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {
             let places = range.membership.members.values();
             nodes.extend(places.map(|place| place.node));
         }
-        if picture.changing.contains(&range.descriptor.range) {
+        if planner_input.changing.contains(&range.descriptor.range) {
             nodes.insert(range.leader.place.node);
         }
     }

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use super::tests::{Model, node};
 use crate::cluster::{RangeReport, Rule};
 use crate::keys;
-use crate::placement::{Wishes, plan};
-use crate::range::User;
+use crate::placement::{PlacementConfig, plan};
+use crate::range::RequestSource;
 
 /// A range's nodes, leader first, and its requests per second.
 type Shape = (Vec<u64>, u64);
@@ -17,11 +17,11 @@ type Shape = (Vec<u64>, u64);
 impl Model {
     /// Requests a second to each node.
     fn loads(&self) -> BTreeMap<u64, u64> {
-        let nodes = self.picture.nodes.iter();
+        let nodes = self.planner_input.nodes.iter();
         let mut loads: BTreeMap<u64, u64> = nodes
             .map(|(status, _)| (status.row.place.node.0, 0))
             .collect();
-        for range in &self.picture.ranges {
+        for range in &self.planner_input.ranges {
             *loads.entry(range.leader.place.node.0).or_default() += range.requests;
         }
         loads
@@ -30,7 +30,7 @@ impl Model {
     fn used(nodes: u64, shapes: &[Shape]) -> Self {
         let ranges: Vec<_> = shapes.iter().map(|(on, _)| on.clone()).collect();
         let mut model = Self::of(nodes, &ranges);
-        for (range, (_, requests)) in model.picture.ranges.iter_mut().skip(1).zip(shapes) {
+        for (range, (_, requests)) in model.planner_input.ranges.iter_mut().skip(1).zip(shapes) {
             range.requests = *requests;
         }
         model
@@ -39,10 +39,10 @@ impl Model {
     /// Asserts that every user range has three members, and that replica counts differ by at most one.
     pub(super) fn assert_even(&self) {
         let mut counts = BTreeMap::new();
-        for (status, _) in &self.picture.nodes {
+        for (status, _) in &self.planner_input.nodes {
             counts.insert(status.row.place.node.0, 0_usize);
         }
-        for range in self.picture.ranges.iter().skip(1) {
+        for range in self.planner_input.ranges.iter().skip(1) {
             assert_eq!(range.membership.members.len(), 3, "{range:?}");
             for place in range.membership.members.values() {
                 *counts.get_mut(&place.node.0).unwrap() += 1;
@@ -63,12 +63,12 @@ fn drawn(seed: &mut u64) -> u64 {
 fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
     let mut model = Model::new(3, 41);
     model.settle();
-    for range in model.picture.ranges.iter_mut().skip(1).take(10) {
+    for range in model.planner_input.ranges.iter_mut().skip(1).take(10) {
         range.requests = 3_000;
     }
     model.settle();
     // Count-based rebalancing moves idle ranges to the new nodes first.
-    model.picture.nodes.extend([node(4), node(5)]);
+    model.planner_input.nodes.extend([node(4), node(5)]);
     let steps = model.settle();
     let loads = model.loads();
     assert!(
@@ -146,9 +146,9 @@ fn moves_that_make_room_do_not_take_it_from_each_other() {
 fn one_range_alone_is_nobodys_to_spread_and_little_is_left() {
     let mut model = Model::new(5, 31);
     model.settle();
-    model.picture.ranges[7].requests = 50_000;
+    model.planner_input.ranges[7].requests = 50_000;
     assert_eq!(model.settle(), 0);
-    for range in &mut model.picture.ranges {
+    for range in &mut model.planner_input.ranges {
         range.requests = 60;
     }
     assert_eq!(model.settle(), 0);
@@ -163,7 +163,7 @@ fn a_rule_keeps_load_where_it_is() {
         model.node(n).0.row.locality = vec![("region".into(), place.into())];
     }
     let start = |n: usize| keys::table_span(100 + n as u32).start;
-    for (n, range) in model.picture.ranges.iter_mut().enumerate() {
+    for (n, range) in model.planner_input.ranges.iter_mut().enumerate() {
         range.descriptor.span.start = start(n);
         range.descriptor.span.end = start(n + 1);
     }
@@ -172,9 +172,9 @@ fn a_rule_keeps_load_where_it_is() {
         ..Rule::default()
     };
     let rules = (101..=106).map(|table| (table, rule.clone()));
-    model.picture.rules = rules.collect();
+    model.planner_input.rules = rules.collect();
     model.settle();
-    for range in model.picture.ranges.iter().skip(1) {
+    for range in model.planner_input.ranges.iter().skip(1) {
         let members = &range.membership.members;
         assert!(members.values().all(|place| place.node.0 <= 3), "{range:?}");
     }
@@ -186,10 +186,10 @@ fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
     model.settle();
     let mut steps = 0;
     for _ in 0..100 {
-        for (range, (_, requests)) in model.picture.ranges.iter_mut().skip(1).zip(shapes) {
+        for (range, (_, requests)) in model.planner_input.ranges.iter_mut().skip(1).zip(shapes) {
             range.requests = requests * (90 + drawn(&mut seed) % 21) / 100;
         }
-        for step in plan(&model.picture, &Wishes::default()) {
+        for step in plan(&model.planner_input, &PlacementConfig::default()) {
             steps += 1;
             model.carry_out(step);
         }
@@ -241,7 +241,7 @@ fn load_stays_where_nothing_can_make_room() {
         model.node(n).0.row.locality = vec![("region".into(), "us".into())];
     }
     let start = |n: usize| keys::table_span(100 + n as u32).start;
-    for (n, range) in model.picture.ranges.iter_mut().enumerate() {
+    for (n, range) in model.planner_input.ranges.iter_mut().enumerate() {
         range.descriptor.span.start = start(n);
         range.descriptor.span.end = start(n + 1);
     }
@@ -249,14 +249,14 @@ fn load_stays_where_nothing_can_make_room() {
         constraint: Some("region=us".parse().unwrap()),
         ..Rule::default()
     };
-    model.picture.rules = (107..=112).map(|table| (table, rule.clone())).collect();
+    model.planner_input.rules = (107..=112).map(|table| (table, rule.clone())).collect();
     model.settle();
     model.assert_even();
 }
 
 /// Sets a range's main request source and its share of the requests.
 fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
-    range.user = Some(User {
+    range.user = Some(RequestSource {
         node: NodeId(node),
         requests: 100 * percent,
         of: 10_000,
@@ -270,7 +270,7 @@ fn leaders_go_to_who_uses_their_ranges_and_stay() {
     model.settle();
     let led_by = |model: &Model, node| model.counts()[&node].1;
     for (percent, leads) in [(60, 2..=4), (70, 9..=9), (55, 9..=9), (45, 2..=4)] {
-        for range in model.picture.ranges.iter_mut().skip(1) {
+        for range in model.planner_input.ranges.iter_mut().skip(1) {
             use_by(range, 2, percent);
         }
         model.settle();
@@ -333,12 +333,12 @@ proptest! {
         users in prop::collection::vec((1..9_u64, 0..=100_u64), 8..60),
     ) {
         let mut model = Model::used(nodes, &shapes);
-        for (range, (node, percent)) in model.picture.ranges.iter_mut().skip(1).zip(&users) {
+        for (range, (node, percent)) in model.planner_input.ranges.iter_mut().skip(1).zip(&users) {
             use_by(range, *node, *percent);
         }
         model.settle();
         model.assert_even();
-        for (range, (node, percent)) in model.picture.ranges.iter().skip(1).zip(&users) {
+        for (range, (node, percent)) in model.planner_input.ranges.iter().skip(1).zip(&users) {
             let has_replica = range.membership.members.values().any(|place| place.node.0 == *node);
             if *percent >= 70 && has_replica {
                 prop_assert_eq!(range.leader.place.node.0, *node);
@@ -352,7 +352,7 @@ proptest! {
     fn it_ends_though_steps_fail((nodes, shapes) in shapes(), mut seed in any::<u64>()) {
         let mut model = Model::used(nodes, &shapes);
         for _ in 0..40 * shapes.len() {
-            for step in plan(&model.picture, &Wishes::default()) {
+            for step in plan(&model.planner_input, &PlacementConfig::default()) {
                 if drawn(&mut seed).is_multiple_of(2) {
                     model.carry_out(step);
                 }

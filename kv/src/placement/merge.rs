@@ -6,7 +6,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::RangeReport;
 use crate::keys;
-use crate::placement::plan::{Picture, Plan};
+use crate::placement::plan::{Plan, PlannerInput};
 use crate::range::SYSTEM_RANGE;
 
 /// Two neighbours, in the order of their keys.
@@ -14,17 +14,17 @@ pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 
 /// Merge candidates, wherever their replicas are: small, lightly loaded neighbours whose bounds
 /// have been stable, and whose boundary is not pinned by a split request or a rule.
-pub(super) fn pairs<'r>(plan: &Plan<'_>, picture: &'r Picture) -> Vec<Pair<'r>> {
-    let wishes = plan.wishes;
+pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec<Pair<'r>> {
+    let placement_config = plan.placement_config;
     let fit = |range: &&RangeReport| {
         let number = &range.descriptor.range;
-        let steady = picture.steady.get(number);
+        let steady = planner_input.steady.get(number);
         *number != SYSTEM_RANGE
-            && !picture.wanted_moves.contains_key(number)
-            && steady.is_some_and(|steady| *steady >= wishes.merge_after)
+            && !planner_input.requested_moves.contains_key(number)
+            && steady.is_some_and(|steady| *steady >= placement_config.merge_after)
             && plan.part(range).is_none()
     };
-    let mut ranges: Vec<&RangeReport> = picture.ranges.iter().filter(fit).collect();
+    let mut ranges: Vec<&RangeReport> = planner_input.ranges.iter().filter(fit).collect();
     ranges.sort_by(|one, other| one.descriptor.span.start.cmp(&other.descriptor.span.start));
     let pairs = ranges.windows(2).filter_map(|pair| match pair {
         [left, right] => Some((*left, *right)),
@@ -34,14 +34,16 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, picture: &'r Picture) -> Vec<Pair<'r>> 
         .filter(|(left, right)| {
             let key = &right.descriptor.span.start;
             left.descriptor.span.end == *key
-                && !picture.wanted_splits.contains(key)
-                && !picture.rules.parts(key)
+                && !planner_input.pinned_splits.contains(key)
+                && !planner_input.rules.parts(key)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.
         .filter(|(left, _)| keys::has_room(&left.descriptor.span.start))
-        .filter(|pair| bytes(pair) <= wishes.merge_bytes && wishes.merge_bytes > 0)
+        .filter(|pair| {
+            bytes(pair) <= placement_config.merge_bytes && placement_config.merge_bytes > 0
+        })
         // Busy ranges would be split again, or would put two nodes' load on one.
-        .filter(|(left, right)| left.requests + right.requests <= wishes.merge_requests)
+        .filter(|(left, right)| left.requests + right.requests <= placement_config.merge_requests)
         .collect()
 }
 

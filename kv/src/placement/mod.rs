@@ -13,40 +13,40 @@
 //! nodes and the leader preference. A replica on another node is replaced as if that node were
 //! being decommissioned.
 //!
-//! Repairs come first. Then the planner moves leaders to their request sources (`home`), equalizes
+//! Repairs come first. Then the planner moves leaders to their request sources (`follow_workload`), equalizes
 //! replica and leader counts (`balance`), spreads load (`load`), and colocates small neighbours
-//! (`together`). Each of these runs only if the earlier ones have nothing to do. Beside them, one
+//! (`colocate`). Each of these runs only if the earlier ones have nothing to do. Beside them, one
 //! colocated pair is merged per round (`merge`).
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
 //! replacements. Only range 1 shrinks from five voters to three.
 
 mod balance;
+mod colocate;
+#[cfg(test)]
+mod colocate_tests;
 mod exchange;
+mod follow_workload;
 mod full;
-mod home;
+mod hypothetical;
 mod load;
 #[cfg(test)]
 mod load_tests;
 mod merge;
+mod operator;
+#[cfg(test)]
+mod operator_tests;
 mod plan;
 #[cfg(test)]
 mod rule_tests;
-mod ruled;
-mod supposed;
+mod rules;
 #[cfg(test)]
 mod tests;
-mod together;
-#[cfg(test)]
-mod together_tests;
 mod unmet;
-mod wish;
-#[cfg(test)]
-mod wish_tests;
 
 pub use full::FullNotice;
 pub(crate) use full::{FullDisks, SPARED_FOR};
+pub use operator::{is_fulfilled, objection};
 pub(crate) use plan::has_caught_up;
-pub use plan::{Picture, Step, Wishes, plan, stuck};
+pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
 pub use unmet::{lacking, unmet};
-pub use wish::{is_fulfilled, objection};

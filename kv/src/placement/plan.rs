@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_raft::{NodeId, ReplicaId};
 
-use crate::cluster::{Alteration, Change, NodeState, NodeStatus, RangeReport, Rules};
+use crate::cluster::{ChangeKind, NodeState, NodeStatus, RangeChange, RangeReport, Rules};
+use crate::placement::colocate::{self, Colocation};
 use crate::placement::full::{FULL_FOR, SPARED_FOR};
 use crate::placement::merge::{self, Pair};
-use crate::placement::together::{self, Approach};
-use crate::placement::wish;
+use crate::placement::operator;
 use crate::range::SYSTEM_RANGE;
 
 /// The maximum lag, in log entries, of a member that counts as caught up.
@@ -24,7 +24,7 @@ const SILENT: Duration = Duration::from_millis(1_500);
 
 /// Cluster-wide placement settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Wishes {
+pub struct PlacementConfig {
     /// The default replication factor.
     pub replicas: usize,
     /// The replication factor of range 1.
@@ -39,7 +39,7 @@ pub struct Wishes {
     pub merge_after: Duration,
 }
 
-impl Default for Wishes {
+impl Default for PlacementConfig {
     fn default() -> Self {
         Self {
             replicas: 3,
@@ -56,7 +56,7 @@ impl Default for Wishes {
 
 /// The planner's input: the cluster state as the coordinator sees it.
 #[derive(Clone, Debug, Default)]
-pub struct Picture {
+pub struct PlannerInput {
     /// The nodes, with the time since each one's last heartbeat.
     pub nodes: Vec<(NodeStatus, Duration)>,
     /// The ranges with a recent report from their leader.
@@ -71,11 +71,11 @@ pub struct Picture {
     /// overshoot without them.
     pub next_leaders: BTreeMap<u64, NodeId>,
     /// Pinned split keys, across which ranges are not merged.
-    pub wanted_splits: BTreeSet<Bytes>,
+    pub pinned_splits: BTreeSet<Bytes>,
     /// How long each range's bounds have been unchanged.
     pub steady: BTreeMap<u64, Duration>,
     /// Replica moves requested by operators, by range: source and target.
-    pub wanted_moves: BTreeMap<u64, (NodeId, NodeId)>,
+    pub requested_moves: BTreeMap<u64, (NodeId, NodeId)>,
     /// Ranges pinned by a recent operator request; rebalancing skips them.
     pub held: BTreeSet<u64>,
     /// The per-table placement rules.
@@ -88,7 +88,7 @@ pub struct Step {
     /// The range's leader, which executes the change.
     pub node: NodeId,
     /// What to change.
-    pub change: Change,
+    pub change: RangeChange,
     /// A human-readable reason.
     pub why: &'static str,
 }
@@ -98,19 +98,19 @@ const REPLACED: &str = "a replica is to be replaced";
 
 impl Step {
     /// The target node if this step adds a missing or replacement replica; `None` for all other steps.
-    pub fn mends_on(&self) -> Option<NodeId> {
+    pub fn repairs_on(&self) -> Option<NodeId> {
         match (&self.change.what, self.why) {
-            (Alteration::Add(node), TOO_FEW | REPLACED) => Some(*node),
+            (ChangeKind::Add(node), TOO_FEW | REPLACED) => Some(*node),
             _ => None,
         }
     }
 }
 
 /// A range, its planned change and the reason.
-pub(super) type Planned<'r> = (&'r RangeReport, Alteration, &'static str);
+pub(super) type Planned<'r> = (&'r RangeReport, ChangeKind, &'static str);
 
 /// The planner's state for one node.
-pub(super) struct Spot<'a> {
+pub(super) struct PlannedNode<'a> {
     pub(super) status: &'a NodeStatus,
     /// It may be given replicas.
     pub(super) takes: bool,
@@ -132,29 +132,29 @@ pub(super) struct Spot<'a> {
 
 /// The state of planning.
 pub(super) struct Plan<'a> {
-    pub(super) wishes: &'a Wishes,
+    pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
     lost: &'a BTreeSet<(u64, ReplicaId)>,
-    pub(super) spots: BTreeMap<NodeId, Spot<'a>>,
+    pub(super) spots: BTreeMap<NodeId, PlannedNode<'a>>,
 }
 
 /// The next steps, the most urgent first.
-pub fn plan(picture: &Picture, wishes: &Wishes) -> Vec<Step> {
-    let mut plan = Plan::new(picture, wishes);
-    let pairs = merge::pairs(&plan, picture);
-    let approach = together::next(&plan, picture, &pairs);
+pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
+    let mut plan = Plan::new(planner_input, placement_config);
+    let pairs = merge::pairs(&plan, planner_input);
+    let approach = colocate::next(&plan, planner_input, &pairs);
     let mut steps = Vec::new();
     // Ranges that need no repair.
     let mut rest = Vec::new();
-    for range in &picture.ranges {
-        if picture.changing.contains(&range.descriptor.range) {
+    for range in &planner_input.ranges {
+        if planner_input.changing.contains(&range.descriptor.range) {
             continue;
         }
         if !range.settled {
             steps.extend(half_done(range));
             continue;
         }
-        let wanted = picture.wanted_moves.get(&range.descriptor.range);
+        let wanted = planner_input.requested_moves.get(&range.descriptor.range);
         match plan.repair(range, wanted, approach.as_ref()) {
             Some((what, why)) => {
                 plan.note(&what, range);
@@ -164,7 +164,7 @@ pub fn plan(picture: &Picture, wishes: &Wishes) -> Vec<Step> {
             None => rest.push(range),
         }
     }
-    let planned = plan.improve(picture, &rest, &pairs, approach.as_ref());
+    let planned = plan.improve(planner_input, &rest, &pairs, approach.as_ref());
     let planned = planned.into_iter();
     steps.extend(planned.map(|(range, what, why)| step(range, what, why)));
     steps
@@ -176,7 +176,7 @@ fn half_done(range: &RangeReport) -> Option<Step> {
     let [_, wanted] = range.membership.configs.as_slice() else {
         return None;
     };
-    let what = Alteration::Voters(wanted.clone());
+    let what = ChangeKind::Voters(wanted.clone());
     Some(step(
         range,
         what,
@@ -185,8 +185,12 @@ fn half_done(range: &RangeReport) -> Option<Step> {
 }
 
 /// Explains why a range lacks replicas that no node can take; `None` if it does not.
-pub fn stuck(picture: &Picture, wishes: &Wishes, range: &RangeReport) -> Option<String> {
-    let plan = Plan::new(picture, wishes);
+pub fn stuck(
+    planner_input: &PlannerInput,
+    placement_config: &PlacementConfig,
+    range: &RangeReport,
+) -> Option<String> {
+    let plan = Plan::new(planner_input, placement_config);
     let members = Members::of(&plan, range);
     let learners = members.learners.iter();
     let coming = learners.filter(|learner| !plan.is_bad(range, **learner));
@@ -208,10 +212,10 @@ pub fn stuck(picture: &Picture, wishes: &Wishes, range: &RangeReport) -> Option<
     }
 }
 
-fn step(range: &RangeReport, what: Alteration, why: &'static str) -> Step {
+fn step(range: &RangeReport, what: ChangeKind, why: &'static str) -> Step {
     Step {
         node: range.leader.place.node,
-        change: Change {
+        change: RangeChange {
             range: range.descriptor.range,
             membership: range.membership.position,
             what,
@@ -245,14 +249,14 @@ impl Members {
     /// The target number of voters.
     fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
         let wanted = plan.wanted(range);
-        let takes = |spot: &&Spot<'_>| spot.takes && plan.admits(range, spot.status);
+        let takes = |spot: &&PlannedNode<'_>| spot.takes && plan.admits(range, spot.status);
         let takers = plan.spots.values().filter(takes).count();
         let possible = odd(wanted.min(takers));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
         let mut kept = self.good.len() + self.bad.len();
         if range.descriptor.range == SYSTEM_RANGE {
-            kept = kept.min(self.good.len().max(plan.wishes.replicas));
+            kept = kept.min(self.good.len().max(plan.placement_config.replicas));
         }
         possible.max(odd(kept.min(wanted)))
     }
@@ -269,17 +273,20 @@ fn odd(n: usize) -> usize {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn new(picture: &'a Picture, wishes: &'a Wishes) -> Self {
+    pub(super) fn new(
+        planner_input: &'a PlannerInput,
+        placement_config: &'a PlacementConfig,
+    ) -> Self {
         let spot = |(status, silent): &'a (NodeStatus, Duration)| {
-            let dead = *silent >= wishes.dead_after;
+            let dead = *silent >= placement_config.dead_after;
             let active = status.row.state == NodeState::Active;
             let usage = &status.usage;
             let full = usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_MIN;
-            let was_full = picture.were_full.get(&status.row.place.node);
+            let was_full = planner_input.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
             let (is_full, has_room) = (was_full(FULL_FOR), works && !full);
-            let spot = Spot {
+            let spot = PlannedNode {
                 status,
                 takes: has_room && !was_full(SPARED_FOR),
                 is_spared: has_room && was_full(SPARED_FOR) && !is_full,
@@ -294,14 +301,14 @@ impl<'a> Plan<'a> {
             (status.row.place.node, spot)
         };
         let mut plan = Self {
-            wishes,
-            rules: &picture.rules,
-            lost: &picture.lost,
-            spots: picture.nodes.iter().map(spot).collect(),
+            placement_config,
+            rules: &planner_input.rules,
+            lost: &planner_input.lost,
+            spots: planner_input.nodes.iter().map(spot).collect(),
         };
         // Range 1 is not counted: it is small, and ranges led on the oracle's node get timestamps
         // faster.
-        let counted = picture.ranges.iter();
+        let counted = planner_input.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
             for place in range.membership.members.values() {
                 if let Some(spot) = plan.spots.get_mut(&place.node) {
@@ -309,12 +316,14 @@ impl<'a> Plan<'a> {
                 }
             }
             if let Some(spot) = plan.spots.get_mut(&range.leader.place.node) {
-                let moves = picture.next_leaders.contains_key(&range.descriptor.range);
+                let moves = planner_input
+                    .next_leaders
+                    .contains_key(&range.descriptor.range);
                 spot.leaders += usize::from(!moves);
                 spot.requests += range.requests;
             }
         }
-        for (range, node) in &picture.next_leaders {
+        for (range, node) in &planner_input.next_leaders {
             if let Some(spot) = plan.spots.get_mut(node) {
                 spot.leaders += usize::from(*range != SYSTEM_RANGE);
             }
@@ -322,7 +331,7 @@ impl<'a> Plan<'a> {
         plan
     }
 
-    pub(super) fn spot(&self, range: &RangeReport, replica: ReplicaId) -> Option<&Spot<'a>> {
+    pub(super) fn spot(&self, range: &RangeReport, replica: ReplicaId) -> Option<&PlannedNode<'a>> {
         let place = range.membership.members.get(&replica)?;
         self.spots.get(&place.node)
     }
@@ -335,14 +344,14 @@ impl<'a> Plan<'a> {
     }
 
     /// Updates the per-node counts for a planned step.
-    pub(super) fn note(&mut self, what: &Alteration, range: &RangeReport) {
+    pub(super) fn note(&mut self, what: &ChangeKind, range: &RangeReport) {
         match what {
-            Alteration::Add(node) => {
+            ChangeKind::Add(node) => {
                 if let Some(spot) = self.spots.get_mut(node) {
                     spot.replicas += 1;
                 }
             }
-            Alteration::Lead(to) => {
+            ChangeKind::Lead(to) => {
                 if let Some(spot) = self.spots.get_mut(&range.leader.place.node) {
                     spot.leaders = spot.leaders.saturating_sub(1);
                     spot.requests = spot.requests.saturating_sub(range.requests);
@@ -353,7 +362,7 @@ impl<'a> Plan<'a> {
                     spot.requests += range.requests;
                 }
             }
-            Alteration::Voters(voters) => {
+            ChangeKind::Voters(voters) => {
                 for (member, place) in &range.membership.members {
                     if let Some(spot) = self.spots.get_mut(&place.node)
                         && !voters.contains(member)
@@ -362,7 +371,7 @@ impl<'a> Plan<'a> {
                     }
                 }
             }
-            Alteration::Remove(_) | Alteration::Absorb(_) | Alteration::Split(_) => {}
+            ChangeKind::Remove(_) | ChangeKind::Merge(_) | ChangeKind::Split(_) => {}
         }
     }
 
@@ -371,15 +380,15 @@ impl<'a> Plan<'a> {
         &self,
         range: &RangeReport,
         wanted: Option<&(NodeId, NodeId)>,
-        approach: Option<&Approach>,
-    ) -> Option<(Alteration, &'static str)> {
-        let part = self.part(range).map(Alteration::Split);
+        approach: Option<&Colocation>,
+    ) -> Option<(ChangeKind, &'static str)> {
+        let part = self.part(range).map(ChangeKind::Split);
         let part = part.map(|what| (what, "a placement rule holds for a part of it"));
         part.or_else(|| match wanted {
-            Some(wanted) => wish::next(self, range, *wanted),
+            Some(wanted) => operator::next(self, range, *wanted),
             None => match approach.filter(|approach| approach.is_under_way(range)) {
                 Some(approach) => approach.step(self, range),
-                None => self.mend(range),
+                None => self.repair_members(range),
             },
         })
     }
@@ -387,10 +396,10 @@ impl<'a> Plan<'a> {
     /// Plans a few rebalancing or merge steps for the ranges that need no repair.
     fn improve<'r>(
         &mut self,
-        picture: &Picture,
+        planner_input: &PlannerInput,
         rest: &[&'r RangeReport],
         pairs: &[Pair<'r>],
-        approach: Option<&Approach>,
+        approach: Option<&Colocation>,
     ) -> Vec<Planned<'r>> {
         let merge = merge::next(pairs, rest);
         let stays = |range: &RangeReport| {
@@ -399,27 +408,27 @@ impl<'a> Plan<'a> {
                 [left, right].iter().any(|of| of.descriptor.range == number)
             });
             let comes = approach.is_some_and(|approach| approach.is_of(range));
-            let moves = picture.next_leaders.contains_key(&number);
-            picture.held.contains(&number) || merges || comes || moves
+            let moves = planner_input.next_leaders.contains_key(&number);
+            planner_input.held.contains(&number) || merges || comes || moves
         };
         let calm = rest.iter().filter(|range| !stays(range)).copied();
         let mut calm: Vec<&RangeReport> = calm.collect();
         // Least loaded first, because requests stall during a leadership transfer.
         calm.sort_by_key(|range| range.requests);
-        let mut planned = self.some(&calm, Self::bring_home);
+        let mut planned = self.some(&calm, Self::follow_workload);
         if planned.is_empty() {
-            planned = self.some(&calm, Self::more_alike);
+            planned = self.some(&calm, Self::even_out_counts);
         }
         if planned.is_empty() {
             planned = self.spread_leaders(&calm);
         }
         if planned.is_empty() {
-            planned = self.spread_replicas(picture, &calm);
+            planned = self.spread_replicas(planner_input, &calm);
         }
         // A merge must not wait for rebalancing. Colocation takes over a learner that brings neighbours
         // closer, which may leave the counts uneven; only the merge keeps that from repeating.
         if let Some((left, right)) = merge {
-            let what = Alteration::Absorb(right.descriptor.range);
+            let what = ChangeKind::Merge(right.descriptor.range);
             planned.insert(0, (left, what, "two small ranges are to be one"));
         }
         if !planned.is_empty() {
@@ -434,17 +443,17 @@ impl<'a> Plan<'a> {
     }
 
     /// The next step that repairs a range's membership or leader placement.
-    pub(super) fn mend(&self, range: &RangeReport) -> Option<(Alteration, &'static str)> {
+    pub(super) fn repair_members(&self, range: &RangeReport) -> Option<(ChangeKind, &'static str)> {
         let members = Members::of(self, range);
         let leaves = self.spots.get(&range.leader.place.node);
         if leaves.is_some_and(|spot| !spot.leads || !self.admits(range, spot.status))
             && let Some(to) = self.successor(range, &members.good)
         {
-            return Some((Alteration::Lead(to), "its leader's node is not to lead it"));
+            return Some((ChangeKind::Lead(to), "its leader's node is not to lead it"));
         }
         if let Some(to) = self.better_leader(range, &members) {
             return Some((
-                Alteration::Lead(to),
+                ChangeKind::Lead(to),
                 "its placement rule prefers that leader",
             ));
         }
@@ -454,7 +463,7 @@ impl<'a> Plan<'a> {
         };
         if let Some(learner) = members.learners.iter().find(lost) {
             return Some((
-                Alteration::Remove(*learner),
+                ChangeKind::Remove(*learner),
                 "the node of a learner is gone, or is to have none",
             ));
         }
@@ -471,7 +480,7 @@ impl<'a> Plan<'a> {
             } else {
                 REPLACED
             };
-            return Some((Alteration::Add(node), why));
+            return Some((ChangeKind::Add(node), why));
         }
         self.exchange(range, &members, target)
     }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::tests::Model;
 use crate::cluster::{
-    Alteration, Constraint, NoConstraint, Overview, RangeReport, Rule, Rules, View, Wanted,
+    ChangeKind, Constraint, NoConstraint, OperatorAction, Overview, RangeReport, Rule, Rules, View,
     decode_row,
 };
 use crate::keys::{self, Span};
-use crate::placement::{Wishes, objection, plan, stuck, unmet};
+use crate::placement::{PlacementConfig, objection, plan, stuck, unmet};
 
 /// The table that has a rule.
 const TABLE: u32 = 100;
@@ -38,22 +38,22 @@ impl Model {
             let pair = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
             model.node(n).0.row.locality = [("region", *region), ("zone", *zone)].map(pair).into();
         }
-        model.picture.ranges[0].descriptor.span = keys::system_span();
-        model.picture.ranges[1].descriptor.span = keys::user_span();
+        model.planner_input.ranges[0].descriptor.span = keys::system_span();
+        model.planner_input.ranges[1].descriptor.span = keys::user_span();
         model.settle();
         model
     }
 
     fn set(&mut self, rules: impl IntoIterator<Item = (u32, Rule)>) {
-        self.picture.rules = rules.into_iter().collect();
+        self.planner_input.rules = rules.into_iter().collect();
     }
 
     /// The one range of a table.
     fn range(&self, table: u32) -> &RangeReport {
         let span = keys::table_span(table);
-        let mut ranges = self.picture.ranges.iter();
+        let mut ranges = self.planner_input.ranges.iter();
         let range = ranges.find(|range| range.descriptor.span == span);
-        range.unwrap_or_else(|| panic!("{:#?}", self.picture.ranges))
+        range.unwrap_or_else(|| panic!("{:#?}", self.planner_input.ranges))
     }
 
     /// The nodes that hold its replicas, and the one that leads.
@@ -69,10 +69,15 @@ impl Model {
     fn unmet(&self, table: u32, rule: &Rule) -> Option<String> {
         let overview = Overview {
             view: View {
-                nodes: self.picture.nodes.iter().map(|(n, _)| n.clone()).collect(),
+                nodes: self
+                    .planner_input
+                    .nodes
+                    .iter()
+                    .map(|(n, _)| n.clone())
+                    .collect(),
                 ..View::default()
             },
-            ranges: self.picture.ranges.clone(),
+            ranges: self.planner_input.ranges.clone(),
             stuck: Vec::new(),
             moves: Vec::new(),
         };
@@ -80,8 +85,8 @@ impl Model {
     }
 
     /// The first planned change.
-    fn next(&self) -> Option<Alteration> {
-        let steps = plan(&self.picture, &Wishes::default());
+    fn next(&self) -> Option<ChangeKind> {
+        let steps = plan(&self.planner_input, &PlacementConfig::default());
         steps.into_iter().next().map(|step| step.change.what)
     }
 }
@@ -176,7 +181,7 @@ fn tables_have_their_own_numbers_of_replicas() {
     model.settle();
     assert_eq!(model.nodes(TABLE).0.len(), 1);
     assert_eq!(model.nodes(OTHER).0.len(), 5);
-    let three = model.picture.ranges.iter();
+    let three = model.planner_input.ranges.iter();
     let three = three.filter(|range| range.membership.voters().len() == 3);
     assert_eq!(three.count(), 3, "before, between and behind them");
     // A single replica follows its constraint.
@@ -207,16 +212,20 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
         "{why}"
     );
     let range = model.range(TABLE);
-    let why = stuck(&model.picture, &Wishes::default(), range).unwrap();
+    let why = stuck(&model.planner_input, &PlacementConfig::default(), range).unwrap();
     assert!(why.contains("no other node of region=eu can"), "{why}");
     // The first of three eligible nodes joins.
-    let mut more = Model::in_places(SIX).picture.nodes.split_off(3).into_iter();
-    model.picture.nodes.extend(more.next());
+    let mut more = Model::in_places(SIX)
+        .planner_input
+        .nodes
+        .split_off(3)
+        .into_iter();
+    model.planner_input.nodes.extend(more.next());
     model.settle();
     let (nodes, leader) = model.nodes(TABLE);
     assert_eq!((nodes.len(), leader), (3, 4), "{nodes:?}");
     assert!(nodes.contains(&4));
-    model.picture.nodes.extend(more);
+    model.planner_input.nodes.extend(more);
     model.settle();
     assert_eq!(model.nodes(TABLE).0, [4, 5, 6]);
     assert_eq!(model.unmet(TABLE, &rule), None);
@@ -305,23 +314,26 @@ fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
     let mut model = Model::in_places(&SIX[..3]);
     model.set([(TABLE, rule)]);
     let span = keys::table_span(TABLE);
-    assert_eq!(model.next(), Some(Alteration::Split(span.start.clone())));
+    assert_eq!(model.next(), Some(ChangeKind::Split(span.start.clone())));
     model.settle();
     let starts: Vec<&Bytes> = model
-        .picture
+        .planner_input
         .ranges
         .iter()
         .map(|range| &range.descriptor.span.start)
         .collect();
     assert_eq!(starts.len(), 4, "{starts:?}");
     assert!(starts.contains(&&span.start) && starts.contains(&&span.end));
-    for range in &model.picture.ranges {
-        let steady = Wishes::default().merge_after;
-        model.picture.steady.insert(range.descriptor.range, steady);
+    for range in &model.planner_input.ranges {
+        let steady = PlacementConfig::default().merge_after;
+        model
+            .planner_input
+            .steady
+            .insert(range.descriptor.range, steady);
     }
     assert_eq!(model.next(), None, "they stay apart");
     model.set([]);
-    assert!(matches!(model.next(), Some(Alteration::Absorb(_))));
+    assert!(matches!(model.next(), Some(ChangeKind::Merge(_))));
 }
 
 #[test]
@@ -333,10 +345,15 @@ fn an_operator_cannot_merge_ranges_of_different_retention() {
     };
     model.set([(TABLE, rule)]);
     model.settle();
-    let (ranges, start) = (&model.picture.ranges, keys::table_span(TABLE).start);
+    let (ranges, start) = (&model.planner_input.ranges, keys::table_span(TABLE).start);
     let left = ranges.iter().find(|of| of.descriptor.span.end == start);
     let right = ranges.iter().find(|of| of.descriptor.span.start == start);
-    let merge = Wanted::Absorb(right.unwrap().descriptor.range);
-    let why = objection(&model.picture, &Wishes::default(), left.unwrap(), &merge);
+    let merge = OperatorAction::Merge(right.unwrap().descriptor.range);
+    let why = objection(
+        &model.planner_input,
+        &PlacementConfig::default(),
+        left.unwrap(),
+        &merge,
+    );
     assert!(why.unwrap().contains("differ in retention"));
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, Place, ReplicaId, StoreId};
 
-use crate::cluster::{Alteration, NodeRow, NodeState, NodeStatus, RangeReport};
+use crate::cluster::{ChangeKind, NodeRow, NodeState, NodeStatus, RangeReport};
 use crate::keys::Span;
-use crate::placement::{Picture, Step, Wishes, plan, stuck};
+use crate::placement::{PlacementConfig, PlannerInput, Step, plan, stuck};
 use crate::range::Descriptor;
 
 pub(super) struct Model {
-    pub(super) picture: Picture,
+    pub(super) planner_input: PlannerInput,
     next: u64,
 }
 
@@ -74,10 +74,10 @@ impl Model {
             term: 1,
         };
         Self {
-            picture: Picture {
+            planner_input: PlannerInput {
                 nodes: (1..=nodes).map(node).collect(),
                 ranges: (1..=ranges).map(range).collect(),
-                ..Picture::default()
+                ..PlannerInput::default()
             },
             next: 100,
         }
@@ -88,7 +88,7 @@ impl Model {
         let mut model = Self::new(nodes, ranges.len() as u64 + 1);
         let system: Vec<u64> = (1..=if nodes < 5 { 3 } else { 5 }).collect();
         let all = std::iter::once(&system).chain(ranges);
-        for (range, nodes) in model.picture.ranges.iter_mut().zip(all) {
+        for (range, nodes) in model.planner_input.ranges.iter_mut().zip(all) {
             let members = (1..).map(ReplicaId);
             let members = members.zip(nodes.iter().map(|node| place(*node)));
             range.membership.members = members.collect();
@@ -102,23 +102,23 @@ impl Model {
 
     /// Splits a range at `key`; the new range has the same members and leader.
     fn split(&mut self, range: u64, key: Bytes) {
-        let mut numbers = self.picture.ranges.iter();
+        let mut numbers = self.planner_input.ranges.iter();
         let parent = numbers.position(|known| known.descriptor.range == range);
-        let parent = &mut self.picture.ranges[parent.unwrap()];
+        let parent = &mut self.planner_input.ranges[parent.unwrap()];
         assert!(parent.descriptor.span.start < key && key < parent.descriptor.span.end);
         let mut child = parent.clone();
         parent.descriptor.span.end = key.clone();
         child.descriptor.span.start = key;
         child.descriptor.range = self.next;
         self.next += 1;
-        self.picture.ranges.push(child);
+        self.planner_input.ranges.push(child);
     }
 
     /// Executes plans until the planner converges; returns the number of steps.
     pub(super) fn settle(&mut self) -> usize {
         let mut done: Vec<String> = Vec::new();
         for _ in 0..2_000 {
-            let steps = plan(&self.picture, &Wishes::default());
+            let steps = plan(&self.planner_input, &PlacementConfig::default());
             if steps.is_empty() {
                 return done.len();
             }
@@ -134,27 +134,27 @@ impl Model {
 
     /// Executes a step, and asserts that it is valid.
     pub(super) fn carry_out(&mut self, step: Step) {
-        if let Alteration::Split(key) = step.change.what {
+        if let ChangeKind::Split(key) = step.change.what {
             return self.split(step.change.range, key);
         }
         let range = self.range_of(step.change.range);
         assert_eq!(range.membership.position, step.change.membership);
         assert_eq!(range.leader.place.node, step.node);
-        if let Alteration::Absorb(right) = step.change.what {
-            return self.absorb(step.change.range, right);
+        if let ChangeKind::Merge(right) = step.change.what {
+            return self.merge_right(step.change.range, right);
         }
         let new = ReplicaId(self.next);
         self.next += 1;
         let range = self.range_of(step.change.range);
         let members = &mut range.membership;
         match step.change.what {
-            Alteration::Add(node) => {
+            ChangeKind::Add(node) => {
                 let held = members.members.values().any(|place| place.node == node);
                 assert!(!held, "two replicas of a range on {node}");
                 members.members.insert(new, place(node.0));
                 range.behind.push((new, Some(0)));
             }
-            Alteration::Voters(voters) => {
+            ChangeKind::Voters(voters) => {
                 assert!(voters.contains(&range.leader.replica));
                 let before = members.voters();
                 members
@@ -162,18 +162,18 @@ impl Model {
                     .retain(|replica, _| voters.contains(replica) || !before.contains(replica));
                 members.configs = vec![voters];
             }
-            Alteration::Remove(learner) => {
+            ChangeKind::Remove(learner) => {
                 assert!(members.learners().contains(&learner));
                 members.members.remove(&learner);
             }
-            Alteration::Lead(to) => {
+            ChangeKind::Lead(to) => {
                 assert!(members.voters().contains(&to));
                 range.leader = Peer {
                     replica: to,
                     place: members.members[&to],
                 };
             }
-            Alteration::Absorb(_) | Alteration::Split(_) => unreachable!("done before"),
+            ChangeKind::Merge(_) | ChangeKind::Split(_) => unreachable!("done before"),
         }
         if let Some(position) = &mut members.position {
             position.index += 1;
@@ -182,7 +182,7 @@ impl Model {
 
     /// The ranges that a node leads get other leaders.
     fn elect_others_than(&mut self, node: u64) {
-        for range in &mut self.picture.ranges {
+        for range in &mut self.planner_input.ranges {
             if range.leader.place.node == NodeId(node) {
                 let (replica, place) = range.membership.members.first_key_value().unwrap();
                 range.leader = Peer {
@@ -194,16 +194,16 @@ impl Model {
     }
 
     fn range_of(&mut self, number: u64) -> &mut RangeReport {
-        let mut ranges = self.picture.ranges.iter_mut();
+        let mut ranges = self.planner_input.ranges.iter_mut();
         let range = ranges.find(|range| range.descriptor.range == number);
         range.unwrap()
     }
 
     /// Merges `right` into `left`, which must be on the same nodes.
-    fn absorb(&mut self, left: u64, right: u64) {
-        let mut ranges = self.picture.ranges.iter();
+    fn merge_right(&mut self, left: u64, right: u64) {
+        let mut ranges = self.planner_input.ranges.iter();
         let at = ranges.position(|range| range.descriptor.range == right);
-        let right = self.picture.ranges.remove(at.unwrap());
+        let right = self.planner_input.ranges.remove(at.unwrap());
         let left = self.range_of(left);
         assert_eq!(left.descriptor.span.end, right.descriptor.span.start);
         let nodes = |range: &RangeReport| -> BTreeSet<NodeId> {
@@ -218,7 +218,7 @@ impl Model {
     }
 
     pub(super) fn node(&mut self, number: u64) -> &mut (NodeStatus, Duration) {
-        let mut nodes = self.picture.nodes.iter_mut();
+        let mut nodes = self.planner_input.nodes.iter_mut();
         nodes
             .find(|(status, _)| status.row.place.node == NodeId(number))
             .unwrap()
@@ -227,7 +227,7 @@ impl Model {
     /// Replicas and leaders of each node.
     pub(super) fn counts(&self) -> BTreeMap<u64, (usize, usize)> {
         let mut counts: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
-        for range in &self.picture.ranges {
+        for range in &self.planner_input.ranges {
             for place in range.membership.members.values() {
                 counts.entry(place.node.0).or_default().0 += 1;
             }
@@ -237,7 +237,7 @@ impl Model {
     }
 
     pub(super) fn votes(&self) -> BTreeSet<usize> {
-        let ranges = self.picture.ranges.iter();
+        let ranges = self.planner_input.ranges.iter();
         ranges
             .map(|range| range.membership.voters().len())
             .collect()
@@ -248,10 +248,10 @@ impl Model {
 fn two_nodes_do_not_share_a_vote_and_three_do() {
     let mut model = Model::new(1, 3);
     assert_eq!(model.settle(), 0);
-    model.picture.nodes.push(node(2));
+    model.planner_input.nodes.push(node(2));
     model.settle();
     assert_eq!(model.votes(), BTreeSet::from([1]));
-    model.picture.nodes.push(node(3));
+    model.planner_input.nodes.push(node(3));
     model.settle();
     assert_eq!(model.votes(), BTreeSet::from([3]));
     let counts = model.counts();
@@ -267,7 +267,7 @@ fn two_nodes_do_not_share_a_vote_and_three_do() {
 fn nodes_get_equal_numbers_of_replicas_and_leaders() {
     let mut model = Model::new(3, 40);
     model.settle();
-    model.picture.nodes.extend([node(4), node(5)]);
+    model.planner_input.nodes.extend([node(4), node(5)]);
     model.settle();
     let counts = model.counts();
     for (replicas, leaders) in counts.values() {
@@ -307,10 +307,14 @@ fn a_dead_node_is_replaced_and_never_only_given_up() {
         BTreeSet::from([3]),
         "there is nobody to replace it"
     );
-    let wishes = Wishes::default();
-    let why = stuck(&model.picture, &wishes, &model.picture.ranges[0]);
+    let placement_config = PlacementConfig::default();
+    let why = stuck(
+        &model.planner_input,
+        &placement_config,
+        &model.planner_input.ranges[0],
+    );
     assert!(why.unwrap().contains("no other node"));
-    model.picture.nodes.push(node(4));
+    model.planner_input.nodes.push(node(4));
     model.settle();
     assert_eq!(model.votes(), BTreeSet::from([3]));
     assert_eq!(model.counts().get(&2), None);
@@ -320,12 +324,15 @@ fn a_dead_node_is_replaced_and_never_only_given_up() {
 fn a_member_that_is_lost_is_replaced() {
     let mut model = Model::new(4, 3);
     model.settle();
-    let range = &model.picture.ranges[2];
+    let range = &model.planner_input.ranges[2];
     let voters = range.membership.voters();
     let lost = *voters.iter().find(|r| **r != range.leader.replica).unwrap();
-    model.picture.lost.insert((range.descriptor.range, lost));
+    model
+        .planner_input
+        .lost
+        .insert((range.descriptor.range, lost));
     assert!(model.settle() > 0);
-    let voters = model.picture.ranges[2].membership.voters();
+    let voters = model.planner_input.ranges[2].membership.voters();
     assert!(!voters.contains(&lost) && voters.len() == 3, "{voters:?}");
 }
 
@@ -377,7 +384,7 @@ fn leaders_that_are_used_much_are_spread() {
     let mut model = Model::new(3, 10);
     model.settle();
     let led = |model: &Model, node: u64| -> Vec<u64> {
-        let mut ranges = model.picture.ranges.iter();
+        let mut ranges = model.planner_input.ranges.iter();
         let own = ranges
             .by_ref()
             .filter(|r| r.leader.place.node == NodeId(node));
@@ -386,7 +393,7 @@ fn leaders_that_are_used_much_are_spread() {
     };
     // One node leads all loaded ranges.
     let hot = led(&model, 1);
-    for range in &mut model.picture.ranges {
+    for range in &mut model.planner_input.ranges {
         range.requests = u64::from(hot.contains(&range.descriptor.range)) * 4_000;
     }
     let steps = model.settle();
@@ -398,7 +405,7 @@ fn leaders_that_are_used_much_are_spread() {
         assert!((2..=4).contains(&led.len()));
     }
     // The load of a single range cannot be spread.
-    for range in &mut model.picture.ranges {
+    for range in &mut model.planner_input.ranges {
         range.requests = u64::from(range.descriptor.range == hot[0]) * 40_000;
     }
     assert_eq!(model.settle(), 0);
@@ -415,8 +422,12 @@ fn a_node_without_the_role_data_holds_nothing() {
     model.node(2).0.row.state = NodeState::Leaving;
     model.settle();
     assert_eq!(model.counts()[&2].0, 12);
-    let wishes = Wishes::default();
-    let why = stuck(&model.picture, &wishes, &model.picture.ranges[0]);
+    let placement_config = PlacementConfig::default();
+    let why = stuck(
+        &model.planner_input,
+        &placement_config,
+        &model.planner_input.ranges[0],
+    );
     assert!(why.unwrap().contains("no other node"));
     model.node(2).0.row.state = NodeState::Active;
     model.settle();
@@ -449,13 +460,13 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
     model.settle();
     let was_full = |model: &mut Model, seconds| {
         let ago = Duration::from_secs(seconds);
-        model.picture.were_full.insert(NodeId(3), ago);
+        model.planner_input.were_full.insert(NodeId(3), ago);
         model.settle();
     };
     was_full(&mut model, 0);
     assert_eq!(model.votes(), BTreeSet::from([3]), "no vote is given up");
     assert_eq!(model.counts()[&3].1, 0, "it leads nothing");
-    model.picture.nodes.push(node(4));
+    model.planner_input.nodes.push(node(4));
     was_full(&mut model, 0);
     assert_eq!(model.counts().get(&3), None);
     assert_eq!(model.votes(), BTreeSet::from([3]));
@@ -469,7 +480,7 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
 fn a_node_that_was_full_lately_replaces_one_that_leaves() {
     let mut model = Model::new(4, 6);
     let ago = Duration::from_secs(60);
-    model.picture.were_full.insert(NodeId(4), ago);
+    model.planner_input.were_full.insert(NodeId(4), ago);
     model.settle();
     assert_eq!(model.counts().get(&4), None);
     model.node(2).0.row.state = NodeState::Leaving;
@@ -482,29 +493,29 @@ fn a_node_that_was_full_lately_replaces_one_that_leaves() {
 fn an_exchange_that_is_half_done_is_completed() {
     let mut model = Model::new(4, 3);
     model.settle();
-    let range = &mut model.picture.ranges[1];
+    let range = &mut model.planner_input.ranges[1];
     let old = range.membership.voters();
     let mut new = old.clone();
     new.remove(old.iter().find(|r| **r != range.leader.replica).unwrap());
     range.membership.configs = vec![old, new.clone()];
     range.settled = false;
-    model.picture.changing.insert(2);
-    assert!(plan(&model.picture, &Wishes::default()).is_empty());
-    model.picture.changing.clear();
-    let steps = plan(&model.picture, &Wishes::default());
+    model.planner_input.changing.insert(2);
+    assert!(plan(&model.planner_input, &PlacementConfig::default()).is_empty());
+    model.planner_input.changing.clear();
+    let steps = plan(&model.planner_input, &PlacementConfig::default());
     let [step] = steps.as_slice() else {
         panic!("{steps:?}")
     };
-    assert_eq!(step.change.what, Alteration::Voters(new));
+    assert_eq!(step.change.what, ChangeKind::Voters(new));
 }
 
 #[test]
 fn the_smallest_neighbours_on_the_same_nodes_become_one() {
-    let wishes = Wishes::default();
+    let placement_config = PlacementConfig::default();
     let absorbs = |model: &Model| {
-        let steps = plan(&model.picture, &wishes);
+        let steps = plan(&model.planner_input, &placement_config);
         steps.iter().find_map(|step| match step.change.what {
-            Alteration::Absorb(right) => Some((step.change.range, right)),
+            ChangeKind::Merge(right) => Some((step.change.range, right)),
             _ => None,
         })
     };
@@ -516,39 +527,42 @@ fn the_smallest_neighbours_on_the_same_nodes_become_one() {
         "their bounds may have changed just now"
     );
     for range in 1..=5 {
-        model.picture.steady.insert(range, wishes.merge_after);
+        model
+            .planner_input
+            .steady
+            .insert(range, placement_config.merge_after);
     }
-    for (n, range) in (0..).zip(&mut model.picture.ranges) {
+    for (n, range) in (0..).zip(&mut model.planner_input.ranges) {
         range.bytes = [0, 9 << 20, 2 << 20, 1 << 20, 20 << 20][n];
     }
     assert_eq!(absorbs(&model), Some((3, 4)));
-    model.picture.ranges[2].bytes = 32 << 20;
+    model.planner_input.ranges[2].bytes = 32 << 20;
     assert_eq!(absorbs(&model), Some((4, 5)));
-    model.picture.ranges[3].bytes = 16 << 20;
+    model.planner_input.ranges[3].bytes = 16 << 20;
     assert_eq!(absorbs(&model), None, "they are not small");
-    model.picture.ranges[1].bytes = 0;
-    model.picture.ranges[2].bytes = 0;
+    model.planner_input.ranges[1].bytes = 0;
+    model.planner_input.ranges[2].bytes = 0;
     assert_eq!(absorbs(&model), Some((2, 3)));
-    let wanted = model.picture.ranges[2].descriptor.span.start.clone();
-    model.picture.wanted_splits.insert(wanted);
+    let wanted = model.planner_input.ranges[2].descriptor.span.start.clone();
+    model.planner_input.pinned_splits.insert(wanted);
     assert_eq!(absorbs(&model), Some((3, 4)));
-    model.picture.wanted_splits.clear();
-    model.picture.steady.remove(&2);
+    model.planner_input.pinned_splits.clear();
+    model.planner_input.steady.remove(&2);
     assert_eq!(absorbs(&model), Some((3, 4)));
-    model.picture.changing.insert(4);
+    model.planner_input.changing.insert(4);
     assert_eq!(absorbs(&model), None);
 }
 
 #[test]
 fn replicas_are_spread_over_places() {
     let mut model = Model::new(6, 9);
-    for (n, (status, _)) in (0..).zip(&mut model.picture.nodes) {
+    for (n, (status, _)) in (0..).zip(&mut model.planner_input.nodes) {
         let zone = ["a", "a", "b", "b", "c", "c"][n];
         status.row.locality = vec![("zone".into(), zone.into())];
     }
     model.settle();
     for range in model
-        .picture
+        .planner_input
         .ranges
         .iter()
         .filter(|r| r.descriptor.range > 1)
@@ -562,12 +576,12 @@ fn replicas_are_spread_over_places() {
 #[test]
 fn leaders_in_transfer_count_for_their_targets() {
     let mut model = Model::of(3, &vec![vec![1, 2, 3]; 6]);
-    let steps = |model: &Model| plan(&model.picture, &Wishes::default());
+    let steps = |model: &Model| plan(&model.planner_input, &PlacementConfig::default());
     assert_eq!(steps(&model).len(), 2);
     let targets = [2, 2, 3, 3].map(NodeId);
-    model.picture.next_leaders = (4..).zip(targets).collect();
+    model.planner_input.next_leaders = (4..).zip(targets).collect();
     // The old leader still reports the ranges, and then no node does.
     assert_eq!(steps(&model), []);
-    model.picture.ranges.truncate(3);
+    model.planner_input.ranges.truncate(3);
     assert_eq!(steps(&model), []);
 }

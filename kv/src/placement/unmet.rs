@@ -4,7 +4,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{Constraint, NodeStatus, Overview, RangeReport, Rule};
 use crate::keys::Span;
-use crate::placement::Wishes;
+use crate::placement::PlacementConfig;
 
 /// Explains how the ranges that overlap `span` violate a rule; `None` if they satisfy it.
 pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
@@ -63,7 +63,7 @@ fn wrong_of(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Option<St
 pub fn lacking(rule: &Rule, nodes: &[NodeStatus]) -> Option<String> {
     let (able, lead) = rule.able(nodes);
     let usual = match rule.constraint {
-        Some(_) => Wishes::default().replicas,
+        Some(_) => PlacementConfig::default().replicas,
         // Without a constraint, a small cluster does not violate the rule.
         None => 1,
     };

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::keys;
 use crate::range::evaluate::Writes;
 use crate::range::replica::Replica;
-use crate::storage::{Lookup, Relief, Space};
+use crate::storage::{Lookup, ReserveUse, Space};
 
 impl Replica {
     /// Admits writes that need `bytes` bytes of storage.
@@ -30,13 +30,13 @@ impl Replica {
     }
 
     /// How the writes free space; `None` if they do not.
-    fn relief(&self, writes: &Writes) -> Result<Option<Relief>, Error> {
+    fn relief(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
         // Applications that keep retrying inserts must not use up the reserve that a DROP needs.
         let is_of_applications = |key: &[u8]| {
             matches!(
                 key.first(),
-                Some(&(keys::TABLE | keys::PROBE | keys::LASTING_LOCK))
+                Some(&(keys::TABLE | keys::PROBE | keys::SESSION_LOCK))
             ) || (key.starts_with(keys::SEQUENCE_POSITION) && !changes_catalog)
         };
         let mut puts = writes.iter().filter(|(_, write)| write.value.is_some());
@@ -45,13 +45,13 @@ impl Replica {
         }
         let is_row = |key: &[u8]| key.first() == Some(&keys::TABLE);
         let Some(last) = writes.keys().next_back().filter(|key| is_row(key)) else {
-            return Ok(Some(Relief::Metadata));
+            return Ok(Some(ReserveUse::Metadata));
         };
         let mut rows = Lookup::new(&*self.state().engine, Space::Kv, writes.len(), last);
         let mut bytes = 0;
         for key in writes.keys() {
             bytes += key.len() + rows.get(key)?.map_or(0, |row| row.len());
         }
-        Ok(Some(Relief::Deletes(bytes as u64)))
+        Ok(Some(ReserveUse::Deletes(bytes as u64)))
     }
 }

@@ -3,17 +3,17 @@
 use crate::concurrency::ReadSpan;
 use crate::fault::Fault;
 use crate::keys::Span;
-use crate::mvcc::{Change, Changes, rows_at};
-use crate::range::replica::{NOBODY, Refusal, Replica};
+use crate::mvcc::{Changes, KeyChange, rows_at};
+use crate::range::replica::{NO_TXN, Refusal, Replica};
 use crate::timestamp::Timestamp;
 
 /// The response to a request for changes.
 #[derive(Debug)]
-pub(crate) enum Told {
+pub(crate) enum ChangePage {
     /// The earliest changes in commit order, and the timestamp up to which they are complete.
-    Changes(Vec<Change>, Timestamp),
+    Changes(Vec<KeyChange>, Timestamp),
     /// The changes are unavailable; these are the full rows, span by span.
-    Rows(Vec<Change>),
+    Rows(Vec<KeyChange>),
 }
 
 impl Replica {
@@ -28,12 +28,12 @@ impl Replica {
         since: Timestamp,
         at: Timestamp,
         most: usize,
-    ) -> Result<Told, Refusal> {
+    ) -> Result<ChangePage, Refusal> {
         let waits = !self.state().planted.has(Fault::HastyWatches);
         let replaced = self.replaced();
         for span in spans.iter().filter(|_| waits) {
             let read = ReadSpan::Range(span.clone());
-            self.settle(&read, NOBODY, at).await?;
+            self.settle(&read, NO_TXN, at).await?;
         }
         let snapshot = self.state().engine.snapshot();
         self.not_replaced(replaced)?;
@@ -44,13 +44,13 @@ impl Replica {
             for span in spans {
                 rows.extend(rows_at(&*snapshot, (&*span.start, &*span.end), at)?);
             }
-            return Ok(Told::Rows(rows));
+            return Ok(ChangePage::Rows(rows));
         }
         let mut changes = Changes::new(since, at, most);
         for span in spans {
             changes.gather(&*snapshot, (&*span.start, &*span.end))?;
         }
         let upto = changes.upto();
-        Ok(Told::Changes(changes.into_vec(), upto))
+        Ok(ChangePage::Changes(changes.into_vec(), upto))
     }
 }

@@ -18,13 +18,13 @@ use crate::fault::Fault;
 use crate::keys::Span;
 use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
-use crate::range::replica::{NOBODY, Refusal, Replica};
+use crate::range::replica::{NO_TXN, Refusal, Replica};
 use crate::timestamp::Timestamp;
 
 /// Polling interval while waiting for an entry to be applied.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout of that wait.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
     /// Returns a closed timestamp and the log position at which all commits up to it are applied.
@@ -51,7 +51,7 @@ impl Replica {
     /// Adopts the leader's closed timestamp once `at` is applied here. False on timeout or changed bounds.
     pub(crate) async fn close(&self, upto: Timestamp, at: Option<LogPosition>) -> bool {
         let bounds = self.state().descriptor().generation;
-        let until = self.runtime.monotonic() + PATIENCE;
+        let until = self.runtime.monotonic() + TIMEOUT;
         let index = at.map_or(0, |at| at.index);
         loop {
             if let Some(closed) = self.state().close(upto, index, bounds) {
@@ -60,7 +60,7 @@ impl Replica {
             if self.runtime.monotonic() >= until {
                 return false;
             }
-            self.runtime.sleep(LOOK_EVERY).await;
+            self.runtime.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -75,7 +75,7 @@ impl Replica {
         if at > self.state().closed() || !self.state().holds(span) {
             return None;
         }
-        match self.state().intents.foreign(span, NOBODY, at) {
+        match self.state().intents.foreign(span, NO_TXN, at) {
             Ok(None) => {}
             Ok(Some(_)) => return None,
             Err(error) => return Some(Err(error)),

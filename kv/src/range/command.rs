@@ -43,8 +43,8 @@ const RESOLVE: u8 = 5;
 const SPLIT: u8 = 6;
 const FREEZE: u8 = 7;
 const THAW: u8 = 8;
-const ABSORB: u8 = 9;
-const RENOUNCE: u8 = 10;
+const MERGE: u8 = 9;
+const ABORT_MERGE: u8 = 10;
 const ANNOUNCED: u8 = 11;
 const MARKED_PREWRITE: u8 = 12;
 const CLOSE: u8 = 13;
@@ -92,14 +92,14 @@ pub enum Body {
     /// Resumes serving after an aborted merge.
     Thaw,
     /// Merges the right neighbour into this range.
-    Absorb(Absorb),
+    Merge(Merge),
     /// Records that a merge is aborted.
-    Renounce(Renounce),
+    AbortMerge(AbortMerge),
 }
 
 /// A merge with the right neighbour.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Absorb {
+pub struct Merge {
     /// The frozen right range.
     pub right: Descriptor,
     /// Its safe point.
@@ -113,7 +113,7 @@ pub struct Absorb {
 
 /// Aborts a merge attempt, which is identified by the generation of the frozen range.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
-pub struct Renounce {
+pub struct AbortMerge {
     /// Start key of the left range.
     pub start: Bytes,
     /// Id of the right range.
@@ -217,13 +217,13 @@ impl Body {
                 let record = record.filter(long);
                 record.or_else(|| resolve.keys().find_map(intent))
             }
-            Self::Renounce(Renounce {
+            Self::AbortMerge(AbortMerge {
                 start,
                 right,
                 generation,
-            }) => Some(meta::fate(start, *right, *generation).len()).filter(long),
+            }) => Some(meta::merge_outcome(start, *right, *generation).len()).filter(long),
             // Range boundaries are short enough for their derived keys.
-            Self::Absorb(_)
+            Self::Merge(_)
             | Self::Split(_)
             | Self::Window(_)
             | Self::Announced(_)
@@ -261,8 +261,8 @@ impl Command {
             Body::Split(_) => SPLIT,
             Body::Freeze(_) => FREEZE,
             Body::Thaw => THAW,
-            Body::Absorb(_) => ABSORB,
-            Body::Renounce(_) => RENOUNCE,
+            Body::Merge(_) => MERGE,
+            Body::AbortMerge(_) => ABORT_MERGE,
         };
         to.extend_from_slice(&[VERSION, kind]);
         to.extend_from_slice(&self.term.to_be_bytes());
@@ -293,8 +293,8 @@ impl Command {
                 put_bytes(&mut to, &frozen.start);
             }
             Body::Thaw => {}
-            Body::Absorb(absorb) => absorb.put(&mut to),
-            Body::Renounce(renounce) => {
+            Body::Merge(merge_right) => merge_right.put(&mut to),
+            Body::AbortMerge(renounce) => {
                 put_bytes(&mut to, &renounce.start);
                 to.extend_from_slice(&renounce.right.to_be_bytes());
                 to.extend_from_slice(&renounce.generation.to_be_bytes());
@@ -334,8 +334,8 @@ impl Command {
                 start: take_bytes(&mut from).ok_or(Unreadable)?,
             }),
             THAW => Body::Thaw,
-            ABSORB => Body::Absorb(Absorb::take(&mut from).ok_or(Unreadable)?),
-            RENOUNCE => Body::Renounce(Renounce {
+            MERGE => Body::Merge(Merge::take(&mut from).ok_or(Unreadable)?),
+            ABORT_MERGE => Body::AbortMerge(AbortMerge {
                 start: take_bytes(&mut from).ok_or(Unreadable)?,
                 right: from.try_get_u64().map_err(|_| Unreadable)?,
                 generation: from.try_get_u64().map_err(|_| Unreadable)?,
@@ -420,7 +420,7 @@ impl Prewrite {
     }
 }
 
-impl Absorb {
+impl Merge {
     fn put(&self, to: &mut Vec<u8>) {
         put_bytes(to, &self.right.encode());
         for number in [

@@ -24,7 +24,9 @@ use crate::keys::{Span, meta};
 use crate::range::descriptor::Descriptor;
 use crate::range::machine::storage_error;
 use crate::range::snapshot::{self, spaces};
-use crate::range::state::{News, RangeState, count_records, decode_applied, encode_applied};
+use crate::range::state::{
+    RangeState, ReplicaEvent, count_records, decode_applied, encode_applied,
+};
 use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
 
 /// Rows that are removed in one batch.
@@ -35,7 +37,7 @@ pub(crate) const NONE_EVER: u64 = u64::MAX;
 
 /// Stages the removal of a merged range's metadata and records the removal. Its rows stay, as part of the
 /// surviving range.
-pub(super) fn stage_absorbed(range: u64, batch: &mut WriteBatch) {
+pub(super) fn stage_merged(range: u64, batch: &mut WriteBatch) {
     for key in meta::of_replica(range) {
         batch.remove(Space::Meta, key);
     }
@@ -73,7 +75,10 @@ pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> R
     let Some(left) = stored.iter().find(|left| left.span.contains(&frozen.start)) else {
         return Ok(false);
     };
-    let outcome = snapshot.get(Space::Meta, &meta::fate(&frozen.start, range, *generation))?;
+    let outcome = snapshot.get(
+        Space::Meta,
+        &meta::merge_outcome(&frozen.start, range, *generation),
+    )?;
     let installing = snapshot.get(Space::Meta, &meta::installing(left.range))?;
     Ok(outcome.is_none() || installing.is_some())
 }
@@ -83,7 +88,7 @@ pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> R
 ///
 /// # Errors
 /// When another range has keys within the bounds.
-fn absorbed_by(
+fn merged_into(
     snapshot: &dyn EngineSnapshot,
     of: &Descriptor,
 ) -> Result<Vec<Descriptor>, StorageError> {
@@ -171,8 +176,8 @@ fn finish_one(
     let applied = decode_applied(mark).ok_or_else(snapshot::malformed)?;
     let pieces = spool.find(GroupId(range), number)?;
     let mut pieces = pieces.ok_or_else(|| StorageError::new("its file is missing"))?;
-    let head = Head::take(&mut *pieces, range)?;
-    let absorbed = absorbed_by(&*engine.snapshot(), &head.descriptor)?;
+    let head = SnapshotHeader::take(&mut *pieces, range)?;
+    let absorbed = merged_into(&*engine.snapshot(), &head.descriptor)?;
     replace(engine, &head, &absorbed, &applied, &mut *pieces)?;
     pieces.discard();
     tracing::info!("the copy of range {range} that a crash has interrupted is completed");
@@ -180,14 +185,14 @@ fn finish_one(
 }
 
 /// The range metadata in a snapshot's first chunk.
-struct Head {
+struct SnapshotHeader {
     descriptor: Descriptor,
     window: u64,
     announced: u64,
     safe_point: u64,
 }
 
-impl Head {
+impl SnapshotHeader {
     fn take(pieces: &mut dyn SpooledSnapshot, range: u64) -> Result<Self, StorageError> {
         let mut first = pieces.next()?.ok_or_else(snapshot::malformed)?;
         let mut number = || first.try_get_u64().map_err(|_| snapshot::malformed());
@@ -208,12 +213,12 @@ impl Head {
 /// Durably overwrites the data of the range, and of the ranges merged into it, with a snapshot.
 fn replace(
     engine: &dyn Engine,
-    head: &Head,
+    head: &SnapshotHeader,
     absorbed: &[Descriptor],
     applied: &AppliedState,
     pieces: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
-    let Head { descriptor, .. } = head;
+    let SnapshotHeader { descriptor, .. } = head;
     let range = descriptor.range;
     // Also clear leftovers of an earlier replica, and the rows within this replica's old bounds.
     let mut cleared = vec![descriptor.span.clone()];
@@ -234,7 +239,7 @@ fn replace(
     }
     let mut batch = WriteBatch::default();
     for other in absorbed {
-        stage_absorbed(other.range, &mut batch);
+        stage_merged(other.range, &mut batch);
     }
     let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
     batch.put(Space::Meta, meta::window(range), number(head.window));
@@ -258,7 +263,7 @@ pub(super) fn install(
     pieces: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
     let number = pieces.seal()?;
-    let head = Head::take(pieces, state.range)?;
+    let head = SnapshotHeader::take(pieces, state.range)?;
     let _gate = state.writes.lock();
     let current = state.descriptor();
     if current.frozen.is_some() && current == head.descriptor {
@@ -267,17 +272,17 @@ pub(super) fn install(
         return install_position(state, applied);
     }
     // Before writing the marker, so that a rejected snapshot changes nothing.
-    let absorbed = absorbed_by(&*state.engine.snapshot(), &head.descriptor)?;
+    let absorbed = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, number, &applied)?;
     // Before the first row changes.
     state.withdraw(false);
     replace(&*state.engine, &head, &absorbed, &applied, pieces)?;
     pieces.discard();
     for other in absorbed {
-        state.tell(News::Absorbed(other.range));
+        state.tell(ReplicaEvent::Merged(other.range));
     }
     take_over(state, head, applied)?;
-    state.tell(News::Placed(state.range));
+    state.tell(ReplicaEvent::Placed(state.range));
     Ok(())
 }
 
@@ -293,8 +298,12 @@ fn mark(state: &RangeState, number: u64, applied: &AppliedState) -> Result<(), S
 }
 
 /// Updates the in-memory state to match the installed snapshot.
-fn take_over(state: &RangeState, head: Head, applied: AppliedState) -> Result<(), StorageError> {
-    let Head {
+fn take_over(
+    state: &RangeState,
+    head: SnapshotHeader,
+    applied: AppliedState,
+) -> Result<(), StorageError> {
+    let SnapshotHeader {
         descriptor,
         window,
         announced,
@@ -313,7 +322,7 @@ fn take_over(state: &RangeState, head: Head, applied: AppliedState) -> Result<()
     state.records.store(records, Ordering::Release);
     *state.descriptor.write() = descriptor;
     state.changes.fetch_add(1, Ordering::AcqRel);
-    state.stir();
+    state.count_metadata_write();
     let term = applied.position.map_or(0, |position| position.term);
     *state.applied.lock() = applied;
     state.latches.complete_before(term);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use pontoon_raft::{AppliedState, GroupId, MemorySpool, SnapshotSpool, StateMachine};
 
 use super::install::{finish, is_half_done};
-use super::merge_tests::{Held, MEMBERS_AT, absorb, two};
-use super::{Beginning, RangeMachine, RangeState};
+use super::merge_tests::{Held, MEMBERS_AT, merge_right, two};
+use super::{InitialState, RangeMachine, RangeState};
 use crate::error::Error;
 use crate::storage::{Engine, EngineSnapshot, MemoryEngine, Space, WriteBatch};
 
@@ -67,7 +67,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
 fn sent() -> (AppliedState, Vec<Bytes>) {
     let ahead = Arc::new(MemoryEngine::new());
     let (mut left, right) = two(&ahead);
-    left.apply(vec![(1, absorb(&right, MEMBERS_AT))]);
+    left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     let mut sent = Vec::new();
     let applied = left.machine.write_snapshot(&mut |piece| {
         sent.push(piece);
@@ -130,7 +130,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
             let half = is_half_done(&*engine, 2).unwrap();
             let (told, _news) = tokio::sync::mpsc::unbounded_channel();
             let descriptor = super::Descriptor::nothing(2);
-            let beginning = Beginning::Empty(descriptor);
+            let beginning = InitialState::Empty(descriptor);
             let state = RangeState::open(Arc::<MemoryEngine>::clone(&engine), beginning, told);
             assert_eq!(RangeMachine::new(state.unwrap()).is_err(), half);
             finish(&*engine, &spool).unwrap();

@@ -28,21 +28,21 @@ use crate::storage::{Engine, Lookup, Space};
 use crate::timestamp::Timestamp;
 
 /// Minimum number of intents in a compressed run; lower in tests.
-const CROWD_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
+const RUN_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
 /// Maximum number of intents in a run loaded from the store.
-const CROWD_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
+const RUN_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
 /// Maximum number of transactions with a cached lower bound on their commit timestamp.
 const PASSED_MAX: usize = 1_024;
 
 #[derive(Clone, Debug)]
-struct Head {
+struct IntentHeader {
     start: Timestamp,
     primary: Bytes,
 }
 
 /// A conflicting intent of another transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Foreign {
+pub struct ForeignIntent {
     /// Its key.
     pub key: Bytes,
     /// Its transaction.
@@ -53,7 +53,7 @@ pub struct Foreign {
 
 /// A compressed run of one transaction's intents.
 #[derive(Debug)]
-struct Crowd {
+struct IntentRun {
     last: Bytes,
     /// Number of unresolved intents.
     left: usize,
@@ -61,17 +61,17 @@ struct Crowd {
 
 /// The compressed runs of one transaction, by first key.
 #[derive(Debug)]
-struct Crowds {
+struct IntentRuns {
     primary: Bytes,
-    by_first: BTreeMap<Bytes, Crowd>,
+    by_first: BTreeMap<Bytes, IntentRun>,
 }
 
-impl Crowds {
+impl IntentRuns {
     /// The first key of the run whose span contains `key`.
     fn around(&self, key: &[u8]) -> Option<&Bytes> {
         let bounds = (Bound::Unbounded, Bound::Included(key));
-        let (first, crowd) = self.by_first.range::<[u8], _>(bounds).next_back()?;
-        (key <= crowd.last.as_ref()).then_some(first)
+        let (first, key_run) = self.by_first.range::<[u8], _>(bounds).next_back()?;
+        (key <= key_run.last.as_ref()).then_some(first)
     }
 
     /// The parts of `span` that runs cover.
@@ -79,10 +79,10 @@ impl Crowds {
         let from = self.around(&span.start).unwrap_or(&span.start);
         let bounds = (Bound::Included(from), Bound::Excluded(&span.end));
         let near = (*from < span.end).then(|| self.by_first.range::<Bytes, _>(bounds));
-        near.into_iter().flatten().filter_map(|(first, crowd)| {
+        near.into_iter().flatten().filter_map(|(first, key_run)| {
             let all = Span {
                 start: first.clone(),
-                end: after(&crowd.last),
+                end: after(&key_run.last),
             };
             all.common(span)
         })
@@ -106,32 +106,32 @@ impl Crowds {
             last = last.max(other.last);
             left += other.left;
         }
-        self.by_first.insert(first, Crowd { last, left });
+        self.by_first.insert(first, IntentRun { last, left });
     }
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    by_key: BTreeMap<Bytes, Head>,
-    crowds: BTreeMap<Timestamp, Crowds>,
+struct IntentIndex {
+    by_key: BTreeMap<Bytes, IntentHeader>,
+    key_runs: BTreeMap<Timestamp, IntentRuns>,
     /// Number of intents in compressed runs.
-    crowded: usize,
+    compressed_count: usize,
     /// Known exclusive lower bounds on commit timestamps, by transaction.
     passed: BTreeMap<Timestamp, Timestamp>,
 }
 
-impl Known {
+impl IntentIndex {
     fn len(&self) -> usize {
-        self.by_key.len() + self.crowded
+        self.by_key.len() + self.compressed_count
     }
 
-    fn add_crowd(&mut self, start: Timestamp, primary: &Bytes, keys: (Bytes, Bytes), left: usize) {
-        let crowds = self.crowds.entry(start).or_insert_with(|| Crowds {
+    fn add_run(&mut self, start: Timestamp, primary: &Bytes, keys: (Bytes, Bytes), left: usize) {
+        let key_runs = self.key_runs.entry(start).or_insert_with(|| IntentRuns {
             primary: primary.clone(),
             by_first: BTreeMap::new(),
         });
-        crowds.add(keys.0, keys.1, left);
-        self.crowded += left;
+        key_runs.add(keys.0, keys.1, left);
+        self.compressed_count += left;
     }
 
     fn remove(&mut self, start: Timestamp, key: &Bytes) {
@@ -139,21 +139,21 @@ impl Known {
             self.by_key.remove(key);
             return;
         }
-        let Some(crowds) = self.crowds.get_mut(&start) else {
+        let Some(key_runs) = self.key_runs.get_mut(&start) else {
             return;
         };
-        let Some(first) = crowds.around(key).cloned() else {
+        let Some(first) = key_runs.around(key).cloned() else {
             return;
         };
-        if let Some(crowd) = crowds.by_first.get_mut(&first) {
-            crowd.left = crowd.left.saturating_sub(1);
-            self.crowded = self.crowded.saturating_sub(1);
-            if crowd.left == 0 {
-                crowds.by_first.remove(&first);
+        if let Some(key_run) = key_runs.by_first.get_mut(&first) {
+            key_run.left = key_run.left.saturating_sub(1);
+            self.compressed_count = self.compressed_count.saturating_sub(1);
+            if key_run.left == 0 {
+                key_runs.by_first.remove(&first);
             }
         }
-        if crowds.by_first.is_empty() {
-            self.crowds.remove(&start);
+        if key_runs.by_first.is_empty() {
+            self.key_runs.remove(&start);
         }
     }
 
@@ -167,7 +167,7 @@ impl Known {
 /// The intents of a range.
 pub(crate) struct Intents {
     engine: Arc<dyn Engine>,
-    known: RwLock<Known>,
+    known: RwLock<IntentIndex>,
     /// Number of intents, to skip the lock when there are none.
     count: AtomicUsize,
     /// Notified when intents are removed.
@@ -187,13 +187,13 @@ impl Intents {
 
     /// Rebuilds the index from the stored intents of a span.
     pub(crate) fn load(&self, span: &Span) -> Result<(), Error> {
-        let mut found = Known::default();
+        let mut found = IntentIndex::default();
         // Per transaction, the keys read but not yet indexed.
         let mut rows: BTreeMap<Timestamp, (Bytes, Vec<Bytes>)> = BTreeMap::new();
         self.visit(span, |key, Intent { start, primary, .. }| {
             let (_, keys) = rows.entry(start).or_insert_with(|| (primary, Vec::new()));
             keys.push(key);
-            if keys.len() >= CROWD_MAX
+            if keys.len() >= RUN_MAX
                 && let Some((primary, keys)) = rows.remove(&start)
             {
                 found.place(start, &primary, keys);
@@ -271,8 +271,11 @@ impl Intents {
         }
         let cut = {
             let known = self.known.read();
-            let mut crowds = known.crowds.values().flat_map(|crowds| &crowds.by_first);
-            crowds.any(|(first, crowd)| !span.contains(first) || !span.contains(&crowd.last))
+            let mut key_runs = known
+                .key_runs
+                .values()
+                .flat_map(|key_runs| &key_runs.by_first);
+            key_runs.any(|(first, key_run)| !span.contains(first) || !span.contains(&key_run.last))
         };
         if cut {
             return self.load(span);
@@ -304,14 +307,14 @@ impl Intents {
         read: &ReadSpan,
         own: Timestamp,
         before: Timestamp,
-    ) -> Result<Option<Foreign>, Error> {
+    ) -> Result<Option<ForeignIntent>, Error> {
         if self.is_empty() {
             return Ok(None);
         }
         let suspects: Vec<(Timestamp, Bytes, Span)> = {
             let known = self.known.read();
             let counts = |start| known.counts(start, own, before);
-            let of_note = |(_, head): &(&Bytes, &Head)| counts(head.start);
+            let of_note = |(_, head): &(&Bytes, &IntentHeader)| counts(head.start);
             let found = match read {
                 ReadSpan::Point(key) => known.by_key.get_key_value(key).filter(of_note),
                 ReadSpan::Range(span) if span.start < span.end => known
@@ -321,29 +324,29 @@ impl Intents {
                 ReadSpan::Range(_) => None,
             };
             if let Some((key, head)) = found {
-                return Ok(Some(Foreign {
+                return Ok(Some(ForeignIntent {
                     key: key.clone(),
                     start: head.start,
                     primary: head.primary.clone(),
                 }));
             }
-            if known.crowds.is_empty() {
+            if known.key_runs.is_empty() {
                 return Ok(None);
             }
             let span = match read {
                 ReadSpan::Point(key) => Span::point(key),
                 ReadSpan::Range(span) => span.clone(),
             };
-            let crowds = known.crowds.iter().filter(|(start, _)| counts(**start));
-            let near = crowds.flat_map(|(start, crowds)| {
-                let within = crowds.within(&span);
-                within.map(|part| (*start, crowds.primary.clone(), part))
+            let key_runs = known.key_runs.iter().filter(|(start, _)| counts(**start));
+            let near = key_runs.flat_map(|(start, key_runs)| {
+                let within = key_runs.within(&span);
+                within.map(|part| (*start, key_runs.primary.clone(), part))
             });
             near.collect()
         };
         for (start, primary, part) in suspects {
             if let Some(key) = self.first_of(start, &part)? {
-                return Ok(Some(Foreign {
+                return Ok(Some(ForeignIntent {
                     key,
                     start,
                     primary,
@@ -372,8 +375,8 @@ impl Intents {
         if let Some(head) = known.by_key.get(key) {
             return Some(head.start == start);
         }
-        let crowds = known.crowds.get(&start);
-        let around = crowds.and_then(|crowds| crowds.around(key));
+        let key_runs = known.key_runs.get(&start);
+        let around = key_runs.and_then(|key_runs| key_runs.around(key));
         around.is_none().then_some(false)
     }
 
@@ -418,28 +421,30 @@ impl Intents {
         span: &Span,
         most: usize,
     ) -> Result<Vec<Bytes>, Error> {
-        let (mut keys, crowds) = {
+        let (mut keys, key_runs) = {
             let known = self.known.read();
             let bounds = (Bound::Included(&span.start), Bound::Excluded(&span.end));
             let within = (span.start < span.end).then(|| known.by_key.range::<Bytes, _>(bounds));
             let within = within.into_iter().flatten();
             let of = within.filter(|(_, head)| head.start == start);
             let keys: Vec<Bytes> = of.map(|(key, _)| key.clone()).take(most).collect();
-            let crowds = known.crowds.get(&start);
-            let crowds = crowds.into_iter().flat_map(|crowds| crowds.within(span));
-            (keys, crowds.collect::<Vec<_>>())
+            let key_runs = known.key_runs.get(&start);
+            let key_runs = key_runs
+                .into_iter()
+                .flat_map(|key_runs| key_runs.within(span));
+            (keys, key_runs.collect::<Vec<_>>())
         };
-        let mut crowded = 0;
-        for part in crowds {
-            if crowded >= most {
+        let mut compressed_count = 0;
+        for part in key_runs {
+            if compressed_count >= most {
                 break;
             }
             self.visit(&part, |key, intent| {
                 if intent.start == start {
                     keys.push(key);
-                    crowded += 1;
+                    compressed_count += 1;
                 }
-                crowded < most
+                compressed_count < most
             })?;
         }
         keys.sort_unstable();
@@ -448,36 +453,40 @@ impl Intents {
     }
 
     /// One intent of each transaction that began before `before`, up to `most`.
-    pub(crate) fn older_than(&self, before: Timestamp, most: usize) -> Result<Vec<Foreign>, Error> {
+    pub(crate) fn older_than(
+        &self,
+        before: Timestamp,
+        most: usize,
+    ) -> Result<Vec<ForeignIntent>, Error> {
         if self.is_empty() {
             return Ok(Vec::new());
         }
         let mut found = BTreeMap::new();
-        let crowds: Vec<(Timestamp, Bytes, Span)> = {
+        let key_runs: Vec<(Timestamp, Bytes, Span)> = {
             let known = self.known.read();
             for (key, head) in &known.by_key {
                 if head.start < before && found.len() < most {
-                    found.entry(head.start).or_insert_with(|| Foreign {
+                    found.entry(head.start).or_insert_with(|| ForeignIntent {
                         key: key.clone(),
                         start: head.start,
                         primary: head.primary.clone(),
                     });
                 }
             }
-            let old = known.crowds.range(..before).take(most);
-            let first = old.filter_map(|(start, crowds)| {
-                let (first, crowd) = crowds.by_first.first_key_value()?;
+            let old = known.key_runs.range(..before).take(most);
+            let first = old.filter_map(|(start, key_runs)| {
+                let (first, key_run) = key_runs.by_first.first_key_value()?;
                 let span = Span {
                     start: first.clone(),
-                    end: after(&crowd.last),
+                    end: after(&key_run.last),
                 };
-                Some((*start, crowds.primary.clone(), span))
+                Some((*start, key_runs.primary.clone(), span))
             });
             first.collect()
         };
-        for (start, primary, span) in crowds {
+        for (start, primary, span) in key_runs {
             if let Some(key) = self.first_of(start, &span)? {
-                let foreign = Foreign {
+                let foreign = ForeignIntent {
                     key,
                     start,
                     primary,
@@ -489,7 +498,7 @@ impl Intents {
     }
 
     /// Waits until `foreign` is resolved.
-    pub(crate) async fn gone(&self, foreign: &Foreign) {
+    pub(crate) async fn gone(&self, foreign: &ForeignIntent) {
         loop {
             let changed = self.gone.notified();
             let mut changed = std::pin::pin!(changed);
@@ -503,7 +512,7 @@ impl Intents {
     }
 }
 
-impl Known {
+impl IntentIndex {
     /// Indexes a sorted batch of one transaction's intents.
     fn place(&mut self, start: Timestamp, primary: &Bytes, keys: Vec<Bytes>) {
         debug_assert!(keys.is_sorted(), "intents come in the order of their keys");
@@ -511,14 +520,14 @@ impl Known {
         let copy = |key: &Bytes| Bytes::copy_from_slice(key);
         let primary = &copy(primary);
         if let [first, .., last] = keys.as_slice()
-            && keys.len() >= CROWD_MIN
+            && keys.len() >= RUN_MIN
         {
             let ends = (copy(first), copy(last));
-            self.add_crowd(start, primary, ends, keys.len());
+            self.add_run(start, primary, ends, keys.len());
             return;
         }
         for key in keys {
-            let head = Head {
+            let head = IntentHeader {
                 start,
                 primary: primary.clone(),
             };

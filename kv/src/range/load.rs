@@ -4,7 +4,7 @@
 //! if later requests fall on both sides of it. So an append-only range is not split repeatedly, and a range
 //! with a single hot key is not split at all.
 //!
-//! It also tracks which node sends the most requests: see [`User`].
+//! It also tracks which node sends the most requests: see [`RequestSource`].
 //!
 //! Deterministic: the caller passes the elapsed time, and sampling depends only on the request count.
 
@@ -32,7 +32,7 @@ const HALVED_AFTER: Duration = Duration::from_secs(10);
 
 /// The node that sends the most requests to a range. The counts decay over time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct User {
+pub struct RequestSource {
     /// The node.
     pub node: NodeId,
     /// Its requests.
@@ -47,12 +47,12 @@ pub(crate) struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the last `look`.
     of_others: Mutex<BTreeMap<NodeId, u64>>,
-    looked: Mutex<Looked>,
+    looked: Mutex<LastSample>,
     samples: Mutex<Samples>,
 }
 
 #[derive(Debug, Default)]
-struct Looked {
+struct LastSample {
     /// The request count at the last `look`.
     requests: u64,
     /// Requests per second, smoothed.
@@ -64,11 +64,11 @@ struct Looked {
 #[derive(Debug, Default)]
 struct Samples {
     keys: Vec<Bytes>,
-    candidate: Option<Candidate>,
+    candidate: Option<SplitCandidate>,
 }
 
 #[derive(Debug)]
-struct Candidate {
+struct SplitCandidate {
     key: Bytes,
     below: u32,
     above: u32,
@@ -121,10 +121,10 @@ impl Load {
     }
 
     /// The node with the most requests as of the last `look`; `None` if the range is idle.
-    pub(crate) fn user(&self) -> Option<User> {
+    pub(crate) fn user(&self) -> Option<RequestSource> {
         let looked = self.looked.lock();
         let most = looked.lately.iter().max_by(|(_, a), (_, b)| a.total_cmp(b));
-        let user = most.map(|(node, requests)| User {
+        let user = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
             of: looked.lately.values().sum::<f64>() as u64,
@@ -150,7 +150,7 @@ impl Samples {
                     self.keys.sort();
                     let key = self.keys.swap_remove(KEYS / 2);
                     self.keys.clear();
-                    self.candidate = Some(Candidate {
+                    self.candidate = Some(SplitCandidate {
                         key,
                         below: 0,
                         above: 0,
@@ -161,8 +161,8 @@ impl Samples {
     }
 
     fn middle(&mut self) -> Option<Bytes> {
-        let judged = |c: &&Candidate| c.below + c.above >= JUDGED_BY;
-        let Candidate { key, below, above } = self.candidate.as_ref().filter(judged)?;
+        let judged = |c: &&SplitCandidate| c.below + c.above >= JUDGED_BY;
+        let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(judged)?;
         let even = (*below).min(*above) >= (below + above) / SHARE;
         let found = even.then(|| key.clone());
         self.candidate = None;

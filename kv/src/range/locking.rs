@@ -45,32 +45,32 @@ pub struct AheadRequest {
     /// The requesting transaction.
     pub owner: Owner,
     /// The rows, in order of use.
-    pub rows: Vec<RowWanted>,
+    pub rows: Vec<PrefetchRow>,
     /// The read timestamp.
     pub at: Timestamp,
 }
 
 /// A row to prefetch and optionally lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RowWanted {
+pub struct PrefetchRow {
     /// The key of the row or of an index entry.
     pub key: Bytes,
     /// Set if `key` is an index entry: the row's key is this prefix followed by the entry's value.
     pub through: Option<Bytes>,
     /// How it is to be locked.
-    pub lock: AheadLock,
+    pub lock: PrefetchLock,
 }
 
-impl RowWanted {
+impl PrefetchRow {
     /// Whether it is to be locked.
     pub fn locks(&self) -> bool {
-        self.lock != AheadLock::None
+        self.lock != PrefetchLock::None
     }
 }
 
 /// The lock mode of a prefetch. The variant order is part of the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum AheadLock {
+pub enum PrefetchLock {
     /// It is only read.
     None,
     /// For any change.
@@ -79,7 +79,7 @@ pub enum AheadLock {
     NoKeyUpdate,
 }
 
-impl AheadLock {
+impl PrefetchLock {
     pub(crate) fn strength(self) -> Option<LockStrength> {
         match self {
             Self::None => None,
@@ -146,14 +146,19 @@ impl Replica {
         owner: Owner,
         keys: &[Bytes],
         strength: LockStrength,
-        guest: bool,
+        remote_holder: bool,
     ) -> usize {
         let Some(locks) = keys.first().and_then(|first| self.locks_of(first)) else {
             return 0;
         };
         let span = self.state().descriptor().span;
         let here = keys.partition_point(|key| *key < span.end);
-        locks.acquire_many(owner, keys.get(..here).unwrap_or_default(), strength, guest)
+        locks.acquire_many(
+            owner,
+            keys.get(..here).unwrap_or_default(),
+            strength,
+            remote_holder,
+        )
     }
 
     /// Locks rows in order for a remote transaction. The response covers a prefix of the keys: it ends before
@@ -173,7 +178,7 @@ impl Replica {
         for key in keys.iter().skip(at_once) {
             let queue = matches!(wait, LockWait::Wait(_));
             let locks = self.locks_of(key).ok_or(Refusal::Moved)?;
-            match locks.acquire_as_guest(*owner, key, *strength, queue) {
+            match locks.acquire_remote(*owner, key, *strength, queue) {
                 Ok(LockOutcome::Granted | LockOutcome::Held) => {}
                 Ok(LockOutcome::Queued(mut ticket)) => {
                     let LockWait::Wait(ms) = wait else { break };
@@ -215,7 +220,7 @@ impl Replica {
             self.lead().await?;
         }
         let (mut found, mut bytes) = (Vec::with_capacity(asked.rows.len()), 0);
-        for RowWanted { key, through, lock } in &asked.rows {
+        for PrefetchRow { key, through, lock } in &asked.rows {
             let mut row = key.clone();
             if let Some(prefix) = through {
                 let Ok(entry) = self.get(key, asked.at).await else {
@@ -253,7 +258,7 @@ impl Replica {
             let Some(table) = self.locks_of(&key) else {
                 return Ok(None);
             };
-            match table.acquire_as_guest(asked.owner, &key, strength, false) {
+            match table.acquire_remote(asked.owner, &key, strength, false) {
                 Ok(outcome) => is_new = matches!(outcome, LockOutcome::Granted),
                 Err(_) => return Ok(None),
             }

@@ -18,16 +18,16 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
-use crate::range::command::{Absorb, Body, Command, Outcome, RecordChange, Split};
+use crate::range::command::{Body, Command, Merge, Outcome, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
-use crate::range::state::{News, RangeState, encode_applied, read_applied};
+use crate::range::state::{RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::range::{install, snapshot};
 use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
 /// Values of a merge record: merged or aborted.
-pub(super) const ABSORBED: Bytes = Bytes::from_static(b"a");
-const RENOUNCED: Bytes = Bytes::from_static(b"r");
+pub(super) const MERGED: Bytes = Bytes::from_static(b"a");
+const MERGE_ABORTED: Bytes = Bytes::from_static(b"r");
 
 /// The state machine of a replica.
 pub struct RangeMachine {
@@ -179,10 +179,11 @@ impl RangeMachine {
                 bounds.frozen = Some(frozen.clone());
             }),
             Body::Thaw => self.stage_bounds(effects, |bounds| bounds.frozen = None),
-            Body::Absorb(absorb) => return self.stage_absorb(absorb, effects),
-            Body::Renounce(renounce) => {
-                let fate = meta::fate(&renounce.start, renounce.right, renounce.generation);
-                effects.batch.put(Space::Meta, fate, RENOUNCED);
+            Body::Merge(merge_right) => return self.stage_merge(merge_right, effects),
+            Body::AbortMerge(renounce) => {
+                let merge_outcome =
+                    meta::merge_outcome(&renounce.start, renounce.right, renounce.generation);
+                effects.batch.put(Space::Meta, merge_outcome, MERGE_ABORTED);
             }
             Body::Window(bound) => effects.window = effects.window.max(*bound),
             Body::Announced(at) => effects.announced = effects.announced.max(at.0),
@@ -270,9 +271,9 @@ impl RangeMachine {
     /// Invariant: the right range is on this node, frozen and fully applied. That was durable on all members
     /// before the entry was proposed, and the membership is unchanged; replicas added later start from a
     /// snapshot taken after the merge.
-    fn stage_absorb(
+    fn stage_merge(
         &self,
-        absorb: &Absorb,
+        merge_right: &Merge,
         effects: &mut Effects,
     ) -> Result<Outcome, StorageError> {
         let membership = Membership::decode(&effects.membership)
@@ -281,8 +282,8 @@ impl RangeMachine {
             Some(descriptor) => descriptor.span.end.clone(),
             None => self.state.descriptor.read().span.end.clone(),
         };
-        let right = &absorb.right;
-        if membership.position != Some(absorb.membership) || right.span.start != end {
+        let right = &merge_right.right;
+        if membership.position != Some(merge_right.membership) || right.span.start != end {
             return Ok(Outcome::OtherBounds);
         }
         let key = meta::descriptor(right.range);
@@ -295,16 +296,19 @@ impl RangeMachine {
                 self.state.range, right.range
             )));
         }
-        let fate = meta::fate(&self.start_of(effects), right.range, right.generation);
+        let merge_outcome =
+            meta::merge_outcome(&self.start_of(effects), right.range, right.generation);
         let generation = right.generation;
         self.stage_bounds(effects, |bounds| {
             bounds.generation = bounds.generation.max(generation + 1);
             bounds.span.end = right.span.end.clone();
         });
-        effects.batch.put(Space::Meta, fate, ABSORBED);
-        install::stage_absorbed(right.range, &mut effects.batch);
-        effects.safe_point = effects.safe_point.max(absorb.safe_point.0);
-        self.state.bytes.fetch_add(absorb.bytes, Ordering::Relaxed);
+        effects.batch.put(Space::Meta, merge_outcome, MERGED);
+        install::stage_merged(right.range, &mut effects.batch);
+        effects.safe_point = effects.safe_point.max(merge_right.safe_point.0);
+        self.state
+            .bytes
+            .fetch_add(merge_right.bytes, Ordering::Relaxed);
         effects.absorbed.push(right.clone());
         Ok(Outcome::Applied)
     }
@@ -352,7 +356,7 @@ impl RangeMachine {
                 // All keys of a command lie in one range.
                 let mut metadata = keys.take_while(|key| &key[..] < keys::USER_MIN);
                 if metadata.any(|key| keys::is_watched(key)) {
-                    state.stir();
+                    state.count_metadata_write();
                 }
                 watched = !state.planted.has(Fault::SkipNotes);
             }
@@ -376,14 +380,14 @@ impl RangeMachine {
             };
             reshaped.map_err(storage_error)?;
             for absorbed in effects.absorbed {
-                state.tell(News::Absorbed(absorbed.range));
+                state.tell(ReplicaEvent::Merged(absorbed.range));
             }
             // Highest first: each child takes the remaining locks from its start key on.
             let mut children = effects.children;
             children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
             for child in children {
                 let locks = state.locks.split_off(&child.span.start);
-                state.tell(News::Child(child, locks));
+                state.tell(ReplicaEvent::Child(child, locks));
             }
         }
         state.changes.fetch_add(1, Ordering::AcqRel);
@@ -405,9 +409,9 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::SafePoint(_)
         | Body::Freeze(_)
         | Body::Thaw
-        // `stage_absorb` checks the bounds itself.
-        | Body::Absorb(_) => true,
-        Body::Renounce(renounce) => span.contains(&renounce.start),
+        // `stage_merge` checks the bounds itself.
+        | Body::Merge(_) => true,
+        Body::AbortMerge(renounce) => span.contains(&renounce.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
         Body::Close(close) => span.contains(&close.primary),
         Body::Split(split) => span.contains(&split.key) && span.start < split.key,

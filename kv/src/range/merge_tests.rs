@@ -9,10 +9,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::keys::{Span, meta};
 use crate::mvcc::{self, Mark, Replaced, Write, encode_version};
-use crate::range::command::{Absorb, Body, Command, Outcome, Prewrite};
+use crate::range::command::{Body, Command, Merge, Outcome, Prewrite};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::tests::pieces;
-use crate::range::{Beginning, News, RangeMachine, RangeState, awaits_local_merge};
+use crate::range::{InitialState, RangeMachine, RangeState, ReplicaEvent, awaits_local_merge};
 use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
@@ -20,7 +20,7 @@ use crate::timestamp::Timestamp;
 pub(super) struct Held {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
-    news: UnboundedReceiver<News>,
+    news: UnboundedReceiver<ReplicaEvent>,
     applied: u64,
 }
 
@@ -44,7 +44,7 @@ impl Held {
             frozen: None,
         };
         let engine = Arc::clone(engine) as Arc<dyn Engine>;
-        let state = RangeState::open(engine, Beginning::Empty(descriptor), told).unwrap();
+        let state = RangeState::open(engine, InitialState::Empty(descriptor), told).unwrap();
         let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
         let applied = state.applied().position.map_or(0, |at| at.index);
         Self {
@@ -121,8 +121,8 @@ fn freeze() -> Body {
     })
 }
 
-pub(super) fn absorb(right: &Held, membership: LogPosition) -> Body {
-    Body::Absorb(Absorb {
+pub(super) fn merge_right(right: &Held, membership: LogPosition) -> Body {
+    Body::Merge(Merge {
         right: right.state.descriptor(),
         safe_point: Timestamp(7),
         bytes: 100,
@@ -185,8 +185,8 @@ fn a_range_that_absorbs_another_has_all_of_it() {
     let elsewhere = LogPosition { term: 1, index: 2 };
     let outcomes = left.apply(vec![
         // Evaluated for a different membership.
-        (1, absorb(&right, elsewhere)),
-        (1, absorb(&right, MEMBERS_AT)),
+        (1, merge_right(&right, elsewhere)),
+        (1, merge_right(&right, MEMBERS_AT)),
         // Evaluated before the merge.
         (1, put("c", "late", 30)),
         (3, put("p", "one", 40)),
@@ -211,14 +211,14 @@ fn a_range_that_absorbs_another_has_all_of_it() {
             .all(|key| stored(key).is_none())
     );
     assert_eq!(stored(meta::closed(3)).unwrap()[..], [0xff; 8]);
-    assert_eq!(stored(meta::fate(b"a", 3, 2)).unwrap(), "a");
+    assert_eq!(stored(meta::merge_outcome(b"a", 3, 2)).unwrap(), "a");
 }
 
 #[test]
 fn a_range_is_not_absorbed_that_is_not_frozen_here() {
     let engine = Arc::new(MemoryEngine::new());
     let (mut left, mut right) = two(&engine);
-    let body = absorb(&right, MEMBERS_AT);
+    let body = merge_right(&right, MEMBERS_AT);
     right.apply(vec![(2, Body::Thaw)]);
     let command = Command {
         term: 1,
@@ -249,7 +249,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     let (ahead, behind) = (Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::new()));
     let (mut left, right) = two(&ahead);
     let (mut left_behind, mut right_behind) = two(&behind);
-    left.apply(vec![(1, absorb(&right, MEMBERS_AT))]);
+    left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     // Simulates a row that was deleted and garbage collected.
     let mut batch = WriteBatch::default();
     batch.remove(Space::Kv, b"n".to_vec());
@@ -262,7 +262,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     let stored = |key: Vec<u8>| behind.get(Space::Meta, &key).unwrap();
     assert_eq!(stored(meta::descriptor(3)), None);
     assert_eq!(stored(meta::closed(3)).unwrap()[..], [0xff; 8]);
-    assert_eq!(stored(meta::fate(b"a", 3, 2)).unwrap(), "a");
+    assert_eq!(stored(meta::merge_outcome(b"a", 3, 2)).unwrap(), "a");
     // A late snapshot does not restore the merged range or its rows.
     send(&right, &mut right_behind).unwrap();
     assert_eq!(stored(meta::descriptor(3)), None);
@@ -274,7 +274,7 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
     let (ahead, behind) = (Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::new()));
     let (mut left, right) = two(&ahead);
     let (mut left_behind, mut right_behind) = two(&behind);
-    left.apply(vec![(1, absorb(&right, MEMBERS_AT))]);
+    left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     right_behind.apply(vec![(2, Body::Thaw)]);
     let error = send(&left, &mut left_behind).unwrap_err();
     assert!(error.message.contains("range 3"), "{error}");
@@ -299,9 +299,9 @@ fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
     assert!(!awaits_local_merge(&*engine.snapshot(), 2).unwrap());
     // The steps of a snapshot from after the merge and a new split at the same key.
     assert!(awaits_after(meta::installing(2), Some("")));
-    assert!(awaits_after(meta::fate(b"a", 3, 2), Some("a")));
+    assert!(awaits_after(meta::merge_outcome(b"a", 3, 2), Some("a")));
     assert!(!awaits_after(meta::installing(2), None));
     // The left range leaves the node: its rows first, then its descriptor.
-    assert!(awaits_after(meta::fate(b"a", 3, 2), None));
+    assert!(awaits_after(meta::merge_outcome(b"a", 3, 2), None));
     assert!(!awaits_after(meta::descriptor(2), None));
 }

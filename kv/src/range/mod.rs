@@ -16,7 +16,7 @@
 //! Invariant: latches on written keys are held until the entry is applied or can never be.
 //! Absent on purpose: a range never reads another range, and never waits for one under latches.
 //!
-//! A multi-range transaction writes intents in each range and records its outcome at one key ([`several`]).
+//! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
 
 mod admission;
 mod changes;
@@ -25,11 +25,12 @@ mod command;
 mod descriptor;
 mod erase;
 mod evaluate;
-mod heard;
-mod held;
+mod event_counter;
+mod heartbeats;
 mod install;
 mod intents;
 mod load;
+mod local_replicas;
 mod locking;
 mod machine;
 mod many;
@@ -37,35 +38,34 @@ mod push;
 mod recent;
 mod replica;
 mod reshape;
-mod several;
 mod snapshot;
 mod state;
-mod stirs;
 mod stored;
+mod two_phase;
 mod watch;
 
-pub(crate) use changes::Told;
-pub use command::{Body, COMMAND_BYTES_MAX, Command, Outcome, Renounce, VALUE_BYTES_MAX};
+pub(crate) use changes::ChangePage;
+pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_moment;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
-pub(crate) use heard::SAYS_SO;
-pub use held::HeldRanges;
+pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
 pub(crate) use install::{NONE_EVER, awaits_local_merge, finish as finish_installing, remove_rows};
-pub use intents::Foreign;
-pub use load::User;
-pub use locking::{AheadLock, AheadRequest, LockRequest, Locked, RowAhead, RowWanted, Unlock};
+pub use intents::ForeignIntent;
+pub use load::RequestSource;
+pub use local_replicas::LocalReplicas;
+pub use locking::{AheadRequest, LockRequest, Locked, PrefetchLock, PrefetchRow, RowAhead, Unlock};
 pub use machine::RangeMachine;
-pub use push::{Push, Status, Trace};
+pub use push::{Probe, Push, Status};
 pub(crate) use replica::plain;
 pub use replica::{Refusal, Replica};
-pub use reshape::{Absorbable, Fate};
-pub use several::{DecidedBy, PrewriteRequest, Prewritten};
+pub use reshape::{FrozenRange, MergeOutcome};
 pub(crate) use snapshot::bounds as snapshot_bounds;
-pub use state::{Beginning, News, RangeState};
+pub use state::{InitialState, RangeState, ReplicaEvent};
 pub use stored::StoredBytes;
+pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
 
 #[cfg(test)]

@@ -12,14 +12,14 @@ use crate::fault::Fault;
 use crate::keys::meta;
 use crate::mvcc::{self, Intent, Mark, Outcome as Ending, Record};
 use crate::range::command::{Body, Close, RecordChange, Resolve};
-use crate::range::intents::Foreign;
+use crate::range::intents::ForeignIntent;
 use crate::range::replica::{Refusal, Replica};
-use crate::range::several::Evaluated;
+use crate::range::two_phase::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
 
 /// Maximum time that a push waits for a pending transaction to be decided.
-const SOON: Duration = Duration::from_millis(50);
+const PUSH_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The status of a transaction at its primary key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -63,12 +63,12 @@ pub enum Push {
     /// Rolls it back unless it has committed.
     End,
     /// The same, for an async commit with a missing intent that can no longer be written.
-    EndBarred,
+    EndFenced,
 }
 
 /// The result of probing one key of an async commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Trace {
+pub enum Probe {
     /// Its intent, with its timestamp.
     Intent(Timestamp),
     /// It has committed.
@@ -104,13 +104,13 @@ impl Replica {
         if status != Status::Pending || !self.state().intents.has(primary, start)? {
             return Ok(status);
         }
-        let intent = Foreign {
+        let intent = ForeignIntent {
             key: primary.clone(),
             start,
             primary: primary.clone(),
         };
         let decided = self.state().intents.gone(&intent);
-        match self.runtime.timeout(SOON, decided).await {
+        match self.runtime.timeout(PUSH_WAIT_MAX, decided).await {
             Some(()) => self.push_once(primary, start, push).await,
             None => Ok(status),
         }
@@ -155,7 +155,7 @@ impl Replica {
         match mark {
             Some(Mark::Open) if spares => return Ok(Evaluated::Done(Status::Open)),
             _ if !gives_up => return Ok(Evaluated::Done(Status::Pending)),
-            Some(Mark::Async { from, others }) if push != Push::EndBarred => {
+            Some(Mark::Async { from, others }) if push != Push::EndFenced => {
                 return Ok(Evaluated::Done(Status::Scattered { from, others }));
             }
             _ => {}
@@ -179,7 +179,7 @@ impl Replica {
 
     /// Probes a secondary key for the intent of an async commit. If the intent is missing, prevents it from
     /// being written later.
-    pub async fn trace(&self, key: &Bytes, start: Timestamp) -> Result<Trace, Refusal> {
+    pub async fn probe(&self, key: &Bytes, start: Timestamp) -> Result<Probe, Refusal> {
         let evaluate = || {
             self.holds_all(Some(key), None)?;
             if let Some(intent) = self.state().intents.get(key, start)? {
@@ -187,17 +187,17 @@ impl Replica {
                     Mark::Async { from, .. } => from,
                     Mark::None | Mark::Open => Timestamp::ZERO,
                 };
-                return Ok(Evaluated::Done(Trace::Intent(from)));
+                return Ok(Evaluated::Done(Probe::Intent(from)));
             }
             if let Some(at) = mvcc::committed_by(&*self.state().engine, key, start)? {
-                return Ok(Evaluated::Done(Trace::Committed(at)));
+                return Ok(Evaluated::Done(Probe::Committed(at)));
             }
             // Below the safe point no intent is admitted.
             if self.record(key, start)?.is_some() || start < self.state().safe_point() {
-                return Ok(Evaluated::Done(Trace::Never));
+                return Ok(Evaluated::Done(Probe::Never));
             }
             let body = Body::Resolve(rollback(key, start, false));
-            Ok(Evaluated::Replicate(body, Timestamp::MAX, Trace::Never))
+            Ok(Evaluated::Replicate(body, Timestamp::MAX, Probe::Never))
         };
         let keys = Arc::from([key.clone()]);
         self.under_latches(&keys, evaluate).await
@@ -229,7 +229,7 @@ impl Replica {
     }
 
     /// Records a heartbeat of a transaction whose primary key is in this range.
-    pub fn hear(&self, primary: &Bytes, start: Timestamp) {
+    pub fn heartbeat(&self, primary: &Bytes, start: Timestamp) {
         let now = self.runtime.monotonic();
         self.state().heard.note(primary, start, now);
     }

@@ -30,7 +30,7 @@ const STEPS_MAX: usize = 1 << 19;
 
 /// A write of one key.
 #[derive(Debug)]
-struct Written {
+struct RecentWrite {
     key: Bytes,
     /// Hash of the key, so that a scan need not load it.
     hash: u32,
@@ -44,7 +44,7 @@ struct Written {
 pub(crate) struct RecentWrites {
     /// The newest commit per key in the indexed prefix of `order`.
     newest: BTreeMap<Bytes, Timestamp>,
-    order: VecDeque<Written>,
+    order: VecDeque<RecentWrite>,
     /// Steps that scans of `order` may still take.
     budget: usize,
     /// Bytes of the keys in `order`.
@@ -83,7 +83,7 @@ impl RecentWrites {
         self.budget = STEPS_MAX.min(self.budget + keys.len() * STEPS_PER_KEY);
         for key in keys {
             self.bytes += key.len();
-            self.order.push_back(Written {
+            self.order.push_back(RecentWrite {
                 // Copy the key: a slice would pin its whole command in memory.
                 key: Bytes::copy_from_slice(key),
                 hash: crc32c::crc32c(key),
@@ -92,7 +92,7 @@ impl RecentWrites {
             });
         }
         while self.order.len() > KEYS_MAX || self.bytes > BYTES_MAX {
-            let Some(Written { key, commit, .. }) = self.order.pop_front() else {
+            let Some(RecentWrite { key, commit, .. }) = self.order.pop_front() else {
                 break;
             };
             self.bytes -= key.len();
@@ -119,7 +119,7 @@ impl RecentWrites {
     }
 
     /// Whether a write after `at` matches; `None` when the budget ends first.
-    fn scan(&mut self, at: Timestamp, matches: impl Fn(&Written) -> bool) -> Option<bool> {
+    fn scan(&mut self, at: Timestamp, matches: impl Fn(&RecentWrite) -> bool) -> Option<bool> {
         let newest_first = self.order.iter().rev();
         for written in newest_first.take_while(|written| written.ceiling > at) {
             debug_assert!(written.commit <= written.ceiling);
@@ -132,7 +132,7 @@ impl RecentWrites {
     }
 
     fn sort(&mut self) {
-        for Written { key, commit, .. } in self.order.range(self.sorted..) {
+        for RecentWrite { key, commit, .. } in self.order.range(self.sorted..) {
             let newest = self.newest.entry(key.clone()).or_default();
             *newest = (*newest).max(*commit);
         }

@@ -17,11 +17,11 @@ use crate::mvcc::{self, VersionScan};
 use crate::oracle::TimestampSource;
 use crate::range::command::{Body, Command, Outcome};
 use crate::range::evaluate::{self, Checked, CommitRequest, ReadEntry};
-use crate::range::intents::Foreign;
+use crate::range::intents::ForeignIntent;
 use crate::range::state::RangeState;
 use crate::range::watch::Watch;
 use crate::shell::Runtime;
-use crate::storage::{Lookup, Room, Space};
+use crate::storage::{DiskBudget, Lookup, Space};
 use crate::timestamp::Timestamp;
 
 /// Delay between retries while waiting for a leader.
@@ -41,13 +41,13 @@ pub struct Replica {
     state: Arc<RangeState>,
     pub(super) runtime: Runtime,
     /// How long an operation waits for this replica to lead.
-    pub(super) patience: Duration,
+    pub(super) time_limit: Duration,
     /// Admission of commits by free space on the disk.
-    pub(super) room: Arc<Room>,
+    pub(super) room: Arc<DiskBudget>,
 }
 
 /// Placeholder transaction id for readers, which have no intents yet.
-pub(super) const NOBODY: Timestamp = Timestamp::ZERO;
+pub(super) const NO_TXN: Timestamp = Timestamp::ZERO;
 
 /// The result of a commit attempt.
 enum Attempt {
@@ -73,7 +73,7 @@ pub(super) enum Sent {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Refusal {
     /// An intent of another transaction blocks the request.
-    Intent(Foreign),
+    Intent(ForeignIntent),
     /// The range does not hold the keys, or has no replica on this node. Nothing happened.
     Moved,
     /// Anything else.
@@ -97,14 +97,14 @@ impl Replica {
         group: Group,
         state: Arc<RangeState>,
         runtime: Runtime,
-        patience: Duration,
-        room: Arc<Room>,
+        time_limit: Duration,
+        room: Arc<DiskBudget>,
     ) -> Self {
         Self {
             group,
             state,
             runtime,
-            patience,
+            time_limit,
             room,
         }
     }
@@ -130,7 +130,7 @@ impl Replica {
         self.group.leads()
     }
 
-    /// Waits up to `patience` for this replica to lead. Fails with [`Refusal::Elsewhere`] as soon as another
+    /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::Elsewhere`] as soon as another
     /// leader is known.
     pub async fn lead(&self) -> Result<Leadership, Refusal> {
         if let Some(leadership) = self.leadership() {
@@ -138,7 +138,7 @@ impl Replica {
         }
         let waited = self
             .runtime
-            .timeout(self.patience, self.lead_when_elected())
+            .timeout(self.time_limit, self.lead_when_elected())
             .await;
         waited.unwrap_or_else(|| {
             let message = match self.group.leader_hint() {
@@ -206,7 +206,7 @@ impl Replica {
             if self.state.latches.blocks_read(&span, at).is_some() {
                 return None;
             }
-            match self.foreign(&span, NOBODY, at) {
+            match self.foreign(&span, NO_TXN, at) {
                 Ok(None) => {}
                 Ok(Some(_)) => return None,
                 Err(error) => return Some(Err(error)),
@@ -239,7 +239,7 @@ impl Replica {
     pub async fn get(&self, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Refusal> {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
         let replaced = self.replaced();
-        self.settle(&span, NOBODY, at).await?;
+        self.settle(&span, NO_TXN, at).await?;
         self.state.load.note(key);
         self.check_history(at)?;
         let value = mvcc::get(&*self.state.engine, key, at)?;
@@ -253,7 +253,7 @@ impl Replica {
         span: &ReadSpan,
         own: Timestamp,
         at: Timestamp,
-    ) -> Result<Option<Foreign>, Error> {
+    ) -> Result<Option<ForeignIntent>, Error> {
         self.state.intents.foreign(span, own, at)
     }
 
@@ -296,7 +296,7 @@ impl Replica {
         at: Timestamp,
     ) -> Result<Option<Vec<Bytes>>, Refusal> {
         let read = ReadSpan::Range(within.clone());
-        self.settle(&read, NOBODY, at).await?;
+        self.settle(&read, NO_TXN, at).await?;
         self.check_history(at)?;
         if watch.is_of(&self.state.watches) {
             Ok(watch.written_until(within, at))
@@ -319,7 +319,7 @@ impl Replica {
     ) -> Result<VersionScan, Refusal> {
         let read = ReadSpan::Range(span.clone());
         let replaced = self.replaced();
-        self.settle(&read, NOBODY, at).await?;
+        self.settle(&read, NO_TXN, at).await?;
         self.state.load.note(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
@@ -408,7 +408,7 @@ impl Replica {
         upto: Timestamp,
     ) -> Result<Option<Timestamp>, Refusal> {
         let replaced = self.replaced();
-        self.settle(&ReadSpan::Point(key.clone()), NOBODY, upto)
+        self.settle(&ReadSpan::Point(key.clone()), NO_TXN, upto)
             .await?;
         let newest = mvcc::newest(&*self.state.engine, key)?;
         self.not_replaced(replaced)?;
@@ -444,7 +444,7 @@ impl Replica {
             if latched.is_some() {
                 return None;
             }
-            match self.foreign(&span, NOBODY, Timestamp::MAX) {
+            match self.foreign(&span, NO_TXN, Timestamp::MAX) {
                 Ok(None) => {}
                 Ok(Some(_)) => return None,
                 Err(error) => return Some(Err(error)),
@@ -486,7 +486,7 @@ impl Replica {
         for _ in 0..ATTEMPTS_MAX {
             let attempt = if unknown {
                 let again = self.attempt(request, &keys, timestamps, true);
-                let again = self.runtime.timeout(self.patience, again).boxed().await;
+                let again = self.runtime.timeout(self.time_limit, again).boxed().await;
                 again.unwrap_or(Err(Error::Ambiguous.into()))
             } else {
                 self.attempt(request, &keys, timestamps, false)
@@ -709,7 +709,7 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
     guard.in_flight(command.term);
     let encoded = command.encode();
     // A merge can be rejected on apply for reasons other than term and bounds.
-    let is_told_late = matches!(command.body, Body::Absorb(_)) || encoded.len() > EARLY_BYTES_MAX;
+    let is_told_late = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_BYTES_MAX;
     let proposed = if is_told_late {
         group.propose(encoded).await.map(Committed::Applied)
     } else {

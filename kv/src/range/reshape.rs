@@ -4,10 +4,10 @@
 //!
 //! 1. [`Replica::freeze`]: the right range stops serving reads and writes.
 //! 2. All its members, which are on the same nodes as those of the left range, durably apply the freeze.
-//! 3. [`Replica::absorb`]: an entry of the left range takes over the keys. No rows move, since their keys
+//! 3. [`Replica::merge_right`]: an entry of the left range takes over the keys. No rows move, since their keys
 //!    contain no range id.
 //!
-//! The first entry that records a [`Fate`] at the left range's start key decides the merge. If a range stays
+//! The first entry that records a [`MergeOutcome`] at the left range's start key decides the merge. If a range stays
 //! frozen for long, recovery queries that record and aborts the merge if there is none. Only then is the
 //! range thawed.
 
@@ -22,11 +22,11 @@ use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::meta;
-use crate::range::command::{Absorb, Body, Renounce, Split};
+use crate::range::command::{AbortMerge, Body, Merge, Split};
 use crate::range::descriptor::{Descriptor, Frozen};
-use crate::range::machine::ABSORBED;
+use crate::range::machine::MERGED;
 use crate::range::replica::{Refusal, Replica, Sent};
-use crate::range::several::Evaluated;
+use crate::range::two_phase::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
 
@@ -38,7 +38,7 @@ const BOUNDS_LATCH: Bytes = Bytes::new();
 
 /// A range that is frozen, as its leader describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Absorbable {
+pub struct FrozenRange {
     /// Its bounds.
     pub bounds: Descriptor,
     /// The pending merge.
@@ -51,7 +51,7 @@ pub struct Absorbable {
     pub bytes: u64,
 }
 
-impl Absorbable {
+impl FrozenRange {
     /// The descriptor as its replicas store it.
     pub fn descriptor(&self) -> Descriptor {
         Descriptor {
@@ -63,11 +63,11 @@ impl Absorbable {
 
 /// The outcome of a merge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Fate {
+pub enum MergeOutcome {
     /// The range was merged into its left neighbour.
-    Absorbed,
+    Merged,
     /// The merge was aborted.
-    Renounced,
+    MergeAborted,
 }
 
 fn unavailable(message: String) -> Refusal {
@@ -99,31 +99,31 @@ impl Replica {
     ///
     /// Invariant: the membership of a frozen range is fixed: no change is in progress at the freeze, and none
     /// starts before the thaw.
-    pub async fn freeze(&self, frozen: &Frozen) -> Result<Absorbable, Refusal> {
+    pub async fn freeze(&self, frozen: &Frozen) -> Result<FrozenRange, Refusal> {
         let range = self.state().range;
         let Ok(_one) = self.state().reshaping.try_lock() else {
             return Err(unavailable(format!("range {range} is being changed")));
         };
         if self.state().planted.has(Fault::SkipFreeze) {
-            return Ok(self.absorbable(frozen));
+            return Ok(self.frozen_range(frozen));
         }
         let (guard, leadership) = self.alone().await?;
         let before = self.state().descriptor();
         if before.frozen.as_ref() == Some(frozen) {
-            return Ok(self.absorbable(frozen));
+            return Ok(self.frozen_range(frozen));
         }
         self.steady_members()?;
         let body = Body::Freeze(frozen.clone());
         self.reshape(guard, leadership, body, before.generation)
             .await?;
-        Ok(self.absorbable(frozen))
+        Ok(self.frozen_range(frozen))
     }
 
-    fn absorbable(&self, frozen: &Frozen) -> Absorbable {
+    fn frozen_range(&self, frozen: &Frozen) -> FrozenRange {
         let state = self.state();
         let (bytes, written) = (&state.bytes, &state.written);
         let relaxed = std::sync::atomic::Ordering::Relaxed;
-        Absorbable {
+        FrozenRange {
             bounds: state.descriptor(),
             frozen: frozen.clone(),
             membership: self.group().status().membership,
@@ -162,59 +162,63 @@ impl Replica {
 
     /// Merges the right neighbour into this range. It must be durably frozen on the nodes of all members of
     /// this range as of log position `membership`. Returns when the merge is applied here.
-    pub async fn absorb(&self, other: &Absorbable, membership: LogPosition) -> Result<(), Refusal> {
+    pub async fn merge_right(
+        &self,
+        other: &FrozenRange,
+        membership: LogPosition,
+    ) -> Result<(), Refusal> {
         let right = other.descriptor();
         let (guard, leadership) = self.alone().await?;
         let before = self.state().descriptor();
         if before.frozen.is_some() || before.span.end != right.span.start {
             return Err(Refusal::Moved);
         }
-        let renounce = Renounce {
+        let renounce = AbortMerge {
             start: before.span.start.clone(),
             right: right.range,
             generation: right.generation,
         };
-        if self.noted_fate(&renounce)?.is_some() {
+        if self.recorded_merge_outcome(&renounce)?.is_some() {
             return Err(unavailable(format!(
                 "range {} was not absorbed in time",
                 right.range
             )));
         }
-        let absorb = Absorb {
+        let merge_right = Merge {
             right,
             safe_point: other.safe_point,
             bytes: other.bytes,
             membership,
         };
-        let body = Body::Absorb(absorb);
+        let body = Body::Merge(merge_right);
         self.reshape(guard, leadership, body, before.generation)
             .await
     }
 
     /// The outcome of the merge attempt `of`. Aborts the merge if no outcome is recorded yet.
-    pub async fn fate(&self, of: &Renounce) -> Result<Fate, Refusal> {
+    pub async fn merge_outcome(&self, of: &AbortMerge) -> Result<MergeOutcome, Refusal> {
         let keys: Arc<[Bytes]> = Arc::from([of.start.clone()]);
         let evaluate = || {
             self.holds_all(Some(&of.start), None)?;
-            Ok(match self.noted_fate(of)? {
-                Some(fate) => Evaluated::Done(fate),
+            Ok(match self.recorded_merge_outcome(of)? {
+                Some(merge_outcome) => Evaluated::Done(merge_outcome),
                 None => {
-                    let body = Body::Renounce(of.clone());
-                    Evaluated::Replicate(body, Timestamp::MAX, Fate::Renounced)
+                    let body = Body::AbortMerge(of.clone());
+                    Evaluated::Replicate(body, Timestamp::MAX, MergeOutcome::MergeAborted)
                 }
             })
         };
         self.under_latches(&keys, evaluate).await
     }
 
-    fn noted_fate(&self, of: &Renounce) -> Result<Option<Fate>, Error> {
-        let key = meta::fate(&of.start, of.right, of.generation);
+    fn recorded_merge_outcome(&self, of: &AbortMerge) -> Result<Option<MergeOutcome>, Error> {
+        let key = meta::merge_outcome(&of.start, of.right, of.generation);
         let stored = self.state().engine.get(Space::Meta, &key)?;
         Ok(stored.map(|stored| {
-            if stored == ABSORBED {
-                Fate::Absorbed
+            if stored == MERGED {
+                MergeOutcome::Merged
             } else {
-                Fate::Renounced
+                MergeOutcome::MergeAborted
             }
         }))
     }
@@ -269,7 +273,7 @@ impl Replica {
             }
         };
         // The replica may be stopped; then it is applied when it is opened again.
-        let applied = self.runtime.timeout(self.patience, applied).await;
+        let applied = self.runtime.timeout(self.time_limit, applied).await;
         applied.ok_or(Refusal::Error(Error::Ambiguous))
     }
 }

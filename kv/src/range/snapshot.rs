@@ -22,12 +22,12 @@ const KV: u8 = 1;
 const HISTORY: u8 = 2;
 const INTENT: u8 = 3;
 const RECORD: u8 = 4;
-const FATE: u8 = 5;
+const MERGE_OUTCOME: u8 = 5;
 /// Bytes before the descriptor.
 const NUMBERS: usize = 24;
 
 /// A view of a replica at one applied position.
-pub(super) struct View {
+pub(super) struct ReplicaView {
     snapshot: Box<dyn EngineSnapshot>,
     descriptor: Descriptor,
     window: u64,
@@ -37,7 +37,7 @@ pub(super) struct View {
 }
 
 /// Opens a view. The applied position is read from the same snapshot as the data.
-pub(super) fn open(state: &RangeState) -> Result<View, Error> {
+pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
     let snapshot = state.engine.snapshot();
     let number = |key: Vec<u8>| -> Result<u64, Error> {
         Ok(snapshot
@@ -56,7 +56,7 @@ pub(super) fn open(state: &RangeState) -> Result<View, Error> {
         .get(Space::Meta, &meta::applied(state.range))?
         .and_then(decode_applied)
         .unwrap_or_default();
-    Ok(View {
+    Ok(ReplicaView {
         snapshot,
         descriptor,
         window,
@@ -90,14 +90,14 @@ pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
         ),
         (
             Space::Meta,
-            FATE,
-            meta::fate_bound(&span.start),
-            meta::fate_bound(&span.end),
+            MERGE_OUTCOME,
+            meta::merge_outcome_bound(&span.start),
+            meta::merge_outcome_bound(&span.end),
         ),
     ]
 }
 
-impl SnapshotSource for View {
+impl SnapshotSource for ReplicaView {
     fn state(&self) -> AppliedState {
         self.applied.clone()
     }
@@ -157,7 +157,7 @@ pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), 
         let space = match chunk.get_u8() {
             KV => Space::Kv,
             HISTORY => Space::History,
-            INTENT | RECORD | FATE => Space::Meta,
+            INTENT | RECORD | MERGE_OUTCOME => Space::Meta,
             _ => return Err(malformed()),
         };
         let (key, value) = (chunk.get_u32() as usize, chunk.get_u32() as usize);

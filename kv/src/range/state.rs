@@ -13,11 +13,11 @@ use crate::error::Error;
 use crate::fault::Planted;
 use crate::keys::{Span, meta};
 use crate::range::descriptor::Descriptor;
-use crate::range::heard::Heard;
+use crate::range::event_counter::EventCounter;
+use crate::range::heartbeats::TxnHeartbeats;
 use crate::range::intents::Intents;
 use crate::range::load::Load;
 use crate::range::recent::RecentWrites;
-use crate::range::stirs::Stirs;
 use crate::range::watch::Watches;
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
@@ -39,7 +39,7 @@ pub struct RangeState {
     /// only if present.
     pub(crate) records: AtomicUsize,
     /// Heartbeats of the transactions whose primary key is in this range.
-    pub(crate) heard: Heard,
+    pub(crate) heard: TxnHeartbeats,
     pub(crate) planted: Planted,
     /// Not a bug: maximum delay between evaluating and proposing some commands, so that leadership can move
     /// away and back in between.
@@ -48,7 +48,7 @@ pub struct RangeState {
     #[cfg(test)]
     pub(crate) lingered: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
-    news: UnboundedSender<News>,
+    news: UnboundedSender<ReplicaEvent>,
     /// The bounds that an uninitialized replica expects in its first snapshot.
     awaited: Mutex<Option<Descriptor>>,
     /// Held during a membership change, a freeze or a merge.
@@ -87,23 +87,23 @@ pub struct RangeState {
     pub(crate) replaced: AtomicU64,
     /// Counts possible changes of cluster metadata, after each is readable and before its latches are
     /// released.
-    pub(crate) stirred: Stirs,
+    pub(crate) metadata_writes: EventCounter,
 }
 
 /// An event that a replica reports to its node.
 #[derive(Clone, Debug)]
-pub enum News {
+pub enum ReplicaEvent {
     /// A split created this range, which must be opened with these row locks.
     Child(Descriptor, MovedLocks),
     /// The range installed a snapshot.
     Placed(u64),
     /// The range was merged into another.
-    Absorbed(u64),
+    Merged(u64),
 }
 
 /// The initial state of a replica that is not in the engine yet.
 #[derive(Clone, Debug)]
-pub enum Beginning {
+pub enum InitialState {
     /// These bounds, and no rows.
     Empty(Descriptor),
     /// Uninitialized until a snapshot arrives with these bounds or those of a later generation.
@@ -114,20 +114,20 @@ impl RangeState {
     /// Loads the state of a replica from the engine, or creates it.
     pub fn open(
         engine: Arc<dyn Engine>,
-        beginning: Beginning,
-        news: UnboundedSender<News>,
+        beginning: InitialState,
+        news: UnboundedSender<ReplicaEvent>,
     ) -> Result<Arc<Self>, Error> {
-        let (Beginning::Empty(initial) | Beginning::Awaits(initial)) = &beginning;
+        let (InitialState::Empty(initial) | InitialState::Awaits(initial)) = &beginning;
         let range = initial.range;
         let stored = engine.get(Space::Meta, &meta::descriptor(range))?;
         let (mut awaited, mut empty) = (None, false);
         let descriptor = match (stored, beginning) {
             (Some(stored), _) => Descriptor::decode(&stored)?,
-            (None, Beginning::Awaits(descriptor)) => {
+            (None, InitialState::Awaits(descriptor)) => {
                 awaited = Some(descriptor);
                 Descriptor::nothing(range)
             }
-            (None, Beginning::Empty(initial)) => {
+            (None, InitialState::Empty(initial)) => {
                 let mut batch = WriteBatch::default();
                 batch.put(Space::Meta, meta::descriptor(range), initial.encode());
                 engine.write(batch)?;
@@ -159,7 +159,7 @@ impl RangeState {
             watches: Arc::default(),
             intents,
             records: AtomicUsize::new(records),
-            heard: Heard::default(),
+            heard: TxnHeartbeats::default(),
             full_voter: AtomicU64::new(0),
             #[cfg(test)]
             lingers_ms: AtomicU64::default(),
@@ -185,7 +185,7 @@ impl RangeState {
             removed: std::sync::atomic::AtomicBool::new(false),
             changes: AtomicU64::new(0),
             replaced: AtomicU64::new(0),
-            stirred: Stirs::default(),
+            metadata_writes: EventCounter::default(),
         }))
     }
 
@@ -344,14 +344,14 @@ impl RangeState {
     }
 
     /// Reports an event to the node.
-    pub(crate) fn tell(&self, news: News) {
+    pub(crate) fn tell(&self, news: ReplicaEvent) {
         // The receiver is gone during shutdown; the next start finds the change in the store.
         let _ = self.news.send(news);
     }
 
     /// Signals that cluster metadata may have changed.
-    pub(crate) fn stir(&self) {
-        self.stirred.add();
+    pub(crate) fn count_metadata_write(&self) {
+        self.metadata_writes.add();
     }
 
     /// The bounds of the range.

@@ -10,7 +10,7 @@ use pontoon_raft::{
 };
 use proptest::prelude::*;
 
-use super::command::{Absorb, Close, Prewrite, RecordChange, Resolve, Split};
+use super::command::{Close, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::*;
 use crate::keys::Span;
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
@@ -33,7 +33,7 @@ fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine) {
         span: span(),
     };
     let (children, _) = tokio::sync::mpsc::unbounded_channel();
-    let state = RangeState::open(engine, Beginning::Empty(descriptor), children).unwrap();
+    let state = RangeState::open(engine, InitialState::Empty(descriptor), children).unwrap();
     let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
     (state, machine)
 }
@@ -543,7 +543,7 @@ proptest! {
             4 => Body::Split(Split { child: numbers.0, key: primary }),
             6 => Body::Freeze(Frozen { into: numbers.0, start: primary }),
             7 => Body::Thaw,
-            8 => Body::Absorb(Absorb {
+            8 => Body::Merge(Merge {
                 right: Descriptor {
                     frozen: Some(Frozen { into: numbers.1, start: primary.clone() }),
                     range: numbers.2,
@@ -554,7 +554,7 @@ proptest! {
                 bytes: numbers.2,
                 membership: LogPosition { term: numbers.0, index: numbers.1 },
             }),
-            9 => Body::Renounce(Renounce {
+            9 => Body::AbortMerge(AbortMerge {
                 start: primary,
                 right: numbers.0,
                 generation: numbers.1,

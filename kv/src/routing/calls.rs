@@ -10,14 +10,14 @@ use crate::error::Error;
 use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
-    Absorbable, AheadRequest, CommitRequest, Fate, Frozen, LockRequest, Locked, PrewriteRequest,
-    Prewritten, Push, ReadEntry, Refusal, Renounce, Replica, RowAhead, Status, StoredBytes, Trace,
-    plain,
+    AbortMerge, AheadRequest, CommitRequest, Frozen, FrozenRange, LockRequest, Locked,
+    MergeOutcome, PrewriteRequest, Prewritten, Probe, Push, ReadEntry, Refusal, Replica, RowAhead,
+    Status, StoredBytes, plain,
 };
 use crate::routing::Router;
-use crate::routing::ask::is_lasting;
-use crate::routing::away::Route;
-use crate::routing::rows::Rows;
+use crate::routing::dispatch::is_permanent;
+use crate::routing::range_cache::Route;
+use crate::routing::rows::ScannedRows;
 use crate::timestamp::Timestamp;
 
 /// Rows in a page that another node sends.
@@ -51,7 +51,7 @@ impl Router {
 
     /// Prepares a follower read at `at` on the local replica, if any, by requesting a closed timestamp from
     /// the leader. If that fails, reads go to the leader.
-    pub(crate) async fn come_near(&self, route: &Route, at: Timestamp) {
+    pub(crate) async fn prepare_follower_read(&self, route: &Route, at: Timestamp) {
         let Some(replica) = route.held() else { return };
         if self.leads(replica) || at <= replica.state().closed() {
             return;
@@ -117,14 +117,14 @@ impl Router {
         span: Span,
         reverse: bool,
         at: Timestamp,
-    ) -> Result<(Rows, Span), Refusal> {
+    ) -> Result<(ScannedRows, Span), Refusal> {
         if let Some(replica) = self.leading(route) {
             let rows = replica.scan(&span, reverse, at).await?;
-            return Ok((Rows::Store(rows), span));
+            return Ok((ScannedRows::Store(rows), span));
         }
         let held = route.held();
         if let Some(rows) = held.and_then(|held| held.scan_closed(&span, reverse, at)) {
-            return Ok((Rows::Store(rows?), span));
+            return Ok((ScannedRows::Store(rows?), span));
         }
         let request = Request::Scan {
             span: span.clone(),
@@ -148,7 +148,7 @@ impl Router {
             _ => {}
         }
         let rows = rows.into_iter();
-        Ok((Rows::Page { rows, met_newer }, part))
+        Ok((ScannedRows::Page { rows, met_newer }, part))
     }
 
     /// [`Replica::validate`].
@@ -197,7 +197,7 @@ impl Router {
     }
 
     /// [`Replica::read_ahead`], of a range that is led elsewhere.
-    pub(crate) async fn ask_ahead(
+    pub(crate) async fn prefetch(
         &self,
         route: &Route,
         request: AheadRequest,
@@ -252,7 +252,7 @@ impl Router {
         };
         match self.ask(route, request).await {
             Ok(Response::Committed(timestamp)) => Ok(timestamp),
-            Err(refusal) if is_lasting(&refusal) => Err(refusal),
+            Err(refusal) if is_permanent(&refusal) => Err(refusal),
             _ => Err(Error::Ambiguous.into()),
         }
     }
@@ -299,7 +299,7 @@ impl Router {
         start: Timestamp,
         push: Push,
     ) -> Result<Status, Error> {
-        match self.push_home(primary, start, push).await? {
+        match self.push_primary(primary, start, push).await? {
             Status::Scattered { from, others } => {
                 self.gather(primary, start, from, &others).boxed().await
             }
@@ -307,7 +307,7 @@ impl Router {
         }
     }
 
-    pub(crate) async fn push_home(
+    pub(crate) async fn push_primary(
         &self,
         primary: &Bytes,
         start: Timestamp,
@@ -325,13 +325,13 @@ impl Router {
     }
 
     /// [`Replica::trace`], at the range of the key.
-    pub(crate) async fn trace(&self, key: &Bytes, start: Timestamp) -> Result<Trace, Error> {
-        let request = Request::Trace {
+    pub(crate) async fn probe(&self, key: &Bytes, start: Timestamp) -> Result<Probe, Error> {
+        let request = Request::Probe {
             key: key.clone(),
             start,
         };
         match self.ask_at(key, request).await? {
-            Response::Trace(trace) => Ok(trace),
+            Response::Probe(trace) => Ok(trace),
             _ => Err(plain(mismatch())),
         }
     }
@@ -357,8 +357,8 @@ impl Router {
     }
 
     /// Sends a best-effort heartbeat ([`Replica::hear`]) to the range of the primary key.
-    pub(crate) async fn hear(&self, primary: &Bytes, start: Timestamp) {
-        let request = Request::Hear {
+    pub(crate) async fn heartbeat(&self, primary: &Bytes, start: Timestamp) {
+        let request = Request::TxnHeartbeat {
             primary: primary.clone(),
             start,
         };
@@ -403,10 +403,10 @@ impl Router {
         &self,
         route: &Route,
         frozen: &Frozen,
-    ) -> Result<Absorbable, Refusal> {
+    ) -> Result<FrozenRange, Refusal> {
         let request = Request::Freeze(frozen.clone());
         match self.ask(route, request).await? {
-            Response::Frozen(absorbable) => Ok(absorbable),
+            Response::Frozen(frozen_range) => Ok(frozen_range),
             _ => Err(mismatch()),
         }
     }
@@ -417,10 +417,13 @@ impl Router {
         self.ask(route, request).await.map(|_| ())
     }
 
-    /// [`Replica::fate`], at the range that holds the merge record.
-    pub(crate) async fn fate(&self, of: &Renounce) -> Result<Fate, Error> {
-        match self.ask_at(&of.start, Request::Fate(of.clone())).await? {
-            Response::Fate(fate) => Ok(fate),
+    /// [`Replica::merge_outcome`], at the range that holds the merge record.
+    pub(crate) async fn merge_outcome(&self, of: &AbortMerge) -> Result<MergeOutcome, Error> {
+        match self
+            .ask_at(&of.start, Request::MergeOutcome(of.clone()))
+            .await?
+        {
+            Response::MergeOutcome(merge_outcome) => Ok(merge_outcome),
             _ => Err(plain(mismatch())),
         }
     }

@@ -12,24 +12,24 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Span, after};
 use crate::mvcc::Outcome as Ending;
-use crate::range::{Foreign, Push, ReadEntry, Refusal, Replica, Status, Trace, plain};
+use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, plain};
 use crate::routing::Router;
 use crate::timestamp::Timestamp;
 
 /// The maximum backoff between status checks of a blocking intent's transaction.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The initial backoff; most intents are about to be resolved.
-const ASK_AGAIN_FIRST: Duration = Duration::from_millis(2);
+const RETRY_BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// The maximum number of log entries that one resolve request proposes.
 const ENTRIES_AT_ONCE: usize = 16;
 /// The age at which the sweep handles an intent or a transaction record.
 const LEFT: Duration = Duration::from_secs(10);
 /// The maximum number of transactions, and of records, per range and sweep.
-const LOOKED_AT_MAX: usize = 256;
+const SWEPT_MAX: usize = 256;
 
 /// How a blocked request pushes the transaction of an intent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct PushPolicy {
     /// The request needs all commits up to this timestamp; with [`Timestamp::MAX`], the intent must
     /// be resolved.
     pub(crate) upto: Timestamp,
@@ -40,8 +40,12 @@ pub(crate) struct Wish {
 impl Router {
     /// Waits until an intent no longer blocks the request. Resolves the intent if its transaction
     /// has ended, and aborts the transaction if its heartbeat has expired or `wish` forces that.
-    pub(crate) async fn settle(&self, foreign: &Foreign, wish: Wish) -> Result<(), Error> {
-        let mut again = ASK_AGAIN_FIRST;
+    pub(crate) async fn settle(
+        &self,
+        foreign: &ForeignIntent,
+        wish: PushPolicy,
+    ) -> Result<(), Error> {
+        let mut again = RETRY_BACKOFF_FIRST;
         loop {
             let routed = || async { self.route(&foreign.key) };
             let route = self.while_ranges_move(routed).await.map_err(plain)?;
@@ -52,7 +56,7 @@ impl Router {
             {
                 return Ok(());
             }
-            if self.make_way(foreign, wish, 1).await? {
+            if self.push_intent(foreign, wish, 1).await? {
                 return Ok(());
             }
             match leading {
@@ -62,15 +66,20 @@ impl Router {
                 }
                 None => self.runtime.sleep(again).await,
             }
-            again = (again * 2).min(ASK_AGAIN);
+            again = (again * 2).min(RETRY_BACKOFF);
         }
     }
 
     /// Pushes an intent's transaction once and, if possible, unblocks the request: resolves its
     /// intents from this key on, in at most `entries` log entries, or tells the range that it
     /// commits after `wish.upto`. Returns whether it did either.
-    async fn make_way(&self, foreign: &Foreign, wish: Wish, entries: usize) -> Result<bool, Error> {
-        let Foreign {
+    async fn push_intent(
+        &self,
+        foreign: &ForeignIntent,
+        wish: PushPolicy,
+        entries: usize,
+    ) -> Result<bool, Error> {
+        let ForeignIntent {
             key,
             start,
             primary,
@@ -127,14 +136,14 @@ impl Router {
             false => others,
         };
         for key in others {
-            match self.trace(key, start).await? {
-                Trace::Intent(from) => commit = commit.max(from),
-                Trace::Committed(at) => {
+            match self.probe(key, start).await? {
+                Probe::Intent(from) => commit = commit.max(from),
+                Probe::Committed(at) => {
                     commit = at;
                     break;
                 }
-                Trace::Never => {
-                    let status = self.push_home(primary, start, Push::EndBarred).await?;
+                Probe::Never => {
+                    let status = self.push_primary(primary, start, Push::EndFenced).await?;
                     return match status {
                         Status::Ended(_) | Status::Forgotten => Ok(status),
                         _ => Err(Error::Ambiguous),
@@ -197,7 +206,7 @@ impl Router {
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = false;
-                    self.settle(&foreign, Wish { upto, force }).await?;
+                    self.settle(&foreign, PushPolicy { upto, force }).await?;
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -231,7 +240,7 @@ impl Router {
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = force && own < foreign.start;
-                    self.settle(&foreign, Wish { upto, force }).await?;
+                    self.settle(&foreign, PushPolicy { upto, force }).await?;
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -275,7 +284,7 @@ impl Router {
     }
 
     /// Sweeps all local ranges for abandoned intents and transaction records.
-    pub(crate) async fn clear_all(&self, looks: &mut Looks) -> Result<(), Error> {
+    pub(crate) async fn clear_all(&self, looks: &mut SweepTimes) -> Result<(), Error> {
         let mut replicas = self.replicas();
         replicas.retain(|replica| {
             let state = replica.state();
@@ -301,16 +310,16 @@ impl Router {
         if !replica.leads() || replica.state().is_frozen() {
             return Ok(());
         }
-        let gone = Wish {
+        let gone = PushPolicy {
             upto: Timestamp::MAX,
             force: false,
         };
-        for foreign in replica.state().intents.older_than(before, LOOKED_AT_MAX)? {
+        for foreign in replica.state().intents.older_than(before, SWEPT_MAX)? {
             // If the transaction is still live, the next sweep checks it again.
-            self.make_way(&foreign, gone, ENTRIES_AT_ONCE).await?;
+            self.push_intent(&foreign, gone, ENTRIES_AT_ONCE).await?;
         }
         let safe_point = replica.state().safe_point();
-        for (primary, start, record) in replica.records(LOOKED_AT_MAX)? {
+        for (primary, start, record) in replica.records(SWEPT_MAX)? {
             match record.outcome {
                 Ending::Committed(_) if start < before => {
                     let spans = &record.spans;
@@ -329,9 +338,9 @@ impl Router {
 /// The monotonic time and cluster timestamp of recent sweeps. Timestamps alone cannot measure age:
 /// they stall while the coordinator's clock is behind its predecessor's.
 #[derive(Debug, Default)]
-pub(crate) struct Looks(VecDeque<(Duration, Timestamp)>);
+pub(crate) struct SweepTimes(VecDeque<(Duration, Timestamp)>);
 
-impl Looks {
+impl SweepTimes {
     /// Records a sweep. Transactions started before the returned timestamp are at least [`LEFT`] old.
     fn note(&mut self, at: Duration, now: Timestamp) -> Timestamp {
         let Self(looks) = self;
@@ -374,7 +383,7 @@ mod tests {
 
     #[test]
     fn what_was_there_long_ago_is_left_whatever_the_clock_says() {
-        let (mut looks, second) = (Looks::default(), Duration::from_secs(1));
+        let (mut looks, second) = (SweepTimes::default(), Duration::from_secs(1));
         for n in 0..5 {
             assert_eq!(
                 looks.note(second * n * 2, Timestamp(100 + u64::from(n))),

@@ -1,7 +1,7 @@
 //! Routes requests to the leaders of ranges.
 //!
 //! ```text
-//! Txn --get, scan, commit, ...--> Node (calls)  -- leads here --> Replica
+//! Txn --get, scan, commit, ...--> Router        -- leads here --> Replica
 //!                                     \--ask--> Peers (network) --> serve() of another node
 //! ```
 //!
@@ -16,24 +16,24 @@
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases the locks of a dead gateway.
 
-mod ask;
-#[cfg(test)]
-mod ask_tests;
-mod away;
 mod calls;
+mod dispatch;
+#[cfg(test)]
+mod dispatch_tests;
 mod intents;
 mod nodes;
+mod range_cache;
 mod router;
 mod rows;
 mod timestamps;
 mod voters;
 
-pub(crate) use away::{AwayRanges, Route};
 pub(crate) use calls::mismatch;
-pub(crate) use intents::{Looks, Wish, certain};
+pub(crate) use intents::{PushPolicy, SweepTimes, certain};
 pub(crate) use nodes::CallHandler;
+pub(crate) use range_cache::{RangeCache, Route};
 pub use router::Router;
-pub(crate) use rows::Rows;
+pub(crate) use rows::ScannedRows;
 pub(crate) use timestamps::ClusterTimestamps;
 pub use timestamps::OracleService;
 pub use voters::RangeVoters;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use pontoon_raft::{Leadership, NodeId};
 
-use crate::cluster::{Answer, Call, Change, NodeState, PeerError, Whom};
-use crate::error::{Error, going_down};
+use crate::cluster::{Answer, Call, NodeState, PeerError, RangeChange, Recipient};
+use crate::error::{Error, shutting_down};
 use crate::range::{Refusal, Replica, plain};
 use crate::routing::Router;
 
@@ -15,7 +15,7 @@ use crate::routing::Router;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Timeout for a request to another node.
-const ANSWER: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handles the requests to a node.
 pub(crate) trait CallHandler: Send + Sync {
@@ -25,15 +25,15 @@ pub(crate) trait CallHandler: Send + Sync {
 
 impl Router {
     /// Sends a request to `node`, which may be this one.
-    pub(crate) async fn have_done(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
+    pub(crate) async fn call_node(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
         if node == self.me.place.node {
             let local = self.local.get().and_then(Weak::upgrade);
-            return local.ok_or_else(going_down)?.handle(call).await;
+            return local.ok_or_else(shutting_down)?.handle(call).await;
         }
         let Some(peers) = &self.peers else {
             return Err(Refusal::Elsewhere(None));
         };
-        match peers.call(Whom::Node(node), call).await {
+        match peers.call(Recipient::Node(node), call).await {
             Ok(answer) => Ok(answer),
             Err(PeerError::Refused(refusal)) => Err(refusal),
             Err(error) => Err(Refusal::Error(Error::Unavailable {
@@ -46,31 +46,31 @@ impl Router {
     pub(crate) async fn ask_coordinator(
         &self,
         call: Call,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Answer, Refusal> {
-        let (Some(whom), Some(peers)) = (self.next_coordinator(), &self.peers) else {
+        let (Some(recipient), Some(peers)) = (self.next_coordinator(), &self.peers) else {
             return Err(Refusal::Elsewhere(None));
         };
-        let called = peers.call(whom.clone(), call);
-        match self.runtime.timeout(patience, called).await {
+        let called = peers.call(recipient.clone(), call);
+        match self.runtime.timeout(time_limit, called).await {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(PeerError::Refused(refusal))) => {
                 if let Refusal::Elsewhere(leader) = &refusal {
                     let named = leader.as_ref().map(|leader| leader.place.node);
-                    self.search.sent_on(&whom, named);
+                    self.coordinator_hint.sent_on(&recipient, named);
                 }
                 Err(refusal)
             }
             _ => {
-                self.search.failed(&whom);
+                self.coordinator_hint.failed(&recipient);
                 Err(Refusal::Elsewhere(None))
             }
         }
     }
 
     pub(crate) async fn ask_node(&self, node: NodeId, call: Call) -> Option<Answer> {
-        let called = self.peers.as_ref()?.call(Whom::Node(node), call);
-        self.runtime.timeout(ANSWER, called).await?.ok()
+        let called = self.peers.as_ref()?.call(Recipient::Node(node), call);
+        self.runtime.timeout(RPC_TIMEOUT, called).await?.ok()
     }
 
     /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
@@ -80,18 +80,18 @@ impl Router {
         let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
         let nodes = others.map(|row| row.place.node).chain([self.id()]);
         let ask = async |node| {
-            let asked = self.have_done(node, call.clone());
+            let asked = self.call_node(node, call.clone());
             self.runtime.timeout(ANSWER_TIME_MAX, asked).await?.ok()
         };
         join_all(nodes.map(ask)).await
     }
 
     /// The next remote node to try as the coordinator.
-    pub(crate) fn next_coordinator(&self) -> Option<Whom> {
+    pub(crate) fn next_coordinator(&self) -> Option<Recipient> {
         let system = self.system();
         let leader = system.and_then(|system| system.group().leader_hint());
         let (hint, me) = (leader.map(|leader| leader.place.node), self.me.place.node);
-        self.search.next(hint, &self.book, Some(me))
+        self.coordinator_hint.next(hint, &self.view_cache, Some(me))
     }
 
     /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
@@ -125,8 +125,8 @@ impl Router {
     }
 
     /// Applies a range change immediately, on `leader`. For tests and operators.
-    pub async fn alter(&self, change: Change, leader: NodeId) -> Result<(), Error> {
-        let done = self.have_done(leader, Call::Change(change)).await;
+    pub async fn alter(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
+        let done = self.call_node(leader, Call::Change(change)).await;
         done.map(|_| ()).map_err(plain)
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pontoon_raft::{NodeId, Peer};
 
-use crate::cluster::{Book, NodeRow, Peers, Roles, Search, View};
+use crate::cluster::{CoordinatorHint, NodeRow, Peers, Roles, View, ViewCache};
 use crate::config::DbConfig;
 use crate::fault::Planted;
 use crate::oracle::TimestampSource;
-use crate::range::{HeldRanges, Replica, SYSTEM_RANGE};
-use crate::routing::{AwayRanges, CallHandler};
+use crate::range::{LocalReplicas, Replica, SYSTEM_RANGE};
+use crate::routing::{CallHandler, RangeCache};
 use crate::shell::Runtime;
 
 /// Sends requests to range leaders and to other nodes.
@@ -29,17 +29,17 @@ pub struct Router {
     /// The node is about to stop.
     pub(crate) stopping: AtomicBool,
     pub(crate) peers: Option<Arc<dyn Peers>>,
-    pub(crate) ranges: HeldRanges,
+    pub(crate) ranges: LocalReplicas,
     /// The range cache: addresses of remote ranges that have been looked up.
-    pub(crate) away: AwayRanges,
-    pub(crate) book: Arc<Book>,
-    pub(crate) search: Arc<Search>,
+    pub(crate) range_cache: RangeCache,
+    pub(crate) view_cache: Arc<ViewCache>,
+    pub(crate) coordinator_hint: Arc<CoordinatorHint>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
     pub(crate) planted: Planted,
 }
 
 /// The interval of periodic cluster tasks on a standalone node.
-const EVERY_ALONE: Duration = Duration::from_secs(2);
+const STANDALONE_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Router {
     /// The node id.
@@ -54,7 +54,7 @@ impl Router {
 
     /// The cluster as this node knows it.
     pub fn view(&self) -> View {
-        self.book.view()
+        self.view_cache.view()
     }
 
     /// The replica of range 1, if it is on this node.
@@ -71,7 +71,7 @@ impl Router {
     pub(crate) fn every(&self, usual: Duration) -> Duration {
         match self.peers {
             Some(_) => usual,
-            None => EVERY_ALONE,
+            None => STANDALONE_INTERVAL,
         }
     }
 }

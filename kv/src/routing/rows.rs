@@ -1,4 +1,4 @@
-//! [`Rows`]: the rows of a part of a span, from this node's store or from a page that another node
+//! [`ScannedRows`]: the rows of a part of a span, from this node's store or from a page that another node
 //! has sent.
 
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::mvcc::VersionScan;
 
 /// Rows in the order of a scan.
-pub(crate) enum Rows {
+pub(crate) enum ScannedRows {
     /// Read lazily from the local store.
     Store(VersionScan),
     /// Received in a response.
@@ -19,7 +19,7 @@ pub(crate) enum Rows {
     },
 }
 
-impl Rows {
+impl ScannedRows {
     /// Whether a key scanned so far has a version above the read timestamp.
     pub(crate) fn met_newer(&self) -> bool {
         match self {

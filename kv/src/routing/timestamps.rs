@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use pontoon_raft::{Clock, NodeId};
 use tokio::sync::{Mutex, Notify, oneshot};
 
-use crate::cluster::{Answer, Book, Call, PeerError, Peers, Search, Whom};
+use crate::cluster::{Answer, Call, CoordinatorHint, PeerError, Peers, Recipient, ViewCache};
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
 use crate::oracle::{Moment, TimestampSource, Window};
@@ -177,7 +177,7 @@ impl OracleService {
     }
 
     /// Refills the window before it runs out. Never returns.
-    pub(crate) async fn keep_filled(self: Arc<Self>) {
+    pub(crate) async fn refill_window(self: Arc<Self>) {
         loop {
             self.ask.notified().await;
             if let Err(error) = self.refill().await {
@@ -212,25 +212,25 @@ impl TimestampSource for OracleService {
 }
 
 /// The retry delay when no coordinator is found.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The maximum number of callers batched into one request.
-const TOGETHER_MAX: usize = 4_096;
+const BATCH_MAX: usize = 4_096;
 /// How long one node may take to answer.
-const ANSWER: Duration = Duration::from_millis(1_000);
+const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Timestamps from whichever node leads range 1.
 pub(crate) struct ClusterTimestamps {
-    inner: Arc<Asking>,
+    inner: Arc<OracleClient>,
 }
 
-struct Asking {
+struct OracleClient {
     local: Arc<OracleService>,
     peers: Arc<dyn Peers>,
-    book: Arc<Book>,
-    search: Arc<Search>,
+    view_cache: Arc<ViewCache>,
+    coordinator_hint: Arc<CoordinatorHint>,
     me: NodeId,
     runtime: Runtime,
-    patience: Duration,
+    time_limit: Duration,
     queue: parking_lot::Mutex<Queue>,
 }
 
@@ -246,19 +246,19 @@ impl ClusterTimestamps {
     pub(crate) fn new(
         local: Arc<OracleService>,
         peers: Arc<dyn Peers>,
-        (book, search): (Arc<Book>, Arc<Search>),
+        (view_cache, coordinator_hint): (Arc<ViewCache>, Arc<CoordinatorHint>),
         me: NodeId,
         runtime: Runtime,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Self {
-        let inner = Asking {
+        let inner = OracleClient {
             local,
             peers,
-            book,
-            search,
+            view_cache,
+            coordinator_hint,
             me,
             runtime,
-            patience,
+            time_limit,
             queue: parking_lot::Mutex::default(),
         };
         Self {
@@ -277,13 +277,13 @@ impl TimestampSource for ClusterTimestamps {
     }
 
     fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        let asked = self.inner.ask(Wanted::Block(count));
+        let asked = self.inner.ask(OracleRequest::Block(count));
         asked.map(|answer| Ok(answer?.at)).boxed()
     }
 
     fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         // Too rare to need batching.
-        let asked = self.inner.ask(Wanted::Announced);
+        let asked = self.inner.ask(OracleRequest::Announced);
         asked.map(|answer| Ok(answer?.at)).boxed()
     }
 
@@ -305,7 +305,7 @@ impl TimestampSource for ClusterTimestamps {
             }
             receiver
                 .await
-                .unwrap_or_else(|_| Err(nobody("the node is going down")))
+                .unwrap_or_else(|_| Err(no_coordinator("the node is going down")))
         }
         .boxed()
     }
@@ -313,20 +313,20 @@ impl TimestampSource for ClusterTimestamps {
 
 /// A request to the oracle.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum OracleRequest {
     /// This many consecutive timestamps.
     Block(u32),
     /// One commit timestamp that is announced to all nodes.
     Announced,
 }
 
-fn nobody(reason: &str) -> Error {
+fn no_coordinator(reason: &str) -> Error {
     Error::Unavailable {
         message: format!("no node hands out timestamps: {reason}"),
     }
 }
 
-impl Asking {
+impl OracleClient {
     /// Serves the queue until it is empty, one request at a time. A request serves only callers
     /// that arrived before it was sent, so each gets a timestamp above all issued before its call.
     async fn serve_all(self: Arc<Self>) {
@@ -337,12 +337,12 @@ impl Asking {
                     queue.asked = false;
                     return;
                 }
-                let now = queue.waiting.len().min(TOGETHER_MAX);
+                let now = queue.waiting.len().min(BATCH_MAX);
                 let later = queue.waiting.split_off(now);
                 std::mem::replace(&mut queue.waiting, later)
             };
             let count = u32::try_from(waiting.len()).unwrap_or(1);
-            let answer = self.ask(Wanted::Block(count)).await;
+            let answer = self.ask(OracleRequest::Block(count)).await;
             for (n, waits) in (0..).zip(waiting) {
                 // Each caller gets a distinct timestamp, because it is also the transaction id.
                 let own = answer.clone().map(|Moment { at, announced }| Moment {
@@ -356,72 +356,78 @@ impl Asking {
     }
 
     /// Requests timestamps from the leader of range 1, with retries, and returns the first.
-    async fn ask(&self, wanted: Wanted) -> Result<Moment, Error> {
-        let until = self.runtime.monotonic() + self.patience;
+    async fn ask(&self, wanted: OracleRequest) -> Result<Moment, Error> {
+        let until = self.runtime.monotonic() + self.time_limit;
         loop {
-            let here = Whom::Node(self.me);
-            let whom = match self.local.leads() {
+            let here = Recipient::Node(self.me);
+            let recipient = match self.local.leads() {
                 true => Some(here.clone()),
-                false => self.search.next(self.local.led_by(), &self.book, None),
+                false => self
+                    .coordinator_hint
+                    .next(self.local.led_by(), &self.view_cache, None),
             };
             // Without another candidate, this node may be about to become the leader.
-            let answer = match whom.unwrap_or(here.clone()) {
-                whom if whom == here => self.ask_here(wanted).await,
-                whom => self.ask_another(whom, wanted).await,
+            let answer = match recipient.unwrap_or(here.clone()) {
+                recipient if recipient == here => self.ask_here(wanted).await,
+                recipient => self.ask_another(recipient, wanted).await,
             };
             let reason = match answer {
                 Ok(now) => return Ok(now),
                 Err(reason) => reason,
             };
             if self.runtime.monotonic() >= until {
-                return Err(nobody(&reason));
+                return Err(no_coordinator(&reason));
             }
-            self.runtime.sleep(AGAIN).await;
+            self.runtime.sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn ask_here(&self, wanted: Wanted) -> Result<Moment, String> {
+    async fn ask_here(&self, wanted: OracleRequest) -> Result<Moment, String> {
         let taken = async {
             match wanted {
-                Wanted::Block(count) => self.local.next_block(count).await,
-                Wanted::Announced => self.local.announced().await.map(Moment::alone),
+                OracleRequest::Block(count) => self.local.next_block(count).await,
+                OracleRequest::Announced => self.local.announced().await.map(Moment::alone),
             }
         };
-        let reason = match self.runtime.timeout(ANSWER, taken).await {
+        let reason = match self.runtime.timeout(RPC_TIMEOUT, taken).await {
             Some(Ok(now)) => {
-                self.search.found(self.me);
+                self.coordinator_hint.found(self.me);
                 return Ok(now);
             }
             Some(Err(error)) => error.to_string(),
             None => "range 1 has no leader".to_owned(),
         };
-        self.search.failed(&Whom::Node(self.me));
+        self.coordinator_hint.failed(&Recipient::Node(self.me));
         Err(reason)
     }
 
-    async fn ask_another(&self, whom: Whom, wanted: Wanted) -> Result<Moment, String> {
+    async fn ask_another(
+        &self,
+        recipient: Recipient,
+        wanted: OracleRequest,
+    ) -> Result<Moment, String> {
         let call = match wanted {
-            Wanted::Block(count) => Call::Now { count },
-            Wanted::Announced => Call::Announce,
+            OracleRequest::Block(count) => Call::Now { count },
+            OracleRequest::Announced => Call::Announce,
         };
-        let asked = self.peers.call(whom.clone(), call);
-        let reason = match self.runtime.timeout(ANSWER, asked).await {
+        let asked = self.peers.call(recipient.clone(), call);
+        let reason = match self.runtime.timeout(RPC_TIMEOUT, asked).await {
             Some(Ok(Answer::Now(now))) => {
-                if let Whom::Node(node) = whom {
-                    self.search.found(node);
+                if let Recipient::Node(node) = recipient {
+                    self.coordinator_hint.found(node);
                 }
                 return Ok(now);
             }
             Some(Err(PeerError::Refused(Refusal::Elsewhere(peer)))) => {
                 let named = peer.map(|peer| peer.place.node);
-                self.search.sent_on(&whom, named);
-                return Err(format!("{whom} does not coordinate"));
+                self.coordinator_hint.sent_on(&recipient, named);
+                return Err(format!("{recipient} does not coordinate"));
             }
-            Some(Ok(_)) => format!("{whom} gives an odd answer"),
-            Some(Err(error)) => format!("{whom}: {error}"),
-            None => format!("{whom} does not answer"),
+            Some(Ok(_)) => format!("{recipient} gives an odd answer"),
+            Some(Err(error)) => format!("{recipient}: {error}"),
+            None => format!("{recipient} does not answer"),
         };
-        self.search.failed(&whom);
+        self.coordinator_hint.failed(&recipient);
         Err(reason)
     }
 }

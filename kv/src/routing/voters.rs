@@ -40,7 +40,7 @@ impl Router {
                 configs: voters_of(&replica),
             })
             .collect();
-        let away = self.away.addresses().into_iter().filter(|address| {
+        let away = self.range_cache.addresses().into_iter().filter(|address| {
             let held = self.ranges.at(&address.descriptor.span.start);
             held.is_none_or(|replica| !replica.state().is_placed())
         });

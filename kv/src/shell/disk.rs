@@ -143,12 +143,12 @@ pub(crate) fn begin_journal_anew(directory: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct JournalRoom {
     directory: PathBuf,
-    state: Mutex<Ahead>,
+    state: Mutex<Preallocated>,
     starved: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Ahead {
+struct Preallocated {
     /// The number of the journal at the last check.
     journal: u64,
     /// Preallocated bytes that are still unused.
@@ -216,7 +216,7 @@ impl JournalRoom {
     }
 
     /// Preallocates until `wanted` bytes are available; false if the disk is full.
-    fn extend(&self, ahead: &mut Ahead, wanted: u64) -> bool {
+    fn extend(&self, ahead: &mut Preallocated, wanted: u64) -> bool {
         if ahead.unable {
             ahead.left = u64::MAX;
             return true;

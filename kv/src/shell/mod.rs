@@ -8,12 +8,12 @@
     reason = "this is the place where the system is reached"
 )]
 
+mod completion;
 pub(crate) mod disk;
 pub(crate) mod flush_room;
 pub(crate) mod journal;
 pub(crate) mod scratch;
 pub(crate) mod spool;
-mod through;
 
 pub use disk::Volume;
 pub use scratch::{Scratch, ScratchFile};

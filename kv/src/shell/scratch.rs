@@ -19,7 +19,7 @@ pub(crate) struct ScratchDirectory {
 }
 
 #[derive(Debug)]
-struct Nameless {
+struct AnonymousFile {
     file: File,
     directory: PathBuf,
     keep_free: u64,
@@ -56,7 +56,7 @@ impl Scratch for ScratchDirectory {
             opened => opened?,
         };
         fs::remove_file(&path)?;
-        Ok(Box::new(Nameless {
+        Ok(Box::new(AnonymousFile {
             file,
             directory: self.directory.clone(),
             keep_free: self.keep_free,
@@ -64,7 +64,7 @@ impl Scratch for ScratchDirectory {
     }
 }
 
-impl ScratchFile for Nameless {
+impl ScratchFile for AnonymousFile {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let free = fs2::available_space(&self.directory).unwrap_or(u64::MAX);
         if free.saturating_sub(bytes.len() as u64) < self.keep_free {

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use pontoon_raft::ReplicaId;
 
-use crate::cluster::Opening;
+use crate::cluster::OpenReplica;
 use crate::fault::Fault;
 use crate::keys::{Key, Span, meta};
 use crate::range::{Descriptor, Refusal};
@@ -44,7 +44,7 @@ fn overlapping_splits_are_found() {
 }
 
 /// A request for a replica of keys that no range of the cluster has.
-fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> Opening {
+fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
     let [start, end] = bounds.map(|bound| Key::from(vec![0xf0, bound]));
     let descriptor = Descriptor {
         frozen: None,
@@ -52,7 +52,7 @@ fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> Opening {
         generation,
         span: Span { start, end },
     };
-    Opening {
+    OpenReplica {
         descriptor,
         replica: ReplicaId(range),
     }

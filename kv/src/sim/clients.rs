@@ -13,11 +13,11 @@ use crate::concurrency::{LockStrength, LockWait};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys::{self, Key, Span};
-use crate::range::{AheadLock, RowWanted};
+use crate::range::{PrefetchLock, PrefetchRow};
 use crate::sim::cluster::{Cluster, Stress};
 use crate::sim::kept::{self, Kept};
 use crate::timestamp::Timestamp;
-use crate::txn::{IsolationLevel, Remembered, ScanOptions, Txn, TxnOptions};
+use crate::txn::{CatalogCacheEntry, IsolationLevel, ScanOptions, Txn, TxnOptions};
 
 /// The number of registers; the last one is the catalog version.
 pub(super) const REGISTERS: u64 = 4;
@@ -32,7 +32,7 @@ const ROWS_TABLE: u32 = 5;
 /// The contended insert key changes after this many history events.
 const INSERTS: u64 = 12;
 /// Timeout for an operation, after which its outcome is unknown.
-const PATIENCE: Duration = Duration::from_millis(4_000);
+const TIMEOUT: Duration = Duration::from_millis(4_000);
 
 /// An operation and the values that it observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -166,17 +166,17 @@ async fn get(txn: &Txn, key: &Key) -> Result<u64, Error> {
     Ok(txn.get(key).await?.map_or(0, |value| decode(&value)))
 }
 
-pub(super) async fn ask_ahead(txn: &Txn, rows: &[(Key, bool)]) {
-    let rows = rows.iter().map(|(key, locks)| RowWanted {
+pub(super) async fn prefetch(txn: &Txn, rows: &[(Key, bool)]) {
+    let rows = rows.iter().map(|(key, locks)| PrefetchRow {
         key: key.clone(),
         through: None,
         lock: if *locks {
-            AheadLock::Update
+            PrefetchLock::Update
         } else {
-            AheadLock::None
+            PrefetchLock::None
         },
     });
-    if let Some(asked) = txn.ask_ahead(rows) {
+    if let Some(asked) = txn.prefetch(rows) {
         asked.await;
     }
 }
@@ -203,7 +203,7 @@ pub(super) struct Client {
     /// The cached rows of the bank table.
     bank: Option<Kept>,
     /// The cached catalog version.
-    catalog: Remembered<u64>,
+    catalog: CatalogCacheEntry<u64>,
     /// A historical read of the bank, to be repeated and compared.
     past: Option<(Timestamp, Vec<u64>)>,
     /// The error of the last operation, if it failed.
@@ -224,7 +224,7 @@ impl Client {
             rng,
             node,
             bank: None,
-            catalog: Remembered::default(),
+            catalog: CatalogCacheEntry::default(),
             past: None,
             refused: None,
         }
@@ -291,7 +291,7 @@ impl Client {
             return false;
         };
         let began = self.history.event();
-        let outcome = tokio::time::timeout(PATIENCE, self.attempt(&db, &mut what)).await;
+        let outcome = tokio::time::timeout(TIMEOUT, self.attempt(&db, &mut what)).await;
         self.refused = match &outcome {
             Ok(Ok(_)) => None,
             Ok(Err(error)) => Some(error.to_string()),
@@ -347,7 +347,7 @@ impl Client {
                 *version = self.version(&txn).await?;
                 txn.require_catalog();
                 let row = key(ROWS_TABLE, *row);
-                ask_ahead(&txn, &[(row.clone(), true)]).await;
+                prefetch(&txn, &[(row.clone(), true)]).await;
                 if self.rng.random_bool(0.5) {
                     let wait = LockWait::Wait(Some(500));
                     let before = txn.read_timestamp();
@@ -367,7 +367,7 @@ impl Client {
             } => {
                 let key = register_key(*register);
                 if self.rng.random_bool(0.3) {
-                    ask_ahead(&txn, &[(key.clone(), true)]).await;
+                    prefetch(&txn, &[(key.clone(), true)]).await;
                 }
                 if self.rng.random_bool(0.5) {
                     txn.lock(
@@ -465,7 +465,7 @@ impl Client {
             let bank = keys::table_span(BANK_TABLE);
             Ok::<_, Error>((at, rows(&db.begin(options).await?, bank).await?))
         };
-        let Ok(Ok((at, rows))) = tokio::time::timeout(PATIENCE, counted).await else {
+        let Ok(Ok((at, rows))) = tokio::time::timeout(TIMEOUT, counted).await else {
             return;
         };
         let total = rows.iter().sum::<u64>();
@@ -494,7 +494,7 @@ impl Client {
         let (from, to) = (key(BANK_TABLE, from), key(BANK_TABLE, to));
         if self.rng.random_bool(0.3) {
             let locks = self.rng.random_bool(0.7);
-            ask_ahead(txn, &[(from.clone(), locks), (to.clone(), locks)]).await;
+            prefetch(txn, &[(from.clone(), locks), (to.clone(), locks)]).await;
         }
         if self.rng.random_bool(0.4) {
             let both = [from.clone(), to.clone()];
@@ -544,6 +544,6 @@ impl Client {
             }
             txn.commit().await
         };
-        matches!(tokio::time::timeout(PATIENCE, open).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(TIMEOUT, open).await, Ok(Ok(_)))
     }
 }

@@ -17,15 +17,15 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::cluster::{
-    Alteration, Answer, Book, Call, Change, NodeRow, NodeStatus, PeerError, Peers, RangeReport,
-    View, Whom,
+    Answer, Call, ChangeKind, NodeRow, NodeStatus, PeerError, Peers, RangeChange, RangeReport,
+    Recipient, View, ViewCache,
 };
 use crate::config::DbConfig;
-use crate::db::{Db, Founding, Node, NodeParts};
+use crate::db::{Bootstrap, Db, Node, NodeParts};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::Key;
-use crate::placement::Wishes;
+use crate::placement::PlacementConfig;
 use crate::sim::clients::splits;
 use crate::storage::{MemoryEngine, MemoryScratch};
 
@@ -131,8 +131,8 @@ fn peer(node: usize) -> Peer {
 }
 
 /// The initial cluster view of every node.
-fn book(shape: Shape) -> Arc<Book> {
-    let book = Book::default();
+fn view_cache(shape: Shape) -> Arc<ViewCache> {
+    let view_cache = ViewCache::default();
     let peers = (0..shape.nodes).map(peer);
     let founders = (0..shape.founders()).map(peer);
     let status = |peer: Peer| NodeStatus {
@@ -146,31 +146,31 @@ fn book(shape: Shape) -> Arc<Book> {
         replicas: 0,
         leads: 0,
     };
-    book.learn(View {
+    view_cache.learn(View {
         coordinator: NodeId(1),
         revision: (0, 1),
         nodes: peers.map(status).collect(),
         system: founders.collect(),
         system_position: None,
     });
-    Arc::new(book)
+    Arc::new(view_cache)
 }
 
 fn config(shape: Shape) -> DbConfig {
     DbConfig {
-        placement: Wishes {
+        placement: PlacementConfig {
             replicas: shape.founders(),
             system_replicas: shape.founders(),
             dead_after: Duration::from_millis(1_500),
-            ..Wishes::default()
+            ..PlacementConfig::default()
         },
-        founding_splits: if shape.split { splits() } else { Vec::new() },
+        initial_splits: if shape.split { splits() } else { Vec::new() },
         timing: Timing::fast(),
         quiesce_after_ms: 200,
         retention_ms: 3_000,
         gc_interval_ms: 1_100,
         persist_interval_ms: 300,
-        patience_ms: 400,
+        request_timeout_ms: 400,
         txn_bytes_max: 1 << 20,
         ..DbConfig::default()
     }
@@ -219,11 +219,15 @@ struct SimPeers {
 }
 
 impl Peers for SimPeers {
-    fn call(&self, whom: Whom, call: Call) -> BoxFuture<'static, Result<Answer, PeerError>> {
+    fn call(
+        &self,
+        recipient: Recipient,
+        call: Call,
+    ) -> BoxFuture<'static, Result<Answer, PeerError>> {
         let (cluster, from, from_life) = (Weak::clone(&self.cluster), self.node, self.life);
-        let to = match whom {
-            Whom::Node(node) => node.0 as usize - 1,
-            Whom::Address(address) => address.parse().unwrap_or(usize::MAX),
+        let to = match recipient {
+            Recipient::Node(node) => node.0 as usize - 1,
+            Recipient::Address(address) => address.parse().unwrap_or(usize::MAX),
         };
         async move {
             let unreachable = || PeerError::Unreachable {
@@ -311,9 +315,9 @@ impl Cluster {
         for db in (0..self.nodes()).filter_map(|node| self.db(node)) {
             let key = key.clone();
             tokio::spawn(async move {
-                let patience = Duration::from_secs(2);
+                let time_limit = Duration::from_secs(2);
                 // Most are not the leader.
-                let _ = tokio::time::timeout(patience, db.split_at(&key)).await;
+                let _ = tokio::time::timeout(time_limit, db.split_at(&key)).await;
             });
         }
     }
@@ -339,17 +343,17 @@ impl Cluster {
         let [left, right] = adjacent[self.draw(0..adjacent.len() as u64) as usize] else {
             return;
         };
-        let change = Change {
+        let change = RangeChange {
             range: left.descriptor.range,
             membership: left.membership.position,
-            what: Alteration::Absorb(right.descriptor.range),
+            what: ChangeKind::Merge(right.descriptor.range),
         };
         let (db, leader) = (nodes[0].clone(), left.leader.place.node);
         let cluster = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
-            let patience = Duration::from_secs(4);
+            let time_limit = Duration::from_secs(4);
             let altered = db.node().router.alter(change, leader);
-            let altered = tokio::time::timeout(patience, altered).await;
+            let altered = tokio::time::timeout(time_limit, altered).await;
             if let (Ok(Ok(())), Some(cluster)) = (altered, cluster.upgrade()) {
                 cluster.merged.fetch_add(1, Ordering::Relaxed);
             }
@@ -393,16 +397,16 @@ impl Cluster {
         let new = NodeId(self.draw(1..self.nodes() as u64 + 1));
         let replica = voters[self.draw(0..voters.len() as u64) as usize];
         let what = match self.draw(0..3) {
-            0 if replica != range.leader.replica => Alteration::Lead(replica),
+            0 if replica != range.leader.replica => ChangeKind::Lead(replica),
             1 if replica != range.leader.replica && voters.len() > 2 => {
                 let mut voters = range.membership.voters();
                 voters.remove(&replica);
-                Alteration::Voters(voters)
+                ChangeKind::Voters(voters)
             }
-            _ if members.values().all(|place| place.node != new) => Alteration::Add(new),
+            _ if members.values().all(|place| place.node != new) => ChangeKind::Add(new),
             _ => return,
         };
-        let change = Change {
+        let change = RangeChange {
             range: range.descriptor.range,
             membership: range.membership.position,
             what,
@@ -412,10 +416,10 @@ impl Cluster {
             return;
         };
         tokio::spawn(async move {
-            let patience = Duration::from_secs(3);
+            let time_limit = Duration::from_secs(3);
             let altered = db.node().router.alter(change, leader);
             // The leader may be gone by now.
-            let _ = tokio::time::timeout(patience, altered).await;
+            let _ = tokio::time::timeout(time_limit, altered).await;
         });
     }
 
@@ -504,8 +508,8 @@ impl Cluster {
             let engine = Arc::clone(&slot.engine);
             (slot.disk.clone(), engine, slot.life, slot.empty)
         };
-        let founding = self.founding(node, found, empty);
-        if let Err(error) = self.try_start(node, disk, engine, life, founding).await {
+        let bootstrap = self.bootstrap(node, found, empty);
+        if let Err(error) = self.try_start(node, disk, engine, life, bootstrap).await {
             self.inner
                 .failures
                 .lock()
@@ -514,14 +518,14 @@ impl Cluster {
     }
 
     /// A node's role in the cluster bootstrap.
-    fn founding(&self, node: usize, found: bool, empty: bool) -> Founding {
+    fn bootstrap(&self, node: usize, found: bool, empty: bool) -> Bootstrap {
         let founders = self.inner.shape.founders();
         if found {
-            Founding::Found((0..founders).map(peer).collect())
+            Bootstrap::Found((0..founders).map(peer).collect())
         } else if node < founders && !empty {
-            Founding::Member
+            Bootstrap::Member
         } else {
-            Founding::Nothing
+            Bootstrap::Nothing
         }
     }
 
@@ -531,7 +535,7 @@ impl Cluster {
         disk: SimDisk,
         engine: Arc<MemoryEngine>,
         life: u64,
-        founding: Founding,
+        bootstrap: Bootstrap,
     ) -> Result<(), Error> {
         let me = peer(node);
         let mut options = LogOptions::new(me.place.store);
@@ -574,10 +578,10 @@ impl Cluster {
                 .wrapping_mul(1_000)
                 .wrapping_add(life * 10 + node as u64),
             me,
-            founding,
+            bootstrap,
             row: NodeRow::default(),
             cluster: 1,
-            book: book(self.inner.shape),
+            view_cache: view_cache(self.inner.shape),
             scratch: Arc::new(MemoryScratch),
             disk: None,
         });

@@ -9,14 +9,14 @@ use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys::Key;
-use crate::range::RowWanted;
+use crate::range::PrefetchRow;
 use crate::sim::THREE_SPLIT;
-use crate::sim::clients::{Client, History, ask_ahead, splits};
+use crate::sim::clients::{Client, History, prefetch, splits};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::txn::{Txn, TxnOptions};
 
 /// A timeout that no operation should reach, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Long enough for leader rebalancing in a new cluster to finish.
 const SETTLED: Duration = Duration::from_secs(20);
@@ -41,7 +41,7 @@ pub(super) fn among_three<F: Future<Output = ()>>(
         let mut setup = Client::new(&cluster, &History::default(), seed);
         let since = Instant::now();
         while !(cluster.introduce().await && setup.set_up().await) {
-            assert!(since.elapsed() < PATIENCE, "the cluster does not start");
+            assert!(since.elapsed() < TIMEOUT, "the cluster does not start");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         // Wait for leader rebalancing, since a leader change may lose locks.
@@ -69,7 +69,7 @@ pub(super) async fn begin(db: &Db, session: i32) -> Txn {
 
 async fn lock(txn: &Txn, key: &Key, wait: LockWait) -> Result<Vec<Key>, Error> {
     let locked = txn.lock(std::slice::from_ref(key), LockStrength::Update, wait);
-    let locked = tokio::time::timeout(PATIENCE, locked).await;
+    let locked = tokio::time::timeout(TIMEOUT, locked).await;
     locked.expect("it waits for ever")
 }
 
@@ -82,7 +82,7 @@ async fn leader_and_other<'a>(dbs: &'a [Db], row: &Key) -> (&'a Db, &'a Db) {
             let other = dbs.iter().find(|db| db.node().id() != leader.node().id());
             return (leader, other.unwrap());
         }
-        assert!(since.elapsed() < PATIENCE, "the range has no leader");
+        assert!(since.elapsed() < TIMEOUT, "the range has no leader");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -255,7 +255,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
             let replica = leader.node().router.ranges.at(&row).unwrap();
             replica.lead().await.unwrap();
             let locks = &replica.state().locks;
-            let late = locks.acquire_as_guest(owner, &row, LockStrength::Update, false);
+            let late = locks.acquire_remote(owner, &row, LockStrength::Update, false);
             assert!(matches!(late, Ok(LockOutcome::Granted)), "{late:?}");
             let (after, since) = (begin(other, 11).await, Instant::now());
             lock(&after, &row, LockWait::Wait(None)).await.unwrap();
@@ -288,7 +288,7 @@ fn what_is_asked_for_ahead_is_read_and_locked_up_to_what_is_not_free() {
 
         let txn = begin(other, 2).await;
         let wanted = [&a, &absent, &busy, &behind].map(|key| (key.clone(), true));
-        ask_ahead(&txn, &wanted).await;
+        prefetch(&txn, &wanted).await;
         for (key, free) in [
             (&a, false),
             (&absent, true),
@@ -305,12 +305,12 @@ fn what_is_asked_for_ahead_is_read_and_locked_up_to_what_is_not_free() {
         index.put(entry.clone(), Bytes::from_static(&[4])).unwrap();
         index.commit().await.unwrap();
         let by_index = begin(other, 4).await;
-        let wanted = RowWanted {
+        let wanted = PrefetchRow {
             key: entry.clone(),
             through: Some(row.clone()),
-            lock: crate::AheadLock::Update,
+            lock: crate::PrefetchLock::Update,
         };
-        by_index.ask_ahead([wanted]).unwrap().await;
+        by_index.prefetch([wanted]).unwrap().await;
         let third = lock(&begin(leader, 3).await, &behind, LockWait::NoWait).await;
         assert!(matches!(third, Err(Error::LockNotAvailable)), "{third:?}");
         // Neither transaction needs another RPC, which would advance the simulated clock.
@@ -343,7 +343,7 @@ fn locks_of_a_node_that_is_gone_end() {
         for row in [a, b] {
             // Attempts may fail while the range has no leader.
             while let Err(error) = lock(&waits, &row, LockWait::Wait(Some(1_000))).await {
-                assert!(since.elapsed() < PATIENCE, "{error}");
+                assert!(since.elapsed() < TIMEOUT, "{error}");
             }
         }
         drop(holder);
@@ -361,7 +361,7 @@ async fn hand_over(row: &Key, leader: &Db, next: &Db) {
     handed.await.unwrap();
     let since = Instant::now();
     while !there.leads() {
-        assert!(since.elapsed() < PATIENCE, "the range has no new leader");
+        assert!(since.elapsed() < TIMEOUT, "the range has no new leader");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -34,12 +34,12 @@ mod check;
 mod clients;
 mod cluster;
 mod kept;
-mod lasting;
 mod locks;
 mod panics;
 mod past;
 mod references;
 mod run;
+mod session_locks;
 mod watcher;
 
 use crate::fault::Fault;

@@ -25,7 +25,7 @@ const PARENTS: u8 = 4;
 const CLIENTS: u64 = 6;
 const WORK: Duration = Duration::from_secs(6);
 /// Timeout for a client operation.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of attempts at the final check of the healed cluster.
 const LAST_LOOKS: usize = 100;
 const WAIT: LockWait = LockWait::Wait(Some(300));
@@ -95,7 +95,7 @@ impl Referrer {
     async fn work(mut self, until: Instant) -> Counts {
         while Instant::now() < until {
             // Conflicts and unknown outcomes are expected; only the contents of snapshots are checked.
-            let _ = timeout(PATIENCE, self.operation()).await;
+            let _ = timeout(TIMEOUT, self.operation()).await;
             sleep(Duration::from_millis(self.rng.random_range(1..30))).await;
         }
         self.counts

@@ -38,7 +38,7 @@ pub(super) struct Report {
 }
 
 /// The interval at which quiescent replicas are counted.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Counts quiescent replicas for as long as it is polled.
 async fn watch_rest(cluster: &Cluster, rested: &mut usize) {
@@ -47,7 +47,7 @@ async fn watch_rest(cluster: &Cluster, rested: &mut usize) {
         let replicas = nodes.flat_map(|db| db.node().router.replicas());
         let rest = replicas.filter(|replica| replica.group().is_quiescent());
         *rested += rest.count();
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

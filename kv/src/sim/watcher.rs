@@ -9,7 +9,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use crate::cluster::{Topic, Watched, WatchedKind};
+use crate::cluster::{Topic, WatchResponse, WatchedKind};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys;
@@ -18,7 +18,7 @@ use crate::timestamp::Timestamp;
 use crate::txn::{ScanOptions, TxnOptions};
 
 /// Timeout for a request.
-const PATIENCE: Duration = Duration::from_millis(4_000);
+const TIMEOUT: Duration = Duration::from_millis(4_000);
 /// The number of distinct settings, and of split keys, that the writer changes.
 const NUMBERS: u32 = 4;
 /// A user table that some of those transactions also write.
@@ -105,7 +105,7 @@ impl Watcher {
             return false;
         };
         let asked = db.watch(&Topic::ALL, self.since, wait);
-        let Ok(Ok(watched)) = tokio::time::timeout(PATIENCE, asked).await else {
+        let Ok(Ok(watched)) = tokio::time::timeout(TIMEOUT, asked).await else {
             return false;
         };
         let revision = watched.revision;
@@ -115,7 +115,7 @@ impl Watcher {
             return false;
         }
         self.since = revision;
-        let scanned = tokio::time::timeout(PATIENCE, rows_at(&db, revision)).await;
+        let scanned = tokio::time::timeout(TIMEOUT, rows_at(&db, revision)).await;
         if let Ok(Ok(found)) = scanned
             && found != self.rows
         {
@@ -127,7 +127,7 @@ impl Watcher {
         true
     }
 
-    fn take(&mut self, watched: Watched) -> Result<(), String> {
+    fn take(&mut self, watched: WatchResponse) -> Result<(), String> {
         if watched.kind != WatchedKind::Changes {
             self.rows.clear();
         } else if watched.revision < self.since {
@@ -180,7 +180,7 @@ pub(super) async fn tinker(cluster: Cluster, seed: u64, until: Instant) {
             continue;
         };
         // Whatever the outcome, the watch must agree with a scan.
-        let _ = tokio::time::timeout(PATIENCE, write(&db, &mut rng)).await;
+        let _ = tokio::time::timeout(TIMEOUT, write(&db, &mut rng)).await;
     }
 }
 
@@ -191,7 +191,7 @@ async fn write(db: &Db, rng: &mut SmallRng) -> Result<(), Error> {
         let key = match rng.random_bool(0.7) {
             true => keys::setting_key(&number.to_string()),
             // This row causes no split; it only prevents a merge at the key.
-            false => keys::wanted_split_key(&keys::table_prefix(TABLE, number)),
+            false => keys::pinned_split_key(&keys::table_prefix(TABLE, number)),
         };
         let value = rng.random::<u64>().to_be_bytes();
         match rng.random_range(0..4) {

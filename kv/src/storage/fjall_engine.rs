@@ -727,17 +727,17 @@ mod tests {
             }
         };
         write(0..500);
-        let patience = Duration::from_secs(30);
+        let time_limit = Duration::from_secs(30);
         let seen = std::thread::scope(|scope| {
             scope.spawn(|| write(500..2_000));
-            let is_starved = wait_for(patience, || engine.prepare_disk().starved);
+            let is_starved = wait_for(time_limit, || engine.prepare_disk().starved);
             let sealed = engine.spaces.kv.sealed_memtable_count();
             let seen = (is_starved, sealed, engine.file_bytes(Space::Kv));
             free.store(u64::MAX, Ordering::Release);
             seen
         });
         assert_eq!(seen, (true, 0, 0));
-        assert!(wait_for(patience, || engine.file_bytes(Space::Kv) > 0));
+        assert!(wait_for(time_limit, || engine.file_bytes(Space::Kv) > 0));
         assert!(!engine.prepare_disk().starved);
     }
 }

@@ -12,21 +12,23 @@
 //! call it only from threads that may block for long.
 
 mod block_cache;
+mod disk_budget;
 mod engine;
 mod estimate;
 mod fjall_engine;
 mod lookup;
 mod memory_engine;
-mod room;
 mod row_cache;
 mod scratch;
 mod shadowed;
 
+pub use disk_budget::{
+    BallastMove, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,
+};
 pub use engine::{Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 pub use fjall_engine::{FjallConfig, FjallEngine};
 pub use lookup::Lookup;
 pub use memory_engine::MemoryEngine;
-pub use room::{BallastMove, COMMIT_AMPLIFICATION, Relief, Reserve, Room, RoomStats, Sample};
 pub use row_cache::RowCache;
 pub use scratch::MemoryScratch;
 

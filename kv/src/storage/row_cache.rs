@@ -33,9 +33,9 @@ const BATCH_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 
 /// Counts large batches: those in progress in the low 32 bits, all started ones in the high 32 bits.
 #[derive(Default)]
-struct Large(AtomicU64);
+struct LargeBatches(AtomicU64);
 
-impl Large {
+impl LargeBatches {
     const BEGUN: u64 = 1 << 32;
 
     /// The cache epoch, which changes with each large batch.
@@ -106,11 +106,11 @@ impl Slot {
 pub struct RowCache {
     engine: Arc<dyn Engine>,
     slots: Box<[Mutex<Slot>]>,
-    large: Large,
+    large: LargeBatches,
 }
 
 /// A write to a key that is under way.
-struct Touched<'a> {
+struct PendingWrite<'a> {
     slot: &'a Mutex<Slot>,
     stamp: u64,
     row: Option<Row>,
@@ -123,7 +123,7 @@ impl RowCache {
         Self {
             engine,
             slots: slots.take(SLOTS).collect(),
-            large: Large::default(),
+            large: LargeBatches::default(),
         }
     }
 
@@ -131,7 +131,7 @@ impl RowCache {
         self.slots.get(crc32c::crc32c(key) as usize % SLOTS)
     }
 
-    fn begin<'a>(&'a self, batch: &WriteBatch) -> Vec<Touched<'a>> {
+    fn begin<'a>(&'a self, batch: &WriteBatch) -> Vec<PendingWrite<'a>> {
         let era = self.large.era();
         let rows = batch.changes.iter();
         let rows = rows.filter(|(space, ..)| *space == Space::Kv);
@@ -145,13 +145,13 @@ impl RowCache {
             };
             let value = value.as_ref().filter(|_| was_read.is_some());
             let row = value.and_then(|value| Row::new(key, value, era));
-            Some(Touched { slot, stamp, row })
+            Some(PendingWrite { slot, stamp, row })
         };
         rows.filter_map(touch).collect()
     }
 }
 
-impl Drop for Touched<'_> {
+impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
         let mut slot = self.slot.lock();
         slot.writes -= 1;
@@ -165,7 +165,7 @@ impl Drop for Touched<'_> {
 impl Engine for RowCache {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let era = self.large.era();
-        let keeps = space == Space::Kv && Large::is_calm(era);
+        let keeps = space == Space::Kv && LargeBatches::is_calm(era);
         let slot = self.slot(key).filter(|_| keeps);
         let Some(slot) = slot else {
             return self.engine.get(space, key);

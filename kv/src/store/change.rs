@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use pontoon_raft::{Group, MemberChange, Membership, MembershipError, NodeId, Peer, ReplicaId};
 
-use crate::cluster::{Alteration, Answer, Call, Change, Opening, PeerError, Whom};
+use crate::cluster::{Answer, Call, ChangeKind, OpenReplica, PeerError, RangeChange, Recipient};
 use crate::error::Error;
 use crate::keys;
 use crate::range::{Refusal, Replica, plain};
 use crate::store::Store;
 
 /// How long a node may take to open a replica.
-const OPENING: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a change of voters.
-const CHANGING: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn refuse(message: impl Into<String>) -> Refusal {
     Refusal::Error(Error::Unavailable {
@@ -28,7 +28,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
 
 impl Store {
     /// Applies a change to a range that this node leads.
-    pub(crate) async fn change(&self, change: Change) -> Result<(), Refusal> {
+    pub(crate) async fn change(&self, change: RangeChange) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(change.range) else {
             return Err(Refusal::Moved);
         };
@@ -48,28 +48,28 @@ impl Store {
         let group = replica.group();
         let before = group.status().membership;
         let changed = match change.what {
-            Alteration::Add(node) => {
+            ChangeKind::Add(node) => {
                 {
                     let peer = self.prepare_member(&replica, node).await?;
                     group.change_members(MemberChange::AddLearner(peer), only_if)
                 }
                 .await
             }
-            Alteration::Voters(voters) => {
+            ChangeKind::Voters(voters) => {
                 let changed = group.change_members(MemberChange::Voters(voters), only_if);
                 self.runtime
-                    .timeout(CHANGING, changed)
+                    .timeout(CHANGE_TIMEOUT, changed)
                     .await
                     .unwrap_or(Err(MembershipError::Ambiguous))
             }
-            Alteration::Remove(learner) => {
+            ChangeKind::Remove(learner) => {
                 let gone = BTreeSet::from([learner]);
                 let changed = group.change_members(MemberChange::RemoveLearners(gone), only_if);
                 changed.await
             }
-            Alteration::Lead(to) => self.hand_over(&replica, to).await,
-            Alteration::Absorb(right) => return self.absorb(&replica, right, only_if).await,
-            Alteration::Split(key) => {
+            ChangeKind::Lead(to) => self.hand_over(&replica, to).await,
+            ChangeKind::Merge(right) => return self.merge_right(&replica, right, only_if).await,
+            ChangeKind::Split(key) => {
                 return Ok(Box::pin(self.split_at(&key)).await?);
             }
         };
@@ -77,13 +77,13 @@ impl Store {
             MembershipError::NotLeader { hint } => Refusal::Elsewhere(hint),
             error => refuse(error.to_string()),
         })?;
-        self.close_those_who_left(&before, group);
+        self.close_removed(&before, group);
         Ok(())
     }
 
     /// Asks the nodes of removed members to close their replicas. If a request is lost, the
     /// coordinator repeats it later.
-    fn close_those_who_left(&self, before: &Membership, group: &Group) {
+    fn close_removed(&self, before: &Membership, group: &Group) {
         let status = group.status();
         if !status.membership_committed {
             return;
@@ -97,7 +97,7 @@ impl Store {
                 };
                 let (router, to) = (Arc::clone(&self.router), place.node);
                 self.runtime.spawn(async move {
-                    if let Err(refusal) = router.have_done(to, call).await {
+                    if let Err(refusal) = router.call_node(to, call).await {
                         tracing::debug!(%to, ?refusal, "could not close a removed replica");
                     }
                 });
@@ -117,19 +117,19 @@ impl Store {
         }
         let place = self
             .router
-            .book
+            .view_cache
             .place(node)
             .ok_or_else(|| refuse(format!("nobody knows where {node} is")))?;
-        if !self.router.book.holds_data(node) {
+        if !self.router.view_cache.holds_data(node) {
             return Err(refuse(format!("{node} does not have the role data")));
         }
         // The lowest ids belong to the bootstrap replicas, whose nodes are all known.
-        let first = 1 + self.router.book.highest_node().0.max(FOUNDERS_MAX);
+        let first = 1 + self.router.view_cache.highest_node().0.max(FOUNDERS_MAX);
         let number = self
             .gateway
             .next_number(keys::next_replica_key(), first)
             .await?;
-        let opening = Opening {
+        let opening = OpenReplica {
             descriptor: replica.state().descriptor(),
             replica: ReplicaId(number),
         };
@@ -141,8 +141,8 @@ impl Store {
             .peers
             .as_ref()
             .ok_or_else(|| refuse("there is no other node"))?;
-        let called = peers.call(Whom::Node(node), Call::Open(opening));
-        match self.runtime.timeout(OPENING, called).await {
+        let called = peers.call(Recipient::Node(node), Call::Open(opening));
+        match self.runtime.timeout(OPEN_TIMEOUT, called).await {
             Some(Ok(Answer::Opened(replica))) => Ok(Peer { replica, place }),
             Some(Ok(_)) => Err(refuse(format!("{node} gives an odd answer"))),
             Some(Err(PeerError::Refused(refusal))) => {

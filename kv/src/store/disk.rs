@@ -4,11 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::shell::Volume;
-use crate::storage::{BallastMove, Room, Sample};
+use crate::storage::{BallastMove, DiskBudget, Sample};
 use crate::store::Store;
 
 /// The sampling interval.
-const EVERY: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(100);
 /// The sampling interval while there is too much free space to fill in that time.
 const EVERY_FAR: Duration = Duration::from_millis(1_000);
 /// The free space above the floor at which the longer interval applies.
@@ -21,18 +21,18 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
             return;
         };
         let runtime = strong.runtime.clone();
-        strong.look_at_disk(&volume).await;
+        strong.sample_disk(&volume).await;
         let stats = strong.room.stats();
         let above = |free: u64| free.saturating_sub(stats.floor_bytes);
         let far = stats.free_bytes.is_some_and(|free| above(free) > FAR_BYTES);
         drop(strong);
-        runtime.sleep(if far { EVERY_FAR } else { EVERY }).await;
+        runtime.sleep(if far { EVERY_FAR } else { INTERVAL }).await;
     }
 }
 
 impl Store {
     /// Samples the disk, then adjusts the ballast file, log truncation and full-disk notices.
-    pub(crate) async fn look_at_disk(&self, volume: &Arc<dyn Volume>) {
+    pub(crate) async fn sample_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
         let reclaims = self.reclaim.is_running();
@@ -61,7 +61,7 @@ impl Store {
     }
 }
 
-fn move_ballast(room: &Room, volume: &dyn Volume, what: BallastMove) {
+fn move_ballast(room: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
     let bytes = match what {
         BallastMove::Keep => return,
         BallastMove::GiveUp => 0,

@@ -12,27 +12,27 @@ use crate::routing::Route;
 use crate::store::Store;
 
 /// The pause between rounds of transfers.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 impl Store {
     /// Transfers each range that this node leads to the most up-to-date other live voter, if there
-    /// is one. Gives up after `patience`, and returns the number of ranges that remain to be
+    /// is one. Gives up after `time_limit`, and returns the number of ranges that remain to be
     /// transferred.
-    pub async fn drain(&self, patience: Duration) -> usize {
+    pub async fn drain(&self, time_limit: Duration) -> usize {
         self.router.stopping.store(true, Ordering::Relaxed);
-        let until = self.runtime.monotonic() + patience;
+        let until = self.runtime.monotonic() + time_limit;
         loop {
             let led: Vec<_> = self
                 .router
                 .replicas()
                 .into_iter()
-                .filter_map(|replica| Some((self.heir(&replica)?, replica)))
+                .filter_map(|replica| Some((self.transfer_target(&replica)?, replica)))
                 .collect();
             if led.is_empty() || self.runtime.monotonic() >= until {
                 return led.len();
             }
-            let handed = led.iter().map(|(heir, replica)| async {
-                let transferred = self.hand_over(replica, *heir).await;
+            let handed = led.iter().map(|(transfer_target, replica)| async {
+                let transferred = self.hand_over(replica, *transfer_target).await;
                 if let Err(error) = transferred {
                     let range = replica.state().range;
                     tracing::debug!(range, %error, "the range could not be handed over");
@@ -41,7 +41,7 @@ impl Store {
             let handed = futures::future::join_all(handed);
             let left = until.saturating_sub(self.runtime.monotonic());
             self.runtime.timeout(left, handed).await;
-            self.runtime.sleep(AGAIN).await;
+            self.runtime.sleep(RETRY_DELAY).await;
         }
     }
 
@@ -69,14 +69,14 @@ impl Store {
         group.transfer_leader(to).await?;
         for txn in given.difference(&table.all().owners()) {
             let (txn, what) = (*txn, Unlock::All);
-            let route = Route::Held(Arc::clone(replica));
+            let route = Route::Local(Arc::clone(replica));
             self.router.tell(&route, Request::Unlock { txn, what });
         }
         Ok(())
     }
 
     /// The best target for a leadership transfer, if this node leads the range.
-    fn heir(&self, replica: &Arc<Replica>) -> Option<ReplicaId> {
+    fn transfer_target(&self, replica: &Arc<Replica>) -> Option<ReplicaId> {
         if !replica.leads() {
             return None;
         }
@@ -87,12 +87,12 @@ impl Store {
             .filter(|voter| *voter != replica.group().replica());
         let alive = others.filter(|voter| {
             let place = status.membership.members.get(voter);
-            place.is_some_and(|place| self.router.book.is_alive(place.node))
+            place.is_some_and(|place| self.router.view_cache.is_alive(place.node))
         });
         alive.max_by_key(|voter| {
             let place = status.membership.members.get(voter);
             // A node without the `data` role would have to transfer leadership again.
-            let stays = place.is_some_and(|place| self.router.book.holds_data(place.node));
+            let stays = place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
             (stays, status.matched.get(voter).copied().flatten())
         })
     }

@@ -11,14 +11,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Call, Whom};
+use crate::cluster::{Call, Recipient};
 use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
 use crate::range::SYSTEM_RANGE;
 use crate::routing::voters_of;
 use crate::store::Store;
 
 /// The interval between a full node's notices, and the timeout of each.
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time of each node's last full-disk notice, and whether its reserve was exhausted.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Store {
     pub(crate) fn note_full(&self, node: NodeId, is_exhausted: bool) {
         let last = (self.runtime.monotonic(), is_exhausted);
         self.full_nodes.0.lock().insert(node, last);
-        self.heed_full_disks();
+        self.apply_full_disks();
     }
 
     /// Runs after each sample of the local disk: sends a notice if one is due, and expires old ones.
@@ -54,10 +54,10 @@ impl Store {
         };
         let (me, room, notices) = (self.router.id(), self.room.stats(), self.full_notices());
         let is_told =
-            |last: &FullNotice| last.age < EVERY && last.is_exhausted == room.is_exhausted;
+            |last: &FullNotice| last.age < INTERVAL && last.is_exhausted == room.is_exhausted;
         if !self.is_full() || notices.get(&me).is_some_and(is_told) {
             if !notices.is_empty() {
-                self.heed_full_disks();
+                self.apply_full_disks();
             }
             return;
         }
@@ -68,18 +68,18 @@ impl Store {
         };
         for other in self
             .router
-            .book
+            .view_cache
             .alive()
             .into_iter()
             .filter(|node| *node != me)
         {
             let (runtime, sent) = (
                 self.runtime.clone(),
-                peers.call(Whom::Node(other), call.clone()),
+                peers.call(Recipient::Node(other), call.clone()),
             );
             // A notice that is lost is followed by the next.
             self.runtime.spawn(async move {
-                runtime.timeout(EVERY, sent).await;
+                runtime.timeout(INTERVAL, sent).await;
             });
         }
     }
@@ -88,7 +88,7 @@ impl Store {
     /// commits never reaches its free-space floor, so its replicas would never move.
     fn is_full(&self) -> bool {
         let room = self.room.stats();
-        room.refuses || (room.is_short && self.router.book.data_nodes() > 1)
+        room.refuses || (room.is_short && self.router.view_cache.data_nodes() > 1)
     }
 
     fn full_disks(&self) -> FullDisks {
@@ -98,7 +98,7 @@ impl Store {
         }
     }
 
-    fn heed_full_disks(&self) {
+    fn apply_full_disks(&self) {
         let disks = self.full_disks();
         let is_any_full = disks.notices.values().any(FullNotice::holds);
         let replicas = self.router.replicas().into_iter();

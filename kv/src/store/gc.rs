@@ -25,24 +25,24 @@ const STEP_ENTRIES: usize = 512;
 
 /// The garbage collection state of a range.
 #[derive(Debug, Default)]
-struct Passed {
+struct GcState {
     /// The range's change count at the last pass.
     changes: u64,
     /// When it was first found quiescent with changes since that pass.
-    rests_since: Option<Duration>,
+    quiescent_since: Option<Duration>,
     /// When a pass last found changes, until the versions that they replaced expire.
     changed_at: Option<Duration>,
 }
 
-impl Passed {
+impl GcState {
     /// Whether there may be garbage. A quiescent range is woken only when its changes are older
     /// than the retention `kept`.
     fn is_due(&mut self, replica: &Replica, now: Duration, kept: Duration) -> bool {
         let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
         if changed && replica.group().is_quiescent() {
-            return now.saturating_sub(*self.rests_since.get_or_insert(now)) >= kept;
+            return now.saturating_sub(*self.quiescent_since.get_or_insert(now)) >= kept;
         }
-        self.rests_since = None;
+        self.quiescent_since = None;
         if changed {
             self.changed_at = Some(now);
             return true;
@@ -55,8 +55,8 @@ impl Passed {
 }
 
 /// Runs garbage collection passes until the node is dropped.
-pub(super) async fn keep_clean(store: Weak<Store>) {
-    let mut passed: BTreeMap<u64, Passed> = BTreeMap::new();
+pub(super) async fn collect_garbage(store: Weak<Store>) {
+    let mut passed: BTreeMap<u64, GcState> = BTreeMap::new();
     loop {
         let Some(strong) = store.upgrade() else {
             return;
@@ -99,7 +99,7 @@ pub(super) async fn keep_clean(store: Weak<Store>) {
             }
             // Advancing the safe point counts as a change too.
             passed.changes = replica.state().changes.load(Ordering::Acquire);
-            passed.rests_since = None;
+            passed.quiescent_since = None;
         }
     }
 }

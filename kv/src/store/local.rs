@@ -10,12 +10,12 @@ use tokio::task::JoinHandle;
 
 use crate::error::Error;
 use crate::metadata::MetadataWatch;
-use crate::range::{News, Replica, SYSTEM_RANGE};
+use crate::range::{Replica, ReplicaEvent, SYSTEM_RANGE};
 use crate::routing::{OracleService, Router};
 use crate::shell::{Runtime, Volume};
-use crate::storage::{Engine, Room};
+use crate::storage::{DiskBudget, Engine};
 use crate::store::reclaim::Reclaim;
-use crate::store::replicas::Opening;
+use crate::store::replicas::ReplicaOpener;
 use crate::store::{FullNodes, disk, gc, memory, merges, reclaim, sizes, splits, vacate};
 use crate::txn::Gateway;
 
@@ -31,10 +31,10 @@ pub struct Store {
     pub(crate) volume_bytes: u64,
     pub(crate) events: Arc<dyn HostEvents>,
     pub(crate) log: Arc<dyn LogEngine>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<DiskBudget>,
     pub(crate) reclaim: Arc<Reclaim>,
     pub(crate) full_nodes: FullNodes,
-    pub(crate) opening: Opening,
+    pub(crate) opening: ReplicaOpener,
     /// Held while a replica is opened or closed.
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
@@ -45,21 +45,21 @@ impl Store {
     /// Starts the periodic jobs of the replicas, and the one that handles their `events`.
     pub(crate) fn start_tasks(
         self: &Arc<Self>,
-        events: UnboundedReceiver<News>,
+        events: UnboundedReceiver<ReplicaEvent>,
     ) -> Vec<JoinHandle<()>> {
         let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
         let mut tasks = vec![
-            runtime.spawn(Arc::clone(&self.oracle).keep_filled()),
-            runtime.spawn(keep_durable(store())),
-            runtime.spawn(gc::keep_clean(store())),
+            runtime.spawn(Arc::clone(&self.oracle).refill_window()),
+            runtime.spawn(sync_periodically(store())),
+            runtime.spawn(gc::collect_garbage(store())),
             runtime.spawn(memory::maintain_memtables(store())),
             runtime.spawn(reclaim::erase_discarded(store())),
-            runtime.spawn(splits::hear_news(store(), events)),
-            runtime.spawn(sizes::keep_small(store())),
-            runtime.spawn(merges::keep_decided(store())),
+            runtime.spawn(splits::handle_events(store(), events)),
+            runtime.spawn(sizes::split_ranges(store())),
+            runtime.spawn(merges::resolve_frozen_ranges(store())),
         ];
         if !self.router.roles().data {
-            tasks.push(runtime.spawn(vacate::tell_what_is_left(store())));
+            tasks.push(runtime.spawn(vacate::log_remaining_replicas(store())));
         }
         tasks
     }
@@ -69,7 +69,7 @@ impl Store {
         self: &Arc<Self>,
         volume: Arc<dyn Volume>,
     ) -> [JoinHandle<()>; 3] {
-        self.look_at_disk(&volume).await;
+        self.sample_disk(&volume).await;
         let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
         [
             runtime.spawn(disk::watch(store(), volume)),
@@ -89,7 +89,7 @@ impl Store {
     }
 
     /// Registers a new local replica with the oracle if it belongs to range 1.
-    pub(crate) fn found_system(&self, replica: &Arc<Replica>) {
+    pub(crate) fn register_system_range(&self, replica: &Arc<Replica>) {
         if replica.state().range == SYSTEM_RANGE {
             self.oracle.found(Arc::clone(replica));
         }
@@ -109,7 +109,7 @@ impl Store {
 }
 
 /// Syncs the applied state periodically, so that the Raft logs can be truncated.
-async fn keep_durable(store: Weak<Store>) {
+async fn sync_periodically(store: Weak<Store>) {
     let mut last = BTreeMap::new();
     loop {
         let Some(strong) = store.upgrade() else {

@@ -10,22 +10,23 @@ use std::time::Duration;
 use futures::future::join_all;
 use pontoon_raft::{LogPosition, Membership, NodeId};
 
-use crate::cluster::{Answer, Call, Whom};
+use crate::cluster::{Answer, Call, Recipient};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys;
 use crate::range::{
-    Absorbable, Descriptor, Fate, Frozen, Refusal, Renounce, Replica, SYSTEM_RANGE, plain,
+    AbortMerge, Descriptor, Frozen, FrozenRange, MergeOutcome, Refusal, Replica, SYSTEM_RANGE,
+    plain,
 };
 use crate::routing::Route;
 use crate::store::Store;
 
 /// Timeout for each member to freeze its replica durably.
-const SETTLING: Duration = Duration::from_secs(2);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The poll interval while waiting for the local replica to freeze.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const POLL_DELAY: Duration = Duration::from_millis(2);
 /// The interval between checks for ranges that stay frozen or leaderless.
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// The leader of a range that is frozen for this long queries the outcome of the merge.
 const ASKED_AFTER: Duration = Duration::from_secs(1);
 /// The same delay for the other replicas, since the range may have no leader.
@@ -40,8 +41,8 @@ fn refuse(message: impl Into<String>) -> Refusal {
 }
 
 /// Identifies the merge attempt of a frozen range.
-fn attempt(of: &Descriptor) -> Option<Renounce> {
-    of.frozen.as_ref().map(|frozen| Renounce {
+fn attempt(of: &Descriptor) -> Option<AbortMerge> {
+    of.frozen.as_ref().map(|frozen| AbortMerge {
         start: frozen.start.clone(),
         right: of.range,
         generation: of.generation,
@@ -56,7 +57,7 @@ fn nodes(membership: &Membership) -> BTreeSet<NodeId> {
 impl Store {
     /// Merges the range `right` into `left`, which this node leads. `only_if` identifies the
     /// membership that the merge was planned for. The caller excludes other changes of `left`.
-    pub(super) async fn absorb(
+    pub(super) async fn merge_right(
         &self,
         left: &Replica,
         right: u64,
@@ -88,12 +89,12 @@ impl Store {
             into: left.state().range,
             start: span.start,
         };
-        let route = Route::Held(other);
+        let route = Route::Local(other);
         // The freeze may take effect although its response is lost; the range then unfreezes itself.
-        let absorbable = self.router.freeze(&route, &frozen).await?;
-        let absorbed = self.absorb_frozen(left, &absorbable, &members, position);
+        let frozen_range = self.router.freeze(&route, &frozen).await?;
+        let absorbed = self.merge_frozen(left, &frozen_range, &members, position);
         let absorbed = absorbed.await;
-        if let (Err(_), Some(attempt)) = (&absorbed, attempt(&absorbable.descriptor())) {
+        if let (Err(_), Some(attempt)) = (&absorbed, attempt(&frozen_range.descriptor())) {
             self.decide_on(&route, &attempt)
                 .await
                 .map_err(Refusal::Error)?;
@@ -104,10 +105,10 @@ impl Store {
         Ok(())
     }
 
-    async fn absorb_frozen(
+    async fn merge_frozen(
         &self,
         left: &Replica,
-        right: &Absorbable,
+        right: &FrozenRange,
         members: &Membership,
         position: LogPosition,
     ) -> Result<(), Refusal> {
@@ -117,8 +118,8 @@ impl Store {
         }
         let settle = |node| {
             let call = Call::Settle(right.clone());
-            let settled = self.router.have_done(node, call);
-            self.runtime.timeout(SETTLING, settled)
+            let settled = self.router.call_node(node, call);
+            self.runtime.timeout(FREEZE_TIMEOUT, settled)
         };
         let planted = &self.router.planted;
         let nodes_of_both = match planted.has(Fault::SkipSettling) || planted.has(Fault::SkipFreeze)
@@ -129,7 +130,7 @@ impl Store {
         for settled in join_all(nodes_of_both.into_iter().map(settle)).await {
             settled.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
         }
-        left.absorb(right, position).await
+        left.merge_right(right, position).await
     }
 
     /// Waits until a range is frozen here with these bounds and its left neighbour is initialized,
@@ -147,10 +148,10 @@ impl Store {
         };
         let frozen = async {
             while replica.state().descriptor() != *wanted || !has_left() {
-                self.runtime.sleep(LOOK_AGAIN).await;
+                self.runtime.sleep(POLL_DELAY).await;
             }
         };
-        if self.runtime.timeout(SETTLING, frozen).await.is_none() {
+        if self.runtime.timeout(FREEZE_TIMEOUT, frozen).await.is_none() {
             return Err(refuse(format!("range {} is behind", wanted.range)));
         }
         Ok(self.sync_engine().await?)
@@ -158,37 +159,37 @@ impl Store {
 
     /// Determines the outcome of a frozen range's merge, and unfreezes the range if the merge is
     /// aborted.
-    async fn decide_on(&self, route: &Route, attempt: &Renounce) -> Result<Fate, Error> {
-        let fate = self.router.fate(attempt).await?;
-        if fate == Fate::Renounced {
+    async fn decide_on(&self, route: &Route, attempt: &AbortMerge) -> Result<MergeOutcome, Error> {
+        let merge_outcome = self.router.merge_outcome(attempt).await?;
+        if merge_outcome == MergeOutcome::MergeAborted {
             // Invariant: a range is unfrozen only after its merge was aborted.
             let thawed = self.router.thaw(route, attempt.generation).await;
             thawed.map_err(plain)?;
         }
-        Ok(fate)
+        Ok(merge_outcome)
     }
 
     /// Recovers a replica that has been frozen for too long.
-    async fn see_to_frozen(&self, replica: &Arc<Replica>, of: &Descriptor) -> Result<(), Error> {
+    async fn check_frozen(&self, replica: &Arc<Replica>, of: &Descriptor) -> Result<(), Error> {
         let (Some(attempt), Some(frozen)) = (attempt(of), &of.frozen) else {
             return Ok(());
         };
         if !replica.leads() {
-            if self.router.fate(&attempt).await? == Fate::Absorbed
+            if self.router.merge_outcome(&attempt).await? == MergeOutcome::Merged
                 && self.router.ranges.of(frozen.into).is_none()
             {
                 // The local replica of the left range, which would have applied the merge, was removed.
-                self.close_absorbed_elsewhere(of.range).await?;
+                self.close_merged_elsewhere(of.range).await?;
             }
             return Ok(());
         }
-        let route = Route::Held(Arc::clone(replica));
+        let route = Route::Local(Arc::clone(replica));
         self.decide_on(&route, &attempt).await.map(|_| ())
     }
 
     /// Recovers a replica that has been leaderless for too long: asks the other members whether the
     /// range was merged away meanwhile.
-    async fn see_to_lost(&self, replica: &Replica) -> Result<(), Error> {
+    async fn check_lost(&self, replica: &Replica) -> Result<(), Error> {
         let (Some(peers), range) = (&self.router.peers, replica.state().range) else {
             return Ok(());
         };
@@ -196,10 +197,10 @@ impl Store {
             if node == self.router.me.place.node {
                 continue;
             }
-            let asked = peers.call(Whom::Node(node), Call::IsAbsorbed { range });
-            let answer = self.runtime.timeout(SETTLING, asked).await;
-            if let Some(Ok(Answer::Absorbed(true))) = answer {
-                return self.close_absorbed_elsewhere(range).await;
+            let asked = peers.call(Recipient::Node(node), Call::IsMerged { range });
+            let answer = self.runtime.timeout(FREEZE_TIMEOUT, asked).await;
+            if let Some(Ok(Answer::Merged(true))) = answer {
+                return self.close_merged_elsewhere(range).await;
             }
         }
         Ok(())
@@ -208,9 +209,9 @@ impl Store {
 
 /// When a condition was first seen, per range.
 #[derive(Default)]
-struct Since(BTreeMap<u64, (u64, Duration)>);
+struct FirstSeen(BTreeMap<u64, (u64, Duration)>);
 
-impl Since {
+impl FirstSeen {
     /// Returns how long the condition has held in the range's current generation.
     fn note(&mut self, of: &Descriptor, now: Duration) -> Duration {
         let entry = self.0.entry(of.range).or_insert((of.generation, now));
@@ -226,15 +227,15 @@ impl Since {
 }
 
 /// Recovers from interrupted merges until the node is dropped.
-pub(super) async fn keep_decided(store: Weak<Store>) {
-    let (mut frozen, mut lost) = (Since::default(), Since::default());
+pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
+    let (mut frozen, mut lost) = (FirstSeen::default(), FirstSeen::default());
     loop {
         let Some(strong) = store.upgrade() else {
             return;
         };
         let runtime = strong.runtime.clone();
         drop(strong);
-        runtime.sleep(EVERY).await;
+        runtime.sleep(INTERVAL).await;
         let Some(strong) = store.upgrade() else {
             return;
         };
@@ -243,12 +244,12 @@ pub(super) async fn keep_decided(store: Weak<Store>) {
             let descriptor = replica.state().descriptor();
             let mut seen = Ok(());
             if descriptor.frozen.is_some() {
-                let patience = match replica.leads() {
+                let time_limit = match replica.leads() {
                     true => ASKED_AFTER,
                     false => ASKED_BY_ALL_AFTER,
                 };
-                if frozen.note(&descriptor, now) >= patience {
-                    seen = strong.see_to_frozen(&replica, &descriptor).await;
+                if frozen.note(&descriptor, now) >= time_limit {
+                    seen = strong.check_frozen(&replica, &descriptor).await;
                 }
             } else {
                 frozen.forget(descriptor.range);
@@ -256,7 +257,7 @@ pub(super) async fn keep_decided(store: Weak<Store>) {
             let group = replica.group();
             if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
                 if lost.note(&descriptor, now) >= LOST_AFTER {
-                    seen = seen.and(strong.see_to_lost(&replica).await);
+                    seen = seen.and(strong.check_lost(&replica).await);
                 }
             } else {
                 lost.forget(descriptor.range);

@@ -21,5 +21,5 @@ mod vacate;
 
 pub(crate) use full_disks::FullNodes;
 pub use local::Store;
-pub(crate) use replicas::{Opening, open_error};
-pub use report::RangeFigures;
+pub(crate) use replicas::{ReplicaOpener, open_error};
+pub use report::RangeMetrics;

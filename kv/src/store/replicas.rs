@@ -16,52 +16,53 @@ use pontoon_raft::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::cluster::Opening as Wanted;
+use crate::cluster::OpenReplica;
 use crate::error::Error;
 use crate::keys::{Malformed, Span, meta};
 use crate::range::{
-    Beginning, Descriptor, HeldRanges, NONE_EVER, News, RangeMachine, RangeState, Refusal, Replica,
-    SYSTEM_RANGE, awaits_local_merge, remove_rows, remove_with_files, snapshot_bounds,
+    Descriptor, InitialState, LocalReplicas, NONE_EVER, RangeMachine, RangeState, Refusal, Replica,
+    ReplicaEvent, SYSTEM_RANGE, awaits_local_merge, remove_rows, remove_with_files,
+    snapshot_bounds,
 };
 use crate::shell::Runtime;
-use crate::storage::{Engine, Room, Space, WriteBatch};
+use crate::storage::{DiskBudget, Engine, Space, WriteBatch};
 use crate::store::Store;
 
 /// The dependencies for opening a replica.
 #[derive(Clone)]
-pub(crate) struct Opening {
+pub(crate) struct ReplicaOpener {
     pub(crate) host: Host,
     pub(crate) engine: Arc<dyn Engine>,
     /// This node's replica identity in the cluster's initial ranges.
     pub(crate) me: Peer,
     /// The members with which to bootstrap those ranges.
     pub(crate) found: Option<Vec<Peer>>,
-    pub(crate) patience: Duration,
+    pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
-    pub(crate) room: Arc<Room>,
-    pub(crate) news: UnboundedSender<News>,
+    pub(crate) room: Arc<DiskBudget>,
+    pub(crate) news: UnboundedSender<ReplicaEvent>,
     pub(crate) before_replica: fn(),
 }
 
-impl Opening {
-    /// Opens the stored replicas and those of `founding`. Also returns the closed ranges that have left data or
+impl ReplicaOpener {
+    /// Opens the stored replicas and those of `bootstrap`. Also returns the closed ranges that have left data or
     /// a log behind.
     pub(crate) async fn open_stored(
         &self,
         log: &dyn LogEngine,
-        founding: Vec<Descriptor>,
-    ) -> Result<(HeldRanges, Vec<u64>), Error> {
-        let ranges = HeldRanges::default();
+        bootstrap: Vec<Descriptor>,
+    ) -> Result<(LocalReplicas, Vec<u64>), Error> {
+        let ranges = LocalReplicas::default();
         // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = stored(&*self.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
-            Stored::Placed(descriptor) => Beginning::Empty(descriptor),
-            Stored::Waits(descriptor) => Beginning::Awaits(descriptor),
+            StoredReplica::Placed(descriptor) => InitialState::Empty(descriptor),
+            StoredReplica::Waits(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
         let mut left = logs_left(&*self.engine, log)?;
-        for beginning in stored.chain(founding.into_iter().map(Beginning::Empty)) {
-            let (Beginning::Empty(of) | Beginning::Awaits(of)) = &beginning;
+        for beginning in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
+            let (InitialState::Empty(of) | InitialState::Awaits(of)) = &beginning;
             let range = of.range;
             if ranges.of(range).is_some() {
                 continue;
@@ -76,7 +77,7 @@ impl Opening {
 }
 
 /// The stored state of a replica.
-pub(super) enum Stored {
+pub(super) enum StoredReplica {
     /// Initialized, with the descriptor of its range.
     Placed(Descriptor),
     /// Newly added, and waiting for a snapshot with these bounds.
@@ -84,18 +85,19 @@ pub(super) enum Stored {
 }
 
 /// The replicas in the store, ordered by range id, including any whose removal was interrupted.
-pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<Stored>, Error> {
+pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
-    let mut found: Vec<Stored> = Vec::new();
+    let mut found: Vec<StoredReplica> = Vec::new();
     while let Some((key, value)) = rows.next()? {
         match meta::of_range(&key) {
-            Some((_, meta::DESCRIPTOR)) => found.push(Stored::Placed(Descriptor::decode(&value)?)),
+            Some((_, meta::DESCRIPTOR)) => {
+                found.push(StoredReplica::Placed(Descriptor::decode(&value)?))
+            }
             Some((range, meta::JOINED)) => {
-                let placed =
-                    |stored: &Stored| matches!(stored, Stored::Placed(d) if d.range == range);
+                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::Placed(d) if d.range == range);
                 if !found.last().is_some_and(placed) {
-                    found.push(Stored::Waits(joined(&value)?.1));
+                    found.push(StoredReplica::Waits(joined(&value)?.1));
                 }
             }
             _ => {}
@@ -141,10 +143,10 @@ fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
 /// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
 /// split-off range because it was only a learner of the parent.
 pub(super) async fn open(
-    with: &Opening,
-    beginning: Beginning,
+    with: &ReplicaOpener,
+    beginning: InitialState,
 ) -> Result<Option<Arc<Replica>>, Error> {
-    let (Beginning::Empty(descriptor) | Beginning::Awaits(descriptor)) = &beginning;
+    let (InitialState::Empty(descriptor) | InitialState::Awaits(descriptor)) = &beginning;
     let range = descriptor.range;
     let engine = &with.engine;
     let stored = engine.get(Space::Meta, &meta::joined(range))?;
@@ -208,7 +210,7 @@ pub(super) async fn open(
         }
     }
     let (runtime, room) = (with.runtime.clone(), Arc::clone(&with.room));
-    let replica = Replica::new(group, state, runtime, with.patience, room);
+    let replica = Replica::new(group, state, runtime, with.time_limit, room);
     Ok(Some(Arc::new(replica)))
 }
 
@@ -224,7 +226,7 @@ impl Store {
         // Otherwise a power failure could leave a log without the underlying rows, and the parent
         // might catch up by a later snapshot instead of replaying the split.
         self.sync_engine().await?;
-        match open(&self.opening, Beginning::Empty(child)).await? {
+        match open(&self.opening, InitialState::Empty(child)).await? {
             Some(opened) => self.router.ranges.insert(opened),
             None => self.clear_store(range).await?,
         }
@@ -247,8 +249,11 @@ impl Store {
     /// # Errors
     /// [`Error::Unavailable`] if an earlier replica of the range is not removed yet, or another
     /// local range still holds some of the keys.
-    pub(crate) async fn open_member(&self, wanted: &Wanted) -> Result<Option<ReplicaId>, Refusal> {
-        let Wanted {
+    pub(crate) async fn open_member(
+        &self,
+        wanted: &OpenReplica,
+    ) -> Result<Option<ReplicaId>, Refusal> {
+        let OpenReplica {
             descriptor,
             replica,
         } = wanted;
@@ -277,10 +282,10 @@ impl Store {
         self.remember_joined(*replica, descriptor).await?;
         // The id must be durable before the replica votes or acknowledges entries.
         self.sync_engine().await?;
-        let beginning = Beginning::Awaits(descriptor.clone());
+        let beginning = InitialState::Awaits(descriptor.clone());
         if let Some(opened) = open(&self.opening, beginning).await? {
             tracing::debug!(range, %replica, "holds a new replica");
-            self.found_system(&opened);
+            self.register_system_range(&opened);
             self.router.ranges.insert(opened);
         }
         Ok(Some(*replica))
@@ -334,7 +339,7 @@ impl Store {
     }
 
     /// Closes a range after its merge was applied locally, which leaves only its log.
-    pub(super) async fn close_absorbed(&self, range: u64) -> Result<(), Error> {
+    pub(super) async fn close_merged(&self, range: u64) -> Result<(), Error> {
         #[cfg(test)]
         {
             let late = self.router.planted.closes_late_ms.load(Ordering::Relaxed);
@@ -352,7 +357,7 @@ impl Store {
 
     /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
     /// apply that merge.
-    pub(super) async fn close_absorbed_elsewhere(&self, range: u64) -> Result<(), Error> {
+    pub(super) async fn close_merged_elsewhere(&self, range: u64) -> Result<(), Error> {
         let _one = self.changing.lock().await;
         if awaits_local_merge(&*self.engine.snapshot(), range)? {
             return Ok(());
@@ -368,7 +373,7 @@ impl Store {
     }
 
     /// Whether this node has recorded that the range was merged away.
-    pub(crate) fn is_absorbed(&self, range: u64) -> Result<bool, Error> {
+    pub(crate) fn is_merged(&self, range: u64) -> Result<bool, Error> {
         let closed = closed(&*self.engine, range)?;
         Ok(closed == Some(ReplicaId(NONE_EVER)))
     }
@@ -382,7 +387,7 @@ impl Store {
         left: Option<LogPosition>,
     ) -> Result<(), Error> {
         let _one = self.changing.lock().await;
-        if self.is_absorbed(range)? {
+        if self.is_merged(range)? {
             return Ok(());
         }
         if let Some(held) = self.router.ranges.of(range)
@@ -478,7 +483,7 @@ fn stored_except(
     range: u64,
 ) -> Result<impl Iterator<Item = Descriptor>, Error> {
     let stored = stored(engine)?.into_iter().map(|stored| match stored {
-        Stored::Placed(descriptor) | Stored::Waits(descriptor) => descriptor,
+        StoredReplica::Placed(descriptor) | StoredReplica::Waits(descriptor) => descriptor,
     });
     Ok(stored.filter(move |descriptor| descriptor.range != range))
 }

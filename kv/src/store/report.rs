@@ -1,4 +1,4 @@
-//! [`RangeFigures`]: metrics of a node's ranges.
+//! [`RangeMetrics`]: metrics of a node's ranges.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use crate::store::Store;
 
 /// Metrics of a node's ranges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RangeFigures {
+pub struct RangeMetrics {
     /// Replicas on the node.
     pub replicas: usize,
     /// Replicas that are leaders.
@@ -38,7 +38,7 @@ impl Store {
     }
 
     /// Collects the metrics of this node's ranges.
-    pub fn range_figures(&self) -> RangeFigures {
+    pub fn range_metrics(&self) -> RangeMetrics {
         let (replicas, led) = (self.router.replicas(), self.report().leads);
         let behind = |range: &RangeReport| {
             let members = range.membership.members.keys();
@@ -48,7 +48,7 @@ impl Store {
         };
         let quiescent = replicas.iter().filter(|r| r.group().is_quiescent());
         let without_quorum = replicas.iter().filter(|r| !r.group().has_leader());
-        RangeFigures {
+        RangeMetrics {
             replicas: replicas.len(),
             leaders: led.len(),
             quiescent: quiescent.count(),

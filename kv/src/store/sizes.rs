@@ -19,7 +19,7 @@ use crate::storage::Space;
 use crate::store::Store;
 
 /// The interval between checks of the ranges that this node leads.
-const EVERY: Duration = Duration::from_millis(1_000);
+const INTERVAL: Duration = Duration::from_millis(1_000);
 /// A range is split after being overloaded for this long.
 const HOT_FOR: Duration = Duration::from_secs(20);
 /// Evenly spaced candidate split keys recorded per `split_bytes` scanned.
@@ -29,7 +29,7 @@ const MARKS: u64 = 64;
 const SMALL: u64 = 16;
 
 /// Splits large and overloaded ranges until the node is dropped.
-pub(super) async fn keep_small(store: Weak<Store>) {
+pub(super) async fn split_ranges(store: Weak<Store>) {
     let mut looked = Duration::ZERO;
     // Overloaded ranges, and since when.
     let mut hot = BTreeMap::new();
@@ -39,12 +39,12 @@ pub(super) async fn keep_small(store: Weak<Store>) {
         };
         let runtime = strong.runtime.clone();
         drop(strong);
-        runtime.sleep(EVERY).await;
+        runtime.sleep(INTERVAL).await;
         let Some(strong) = store.upgrade() else {
             return;
         };
         // With one data node the halves cannot move apart, so a split only adds overhead.
-        let alone = strong.router.book.data_nodes() < 2;
+        let alone = strong.router.view_cache.data_nodes() < 2;
         let now = runtime.monotonic();
         let passed = now.saturating_sub(looked);
         looked = now;
@@ -56,15 +56,15 @@ pub(super) async fn keep_small(store: Weak<Store>) {
             if alone {
                 continue;
             }
-            let mut kept = strong.keep_range_small(&replica).await;
+            let mut kept = strong.split_if_needed(&replica).await;
             if read < strong.router.config.split_bytes / SMALL {
-                kept = kept.and(strong.know_size(&replica, &mut read).await);
+                kept = kept.and(strong.measure_size(&replica, &mut read).await);
             }
             if strong.is_hot(&replica, requests) {
                 let since = hot.get(&range).copied().unwrap_or(now);
                 still_hot.insert(range, since);
                 if now.saturating_sub(since) >= HOT_FOR {
-                    kept = kept.and(strong.part_load(&replica, requests).await);
+                    kept = kept.and(strong.split_by_load(&replica, requests).await);
                 }
             }
             if let Err(error) = kept {
@@ -76,7 +76,7 @@ pub(super) async fn keep_small(store: Weak<Store>) {
 }
 
 impl Store {
-    async fn keep_range_small(&self, replica: &Replica) -> Result<(), Error> {
+    async fn split_if_needed(&self, replica: &Replica) -> Result<(), Error> {
         let limit = self.router.config.split_bytes.max(1);
         let state = replica.state();
         let written = state.written.load(Ordering::Relaxed);
@@ -108,7 +108,7 @@ impl Store {
 
 impl Store {
     /// Measures a range of unknown size that this node leads, stopping at the small-range threshold.
-    async fn know_size(&self, replica: &Replica, read: &mut u64) -> Result<(), Error> {
+    async fn measure_size(&self, replica: &Replica, read: &mut u64) -> Result<(), Error> {
         let state = Arc::clone(replica.state());
         if state.measured.load(Ordering::Relaxed) || !replica.leads() || state.is_frozen() {
             return Ok(());
@@ -133,7 +133,7 @@ impl Store {
     }
 
     /// Splits an overloaded range at the key that divides its load, if there is one.
-    async fn part_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
+    async fn split_by_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
         let state = replica.state();
         let middle = state.load.middle();
         let inner = |key: &Bytes| {
@@ -197,7 +197,7 @@ mod tests {
     use tokio::sync::mpsc::unbounded_channel;
 
     use super::*;
-    use crate::range::{Beginning, Descriptor};
+    use crate::range::{Descriptor, InitialState};
     use crate::storage::{Engine, MemoryEngine, WriteBatch};
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
             };
             let (news, _) = unbounded_channel();
             let engine = Arc::clone(&engine) as Arc<dyn Engine>;
-            RangeState::open(engine, Beginning::Empty(descriptor), news).unwrap()
+            RangeState::open(engine, InitialState::Empty(descriptor), news).unwrap()
         };
         assert_eq!(open().size(), 1, "it has nothing");
         let mut batch = WriteBatch::default();

@@ -8,11 +8,11 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::error::Error;
 use crate::keys;
-use crate::range::{Descriptor, News, Replica, plain};
+use crate::range::{Descriptor, Replica, ReplicaEvent, plain};
 use crate::store::Store;
 
 /// The retry delay after a failure to open or close a range.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for votes in a range that was split off.
 const CAMPAIGN_AGAIN: Duration = Duration::from_millis(50);
 /// The maximum number of campaigns before falling back to the election timeout.
@@ -20,29 +20,29 @@ const CAMPAIGNS_MAX: u32 = 10;
 
 /// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
 /// the node is dropped.
-pub(super) async fn hear_news(store: Weak<Store>, mut told: UnboundedReceiver<News>) {
+pub(super) async fn handle_events(store: Weak<Store>, mut told: UnboundedReceiver<ReplicaEvent>) {
     while let Some(news) = told.recv().await {
         loop {
             let Some(store) = store.upgrade() else { return };
             let heard = match &news {
-                News::Child(child, locks) => {
+                ReplicaEvent::Child(child, locks) => {
                     let opened = store.open_child(child.clone()).await;
                     if let Some(replica) = store.router.ranges.of(child.range) {
                         replica.state().inherit(locks.clone());
                     }
                     opened.map(|()| store.lead_child(child))
                 }
-                News::Placed(range) => {
+                ReplicaEvent::Placed(range) => {
                     store.place(*range).await;
                     Ok(())
                 }
-                News::Absorbed(range) => store.close_absorbed(*range).await,
+                ReplicaEvent::Merged(range) => store.close_merged(*range).await,
             };
             let Err(error) = heard else { break };
             tracing::error!("the split or merge of a range is tried again: {error}");
             let runtime = store.runtime.clone();
             drop(store);
-            runtime.sleep(AGAIN).await;
+            runtime.sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -61,7 +61,7 @@ impl Store {
                 return Ok(());
             }
             // If a concurrent split wins, the id stays unused, which is harmless.
-            let founded = self.router.config.founding_ranges().len() as u64;
+            let founded = self.router.config.initial_ranges().len() as u64;
             let child = self
                 .gateway
                 .next_number(keys::next_range_key(), founded + 1);

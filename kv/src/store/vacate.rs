@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::store::Store;
 
 /// The poll interval.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs whenever the number of local replicas changes, until it is zero.
-pub(crate) async fn tell_what_is_left(store: Weak<Store>) {
+pub(crate) async fn log_remaining_replicas(store: Weak<Store>) {
     let mut said = 0;
     loop {
         let Some(strong) = store.upgrade() else {
@@ -32,6 +32,6 @@ pub(crate) async fn tell_what_is_left(store: Weak<Store>) {
         said = replicas;
         let runtime = strong.runtime.clone();
         drop(strong);
-        runtime.sleep(EVERY).await;
+        runtime.sleep(INTERVAL).await;
     }
 }

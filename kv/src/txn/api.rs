@@ -7,7 +7,7 @@ use crate::timestamp::Timestamp;
 
 /// A part of a span that lies in one range.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Led {
+pub struct LeaderSpan {
     /// The part.
     pub span: Span,
     /// The range, where it is known.

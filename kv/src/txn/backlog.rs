@@ -11,15 +11,15 @@ use crate::storage::Engine;
 /// Bytes that a transaction writes between checks of the compaction backlog.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// Polling interval while waiting.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum wait, after which the transaction proceeds regardless.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until compaction has caught up.
 pub(super) async fn wait_for_merges(engine: &dyn Engine, runtime: &Runtime) {
     let since = runtime.monotonic();
-    while engine.is_behind() && runtime.monotonic().saturating_sub(since) < PATIENCE {
-        runtime.sleep(LOOK_EVERY).await;
+    while engine.is_behind() && runtime.monotonic().saturating_sub(since) < TIMEOUT {
+        runtime.sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -45,11 +45,11 @@ mod tests {
         tokio::join!(wait_for_merges(&engine, &runtime), merge);
         let waited = since.elapsed();
         assert!(
-            waited >= Duration::from_secs(3) && waited < PATIENCE,
+            waited >= Duration::from_secs(3) && waited < TIMEOUT,
             "{waited:?}"
         );
         engine.stalls.store(true, Ordering::Relaxed);
         wait_for_merges(&engine, &runtime).await;
-        assert!(since.elapsed() > PATIENCE, "not for ever");
+        assert!(since.elapsed() > TIMEOUT, "not for ever");
     }
 }

@@ -7,13 +7,13 @@ use futures::FutureExt;
 use crate::error::Error;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
-use crate::routing::{Route, Wish};
+use crate::routing::{PushPolicy, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::api::CommitInfo;
 use crate::txn::buffer::WriteBuffer;
-use crate::txn::rests::RestsOn;
-use crate::txn::several::{self, Written};
+use crate::txn::catalog_dependencies::CatalogDependencies;
+use crate::txn::multi_range::{self, WriteSet};
 use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 
@@ -30,27 +30,30 @@ impl State {
     fn take_reads(
         &mut self,
         base: impl Fn(&[u8]) -> Option<Timestamp>,
-    ) -> (Vec<ReadEntry>, Option<RestsOn>) {
+    ) -> (Vec<ReadEntry>, Option<CatalogDependencies>) {
         let mut reads = self.reads.take_for_commit(|key| base(key));
-        let mut rests_on = self.rests_on.take();
+        let mut dependencies = self.dependencies.take();
         if let Some(version) = base(keys::CATALOG_VERSION) {
             // The conflict check on its write of the catalog version covers changes after the base.
-            let unchecked = rests_on.take().filter(|rests| rests.at < version);
-            reads.extend(unchecked.iter().flat_map(RestsOn::reads));
+            let unchecked = dependencies.take().filter(|rests| rests.at < version);
+            reads.extend(unchecked.iter().flat_map(CatalogDependencies::reads));
         }
-        (reads, rests_on)
+        (reads, dependencies)
     }
 
-    fn take_for_commit(&mut self, start: Timestamp) -> (CommitRequest, Option<RestsOn>) {
+    fn take_for_commit(
+        &mut self,
+        start: Timestamp,
+    ) -> (CommitRequest, Option<CatalogDependencies>) {
         let writes = self.writes.take();
-        let (reads, rests_on) = self.take_reads(|key| Some(writes.get(key)?.base));
+        let (reads, dependencies) = self.take_reads(|key| Some(writes.get(key)?.base));
         let request = CommitRequest {
             start,
             writes,
             reads,
-            catalog_at: rests_on.as_ref().map(|rests| rests.at),
+            catalog_at: dependencies.as_ref().map(|rests| rests.at),
         };
-        (request, rests_on)
+        (request, dependencies)
     }
 }
 
@@ -109,7 +112,7 @@ impl Txn {
                 Some((request, state.read))
             }
         };
-        let Some(((request, rests_on), read)) = taken else {
+        let Some(((request, dependencies), read)) = taken else {
             let _timer = CommitTimer::start(&self.inner.gateway);
             return self.commit_large(locks).boxed().await;
         };
@@ -127,11 +130,15 @@ impl Txn {
                 }
                 Err(Refusal::Error(error)) => return Err(error),
                 Err(refused) => {
-                    let again = self.commit_again(request, rests_on, refused);
+                    let again = self.commit_again(request, dependencies, refused);
                     again.boxed().await?
                 }
             },
-            None => self.commit_in_several(request, rests_on).boxed().await?,
+            None => {
+                self.commit_multi_range(request, dependencies)
+                    .boxed()
+                    .await?
+            }
         };
         Ok(CommitInfo { timestamp })
     }
@@ -165,7 +172,7 @@ impl Txn {
     /// Spills the writes and commits them in batches.
     async fn commit_large<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
         self.spill().await?;
-        let (writes, (reads, rests_on)) = {
+        let (writes, (reads, dependencies)) = {
             let mut state = self.inner.state.lock();
             *locks = self.finish(&mut state)?;
             let writes = state.writes.view();
@@ -176,8 +183,8 @@ impl Txn {
             (writes, reads)
         };
         let (gateway, start) = (&self.inner.gateway, self.inner.start);
-        let written = Written::Large(writes);
-        let timestamp = several::commit(gateway, start, &written, &reads, rests_on).await?;
+        let written = WriteSet::Large(writes);
+        let timestamp = multi_range::commit(gateway, start, &written, &reads, dependencies).await?;
         Ok(CommitInfo { timestamp })
     }
 
@@ -185,7 +192,7 @@ impl Txn {
     async fn commit_again(
         &self,
         mut request: CommitRequest,
-        mut rests_on: Option<RestsOn>,
+        mut dependencies: Option<CatalogDependencies>,
         refused: Refusal,
     ) -> Result<Timestamp, Error> {
         let gateway = &self.inner.gateway;
@@ -197,7 +204,7 @@ impl Txn {
                     gateway.router.wait_for_ranges(&mut until).await?
                 }
                 Refusal::Intent(foreign) => {
-                    let wish = Wish {
+                    let wish = PushPolicy {
                         upto: Timestamp::MAX,
                         force: self.inner.start < foreign.start,
                     };
@@ -205,12 +212,14 @@ impl Txn {
                 }
                 Refusal::Announced => {
                     request.catalog_at = None;
-                    let reads = rests_on.take();
-                    request.reads.extend(reads.iter().flat_map(RestsOn::reads));
+                    let reads = dependencies.take();
+                    request
+                        .reads
+                        .extend(reads.iter().flat_map(CatalogDependencies::reads));
                 }
             }
             let Some(replica) = self.sole_range(&request)? else {
-                return self.commit_in_several(request, rests_on).await;
+                return self.commit_multi_range(request, dependencies).await;
             };
             match gateway.router.commit(&replica, &request).await {
                 Ok(committed) => return Ok(committed.timestamp),
@@ -219,10 +228,10 @@ impl Txn {
         }
     }
 
-    async fn commit_in_several(
+    async fn commit_multi_range(
         &self,
         request: CommitRequest,
-        rests_on: Option<RestsOn>,
+        dependencies: Option<CatalogDependencies>,
     ) -> Result<Timestamp, Error> {
         let CommitRequest {
             start,
@@ -230,8 +239,8 @@ impl Txn {
             reads,
             ..
         } = request;
-        let written = Written::Small(writes);
-        several::commit(&self.inner.gateway, start, &written, &reads, rests_on).await
+        let written = WriteSet::Small(writes);
+        multi_range::commit(&self.inner.gateway, start, &written, &reads, dependencies).await
     }
 
     /// Retries `what`, waiting for or resolving blocking intents that may have committed at or below `upto`.

@@ -25,12 +25,12 @@ use pontoon_raft::NodeId;
 use crate::cluster::{Answer, Blocked, Call, Request, Response};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::error::Error;
-use crate::keys::lasting_lock_name;
+use crate::keys::session_lock_name;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 
 /// Timeout for a request to another node.
-const ANSWER: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of transactions that one deadlock search visits. If a search stops here,
 /// other members of the cycle find it.
 const FOLLOWED_MAX: usize = 256;
@@ -59,7 +59,7 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::Deadlock`] if there is one and `waiter` is its youngest transaction.
-    pub(crate) async fn look_for_deadlock(&self, waiter: Owner) -> Result<(), Error> {
+    pub(crate) async fn detect_deadlock(&self, waiter: Owner) -> Result<(), Error> {
         let Some(first) = self.blockers_of(&waiter).await else {
             return Ok(());
         };
@@ -122,8 +122,8 @@ impl Gateway {
             return Some(Blocked { waiter, by });
         }
         let request = Request::Blockers { txn, key };
-        let asked = self.router.ask_once(&route, &request, ANSWER);
-        match self.runtime.timeout(ANSWER, asked).await {
+        let asked = self.router.ask_once(&route, &request, RPC_TIMEOUT);
+        match self.runtime.timeout(RPC_TIMEOUT, asked).await {
             Some(Ok(Response::Blockers(by))) => Some(Blocked { waiter, by }),
             _ => None,
         }
@@ -134,19 +134,22 @@ impl Gateway {
     /// commit validation detects any resulting conflict.
     pub(super) async fn end_locks_left(&self) {
         let mut replicas = self.router.replicas();
-        let mut guests: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
+        let mut remote_holders: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
         replicas.retain(|replica| {
             let locks = &replica.state().locks;
             if !replica.leads() && !locks.is_empty() {
                 locks.clear();
             }
-            let here = locks.guests();
-            for guest in &here {
-                guests.entry(guest.node).or_default().insert(guest.txn);
+            let here = locks.remote_holders();
+            for remote_holder in &here {
+                remote_holders
+                    .entry(remote_holder.node)
+                    .or_default()
+                    .insert(remote_holder.txn);
             }
             !here.is_empty()
         });
-        for (node, mut txns) in guests {
+        for (node, mut txns) in remote_holders {
             // Local transactions appear here if they acquired their locks on a previous leader.
             if node == self.router.id() {
                 txns.retain(|txn| !self.is_open(*txn));
@@ -177,12 +180,12 @@ impl Gateway {
 
     /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
     pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
-        let mut lasting = self.lasting_locks().boxed().await.unwrap_or_else(|error| {
+        let mut lasting = self.session_locks().boxed().await.unwrap_or_else(|error| {
             tracing::warn!("pg_locks leaves out advisory locks: {error}");
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
-        let is_told = |lock: &LockInfo| lock.granted && lasting_lock_name(&lock.key).is_some();
+        let is_told = |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
         locks.retain(|lock| !is_told(lock));
         lasting.append(&mut locks);
         lasting
@@ -206,7 +209,7 @@ impl Gateway {
 }
 
 /// Removes the entries of session locks whose holders no longer exist, once after startup.
-pub(crate) async fn forget_old_ones(gateway: Weak<Gateway>) {
+pub(crate) async fn expire_lock_state(gateway: Weak<Gateway>) {
     loop {
         let Some(strong) = gateway.upgrade() else {
             return;

@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 
 use crate::concurrency::Waits;
 use crate::counter::Histogram;
-use crate::error::{Error, going_down};
-use crate::routing::{Looks, Router};
+use crate::error::{Error, shutting_down};
+use crate::routing::{Router, SweepTimes};
 use crate::shell::{Runtime, Scratch};
 use crate::storage::Engine;
 use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
-use crate::txn::{Entry, Touch, Txn, TxnOptions};
+use crate::txn::{HolderEntry, NodeLease, Txn, TxnOptions};
 
 /// The interval between sweeps for abandoned intents and transaction records.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Registers a node's open transactions, their lock waits and its session locks.
 pub struct Gateway {
@@ -35,9 +35,9 @@ pub struct Gateway {
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
     /// Obsolete entries of session locks, to be deleted.
-    pub(crate) entries_left: Mutex<BTreeSet<Entry>>,
+    pub(crate) entries_left: Mutex<BTreeSet<HolderEntry>>,
     /// This node's lease with the coordinator.
-    pub(crate) touch: Mutex<Touch>,
+    pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.
     pub(crate) commit_times: Histogram,
     pub(crate) scratch: Arc<dyn Scratch>,
@@ -60,7 +60,7 @@ impl Gateway {
             holding: ActiveTxns::default(),
             waits: Waits::default(),
             entries_left: Mutex::default(),
-            touch: Mutex::default(),
+            lease: Mutex::default(),
             commit_times: Histogram::default(),
             scratch,
             engine,
@@ -82,7 +82,7 @@ impl Gateway {
     }
 
     /// Begins an internal transaction; `None` during shutdown.
-    pub(crate) async fn own_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
+    pub(crate) async fn internal_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
         match self.myself.upgrade() {
             Some(node) => Ok(Some(Txn::begin(&node, options).await?)),
             None => Ok(None),
@@ -93,8 +93,8 @@ impl Gateway {
     pub(crate) async fn next_number(&self, key: Vec<u8>, first: u64) -> Result<u64, Error> {
         let key = Bytes::from(key);
         loop {
-            let txn = self.own_txn(TxnOptions::default()).await?;
-            let txn = txn.ok_or_else(going_down)?;
+            let txn = self.internal_txn(TxnOptions::default()).await?;
+            let txn = txn.ok_or_else(shutting_down)?;
             let next = match txn.get(&key).await? {
                 Some(stored) => {
                     u64::from_be_bytes(stored.as_ref().try_into().map_err(|_| Error::Storage {
@@ -120,15 +120,15 @@ impl Gateway {
 }
 
 /// Sweeps for abandoned intents and row locks until the node is dropped.
-pub(crate) async fn keep_settled(gateway: Weak<Gateway>) {
-    let mut looks = Looks::default();
+pub(crate) async fn sweep_abandoned(gateway: Weak<Gateway>) {
+    let mut looks = SweepTimes::default();
     loop {
         let Some(strong) = gateway.upgrade() else {
             return;
         };
         let runtime = strong.runtime.clone();
         drop(strong);
-        runtime.sleep(LOOK_EVERY).await;
+        runtime.sleep(POLL_INTERVAL).await;
         let Some(strong) = gateway.upgrade() else {
             return;
         };

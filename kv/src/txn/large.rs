@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::range::{DecidedBy, WriteEntry, Writes, plain};
 use crate::routing::certain;
 use crate::txn::buffer::WriteView;
-use crate::txn::several::{Commit, parts};
+use crate::txn::multi_range::{Commit, parts};
 
 /// Maximum keys per batch.
 const PIECE_KEYS: usize = if cfg!(test) { 2 } else { 4_096 };
@@ -23,11 +23,11 @@ const PIECE_BYTES: usize = 1 << 20;
 const PIECES_AT_ONCE: usize = 4;
 
 /// Groups sorted writes into batches.
-struct Pieces<I> {
+struct WriteBatches<I> {
     writes: I,
 }
 
-impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for Pieces<I> {
+impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for WriteBatches<I> {
     type Item = Result<Writes, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -49,7 +49,7 @@ impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for Pieces
 impl Commit {
     /// Writes the intents of a transaction whose writes are in files.
     pub(super) async fn prewrite_pieces(&self, writes: &WriteView) -> Result<(), Error> {
-        let mut pieces = Pieces {
+        let mut pieces = WriteBatches {
             writes: writes.in_order(),
         };
         // The primary intent goes first: requests that find any other intent check it.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::cluster::Request;
-use crate::concurrency::{CROWD_MIN, LockOutcome, LockStrength, LockWait, Owner};
+use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::Key;
@@ -19,28 +19,28 @@ use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, pla
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::api::IsolationLevel;
+use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::private::private_index;
-use crate::txn::rests::RestsOn;
 use crate::txn::state::Inner;
 use crate::txn::transaction::Txn;
 
 /// Interval of deadlock checks while waiting. Each costs one request per remote blocking transaction.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum rows per lock request. Rows are locked in order, so requests are sequential.
 const ROWS_MAX: usize = 4_096;
 
 /// A row that was locked, with when it was last written, if that is known.
-type Held = (Key, Option<Option<Timestamp>>);
+type LockedRow = (Key, Option<Option<Timestamp>>);
 
 /// The strength and wait policy of a lock request.
 #[derive(Clone, Copy)]
-struct Wish {
+struct LockPolicy {
     strength: LockStrength,
     wait: LockWait,
 }
 
-impl Wish {
+impl LockPolicy {
     fn queues(self) -> bool {
         matches!(self.wait, LockWait::Wait(_))
     }
@@ -55,16 +55,16 @@ impl Wish {
 }
 
 /// A position in a remote lock queue, given up on drop.
-struct PlaceAway<'a> {
+struct RemotePlace<'a> {
     inner: &'a Inner,
     route: &'a Route,
     key: Option<Key>,
 }
 
-impl Drop for PlaceAway<'_> {
+impl Drop for RemotePlace<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
-            self.inner.unlock_away(self.route, Unlock::Place(key));
+            self.inner.unlock_remote(self.route, Unlock::Place(key));
         }
     }
 }
@@ -79,7 +79,7 @@ impl Inner {
     }
 
     /// Releases locks at a remote leader.
-    pub(super) fn unlock_away(&self, route: &Route, what: Unlock) {
+    pub(super) fn unlock_remote(&self, route: &Route, what: Unlock) {
         let txn = self.holder;
         self.gateway
             .router
@@ -91,7 +91,7 @@ impl Inner {
         for replica in self.gateway.router.replicas() {
             match replica.row_locks() {
                 Some(locks) => locks.disperse(self.holder),
-                None => self.unlock_away(&Route::Held(replica), Unlock::All),
+                None => self.unlock_remote(&Route::Local(replica), Unlock::All),
             }
         }
     }
@@ -116,7 +116,7 @@ impl Inner {
                 None => {
                     // They may have gone to the next leader.
                     let here = Unlock::Keys(here.to_vec());
-                    self.unlock_away(&Route::Held(Arc::clone(&replica)), here);
+                    self.unlock_remote(&Route::Local(Arc::clone(&replica)), here);
                 }
             }
             left = rest;
@@ -150,7 +150,7 @@ impl Txn {
         keys: &[Key],
         strength: LockStrength,
         wait: LockWait,
-    ) -> Result<(Timestamp, Vec<Held>), Error> {
+    ) -> Result<(Timestamp, Vec<LockedRow>), Error> {
         let read = {
             let state = self.inner.state.lock();
             if state.finished {
@@ -158,7 +158,7 @@ impl Txn {
             }
             state.read
         };
-        let wish = Wish { strength, wait };
+        let wish = LockPolicy { strength, wait };
         let sorted;
         let keys = if keys.is_sorted() {
             keys
@@ -173,7 +173,7 @@ impl Txn {
         // Private keys come after all others, and need no lock.
         let shared = keys.partition_point(|key| private_index(key).is_none());
         let (mut left, private) = keys.split_at(shared);
-        let mut held: Vec<Held> = Vec::with_capacity(keys.len());
+        let mut held: Vec<LockedRow> = Vec::with_capacity(keys.len());
         while let Some((first, rest)) = left.split_first() {
             let many = self.lock_many_at_once(left, strength);
             if many > 0 {
@@ -205,7 +205,7 @@ impl Txn {
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.
-    async fn compare(&self, read: Timestamp, held: Vec<Held>) -> Result<Vec<Key>, Error> {
+    async fn compare(&self, read: Timestamp, held: Vec<LockedRow>) -> Result<Vec<Key>, Error> {
         if self.inner.options.holds_only {
             return Ok(held.into_iter().map(|(key, _)| key).collect());
         }
@@ -250,7 +250,7 @@ impl Txn {
 
     /// Takes compressed locks on an uncontended prefix of `keys` at a local leader; returns its length.
     fn lock_many_at_once(&self, keys: &[Key], strength: LockStrength) -> usize {
-        if keys.len() < CROWD_MIN {
+        if keys.len() < RUN_MIN {
             return 0;
         }
         let inner = &self.inner;
@@ -270,8 +270,8 @@ impl Txn {
     async fn lock_some(
         &self,
         keys: &[Key],
-        wish: Wish,
-        held: &mut Vec<Held>,
+        wish: LockPolicy,
+        held: &mut Vec<LockedRow>,
     ) -> Result<usize, Error> {
         let gateway = self.gateway();
         let Some(first) = keys.first() else {
@@ -286,7 +286,7 @@ impl Txn {
                         held.extend(locked.then(|| (first.clone(), None)));
                         1
                     }),
-                    None => self.lock_away(&route, keys, wish, held).await,
+                    None => self.lock_remote(&route, keys, wish, held).await,
                 },
             };
             match locked {
@@ -300,7 +300,12 @@ impl Txn {
     }
 
     /// Locks a row of a range that is led here; false when it was skipped.
-    async fn lock_here(&self, replica: &Replica, key: &Key, wish: Wish) -> Result<bool, Refusal> {
+    async fn lock_here(
+        &self,
+        replica: &Replica,
+        key: &Key,
+        wish: LockPolicy,
+    ) -> Result<bool, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         if replica.leadership().is_none() {
             replica.lead().await?;
@@ -321,7 +326,7 @@ impl Txn {
         let mut timer = self.time_wait(key, wish.strength);
         loop {
             let left = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
-            let step = left.map_or(LOOK_EVERY, |left| left.min(LOOK_EVERY));
+            let step = left.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
             match gateway.runtime.timeout(step, ticket.granted()).await {
                 Some(true) => {
                     // A rollback to a savepoint must not release the earlier, weaker lock.
@@ -339,7 +344,7 @@ impl Txn {
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
                 None => {
-                    gateway.look_for_deadlock(owner).await?;
+                    gateway.detect_deadlock(owner).await?;
                     self.note_waiting(&mut timer).await;
                 }
             }
@@ -347,12 +352,12 @@ impl Txn {
     }
 
     /// Locks the prefix of `keys` that belongs to a range with a remote leader.
-    async fn lock_away(
+    async fn lock_remote(
         &self,
         route: &Route,
         keys: &[Key],
-        wish: Wish,
-        held: &mut Vec<Held>,
+        wish: LockPolicy,
+        held: &mut Vec<LockedRow>,
     ) -> Result<usize, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         let span = route.span();
@@ -360,8 +365,8 @@ impl Txn {
         let mut left: Vec<Key> = here.take(ROWS_MAX).cloned().collect();
         let count = left.len();
         // Register first, so that the locks are released even if the call fails or is cancelled.
-        self.inner.state.lock().note_away(route);
-        let mut place = PlaceAway {
+        self.inner.state.lock().note_remote(route);
+        let mut place = RemotePlace {
             inner: &self.inner,
             route,
             key: None,
@@ -375,7 +380,7 @@ impl Txn {
                 (waiting, timer) = (None, Some(self.time_wait(next, wish.strength)));
             }
             let remains = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
-            let step = remains.map_or(LOOK_EVERY, |remains| remains.min(LOOK_EVERY));
+            let step = remains.map_or(POLL_INTERVAL, |remains| remains.min(POLL_INTERVAL));
             let wait = match wish.wait {
                 LockWait::Wait(_) => {
                     LockWait::Wait(Some(u64::try_from(step.as_millis()).unwrap_or_default()))
@@ -405,7 +410,7 @@ impl Txn {
                 return Err(Error::LockNotAvailable.into());
             }
             waiting.get_or_insert_with(|| gateway.waits.begin(owner, next.clone()));
-            gateway.look_for_deadlock(owner).await?;
+            gateway.detect_deadlock(owner).await?;
             if let Some(timer) = &mut timer {
                 self.note_waiting(timer).await;
             }
@@ -428,12 +433,12 @@ impl Txn {
             });
         }
         if self.inner.validates {
-            let rests_on = {
+            let dependencies = {
                 let mut state = self.inner.state.lock();
                 entries = state.reads.take_for_refresh();
-                state.rests_on.clone()
+                state.dependencies.clone()
             };
-            let valid = self.validate_upto(&entries, rests_on, moment);
+            let valid = self.validate_upto(&entries, dependencies, moment);
             if let Err(error) = valid.await {
                 self.inner
                     .state
@@ -450,10 +455,10 @@ impl Txn {
         }
         let mut state = self.inner.state.lock();
         state.reads.put_back(entries, now);
-        if let Some(rests_on) = &mut state.rests_on
+        if let Some(dependencies) = &mut state.dependencies
             && self.inner.validates
         {
-            rests_on.move_to(now);
+            dependencies.move_to(now);
         }
         state.move_to(moment);
         Ok(())
@@ -463,7 +468,7 @@ impl Txn {
     async fn validate_upto(
         &self,
         reads: &[ReadEntry],
-        rests_on: Option<RestsOn>,
+        dependencies: Option<CatalogDependencies>,
         moment: Moment,
     ) -> Result<(), Error> {
         let (gateway, start) = (&self.inner.gateway, self.inner.start);
@@ -474,9 +479,9 @@ impl Txn {
             .router
             .validate(reads, start, moment.at, false)
             .await?;
-        match rests_on {
-            Some(rests_on) if !moment.is_quiet_since(rests_on.at) => {
-                let reads = rests_on.reads();
+        match dependencies {
+            Some(dependencies) if !moment.is_quiet_since(dependencies.at) => {
+                let reads = dependencies.reads();
                 gateway
                     .router
                     .validate(&reads, start, moment.at, false)

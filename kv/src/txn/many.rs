@@ -33,7 +33,7 @@ impl Txn {
             let ask = |route: Route, keys: Vec<Key>| {
                 async move {
                     let gateway = self.gateway();
-                    self.come_near(&route, read).await;
+                    self.prepare_follower_read(&route, read).await;
                     let values = gateway.router.get_many(&route, keys.clone(), read).await?;
                     self.note_values(&keys, &values);
                     Ok(values)

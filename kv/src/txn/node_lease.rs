@@ -30,21 +30,21 @@ const CUT_OFF: Duration = Duration::from_secs(7);
 /// The lease duration as other nodes count it.
 const GONE: Duration = Duration::from_secs(10);
 /// The poll interval while waiting for a valid lease.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for asking the coordinator about a node's last heartbeat.
-const ANSWER: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of this node's lease.
 #[derive(Debug, Default)]
-pub(crate) struct Touch {
+pub(crate) struct NodeLease {
     /// When the last acknowledged heartbeat was sent.
     heard: Option<Duration>,
     /// The lease epoch: it increases whenever an expired lease is renewed.
     breaks: u64,
 }
 
-impl Touch {
-    fn was_heard(&mut self, said: Duration) {
+impl NodeLease {
+    fn renew_lease(&mut self, said: Duration) {
         if self.is_cut_off(said) {
             self.breaks += 1;
         }
@@ -59,38 +59,38 @@ impl Touch {
 
 impl Gateway {
     /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `said`.
-    pub(crate) fn was_heard(&self, said: Duration) {
-        self.touch.lock().was_heard(said);
+    pub(crate) fn renew_lease(&self, said: Duration) {
+        self.lease.lock().renew_lease(said);
     }
 
     /// The epoch of this node's lease, or `None` while the lease is expired. The locks of lock-only
     /// transactions are valid while the epoch stays the same.
-    pub fn in_touch(&self) -> Option<u64> {
+    pub fn valid_lease(&self) -> Option<u64> {
         if self.router.peers.is_none() {
             return Some(0);
         }
         let now = self.runtime.monotonic();
-        let touch = self.touch.lock();
-        (!touch.is_cut_off(now)).then_some(touch.breaks)
+        let lease = self.lease.lock();
+        (!lease.is_cut_off(now)).then_some(lease.breaks)
     }
 
-    /// Waits for a valid lease and returns its epoch, as [`Self::in_touch`] does.
+    /// Waits for a valid lease and returns its epoch, as [`Self::valid_lease`] does.
     ///
     /// # Errors
     /// [`Error::Unavailable`] on timeout.
-    pub(crate) async fn be_in_touch(&self) -> Result<u64, Error> {
-        let patience = Duration::from_millis(self.router.config.patience_ms);
+    pub(crate) async fn wait_for_lease(&self) -> Result<u64, Error> {
+        let time_limit = Duration::from_millis(self.router.config.request_timeout_ms);
         let began = self.runtime.monotonic();
         loop {
-            if let Some(touch) = self.in_touch() {
-                return Ok(touch);
+            if let Some(lease) = self.valid_lease() {
+                return Ok(lease);
             }
-            if self.runtime.monotonic().saturating_sub(began) >= patience {
+            if self.runtime.monotonic().saturating_sub(began) >= time_limit {
                 return Err(Error::Unavailable {
                     message: "this node is cut off from the others".into(),
                 });
             }
-            self.runtime.sleep(LOOK_EVERY).await;
+            self.runtime.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -127,12 +127,12 @@ impl Gateway {
         }
         let heard = match self
             .router
-            .have_done(self.router.id(), Call::SilenceOf(node))
+            .call_node(self.router.id(), Call::SilenceOf(node))
             .await
         {
             Err(_) => {
                 self.router
-                    .ask_coordinator(Call::SilenceOf(node), ANSWER)
+                    .ask_coordinator(Call::SilenceOf(node), RPC_TIMEOUT)
                     .await
             }
             heard => heard,
@@ -153,16 +153,16 @@ mod tests {
     #[test]
     fn a_node_knows_that_it_was_cut_off_though_it_is_heard_again() {
         let at = Duration::from_millis;
-        let mut touch = Touch::default();
-        assert!(touch.is_cut_off(at(0)), "it was not heard yet");
-        touch.was_heard(at(500));
-        let before = touch.breaks;
-        touch.was_heard(at(7_400));
-        assert_eq!(touch.breaks, before);
-        assert!(!touch.is_cut_off(at(14_400)));
-        assert!(touch.is_cut_off(at(14_401)));
-        touch.was_heard(at(14_500));
-        assert!(!touch.is_cut_off(at(14_500)));
-        assert_ne!(touch.breaks, before);
+        let mut lease = NodeLease::default();
+        assert!(lease.is_cut_off(at(0)), "it was not heard yet");
+        lease.renew_lease(at(500));
+        let before = lease.breaks;
+        lease.renew_lease(at(7_400));
+        assert_eq!(lease.breaks, before);
+        assert!(!lease.is_cut_off(at(14_400)));
+        assert!(lease.is_cut_off(at(14_401)));
+        lease.renew_lease(at(14_500));
+        assert!(!lease.is_cut_off(at(14_500)));
+        assert_ne!(lease.breaks, before);
     }
 }

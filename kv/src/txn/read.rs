@@ -7,11 +7,11 @@ use pontoon_raft::NodeId;
 use crate::error::Error;
 use crate::keys::{Key, Span, Value};
 use crate::range::{ReadEntry, Refusal, Watch};
-use crate::routing::{Route, Rows};
+use crate::routing::{Route, ScannedRows};
 use crate::timestamp::Timestamp;
-use crate::txn::api::{Led, ScanOptions};
-use crate::txn::asked::Asked;
+use crate::txn::api::{LeaderSpan, ScanOptions};
 use crate::txn::private::private_index;
+use crate::txn::request_stats::RequestStats;
 use crate::txn::scan::Scan;
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
@@ -50,14 +50,14 @@ impl Txn {
         let gateway = &self.inner.gateway;
         let found = || async {
             let route = gateway.router.route(key)?;
-            self.come_near(&route, read).await;
+            self.prepare_follower_read(&route, read).await;
             gateway.router.get(&route, key, read).await
         };
         let value = self.settling(read, found).boxed().await;
         if self.inner.asked.are_wanted() {
             let found = value.as_ref().ok().and_then(Option::as_ref);
-            self.note_asked(key, |away| {
-                let value = found.filter(|_| away);
+            self.note_asked(key, |remote| {
+                let value = found.filter(|_| remote);
                 value.map(|value| (key, value)).into_iter().collect()
             });
         }
@@ -65,9 +65,13 @@ impl Txn {
     }
 
     /// Prepares a follower read if this is a historical transaction.
-    pub(super) async fn come_near(&self, route: &Route, at: Timestamp) {
+    pub(super) async fn prepare_follower_read(&self, route: &Route, at: Timestamp) {
         if self.inner.reads_past {
-            self.inner.gateway.router.come_near(route, at).await;
+            self.inner
+                .gateway
+                .router
+                .prepare_follower_read(route, at)
+                .await;
         }
     }
 
@@ -91,7 +95,7 @@ impl Txn {
     }
 
     /// The request statistics since [`Self::count_asked`].
-    pub fn take_asked(&self) -> Vec<Asked> {
+    pub fn take_asked(&self) -> Vec<RequestStats> {
         self.inner.asked.take()
     }
 
@@ -104,8 +108,10 @@ impl Txn {
     ) {
         if let Ok(route) = self.inner.gateway.router.route(key) {
             let leader = self.best_asked(&route);
-            let away = leader != Some(self.inner.gateway.router.id());
-            self.inner.asked.note(route.range(), leader, received(away));
+            let remote = leader != Some(self.inner.gateway.router.id());
+            self.inner
+                .asked
+                .note(route.range(), leader, received(remote));
         }
     }
 
@@ -178,8 +184,8 @@ impl Txn {
         let Some(first) = keys.first().filter(|_| self.inner.asked.are_wanted()) else {
             return;
         };
-        self.note_asked(first, |away| {
-            let rows = keys.iter().zip(values).filter(|_| away);
+        self.note_asked(first, |remote| {
+            let rows = keys.iter().zip(values).filter(|_| remote);
             let rows = rows.filter_map(|(key, value)| Some((key.as_ref(), value.as_ref()?)));
             rows.collect()
         });
@@ -203,18 +209,18 @@ impl Txn {
 
     /// Divides `span` by range, in order, each part with the best node to read it from. Only a hint: that
     /// node may have to read remotely.
-    pub fn leaders(&self, span: &Span) -> Vec<Led> {
+    pub fn leaders(&self, span: &Span) -> Vec<LeaderSpan> {
         let gateway = &self.inner.gateway;
         let mut parts = Vec::new();
         let mut left = span.clone();
         while left.start < left.end {
             let part = match gateway.router.route_part(&left, false) {
-                Ok((route, span)) => Led {
+                Ok((route, span)) => LeaderSpan {
                     span,
                     range: Some(route.range()),
                     leader: self.best_asked(&route),
                 },
-                Err(_) => Led {
+                Err(_) => LeaderSpan {
                     span: left.clone(),
                     range: None,
                     leader: None,
@@ -283,14 +289,14 @@ impl Txn {
         span: &Span,
         reverse: bool,
         at: Timestamp,
-    ) -> Result<(Rows, Span), Error> {
+    ) -> Result<(ScannedRows, Span), Error> {
         if self.inner.state.lock().finished {
             return Err(Error::Finished);
         }
         let gateway = &self.inner.gateway;
         let opened = || async {
             let (route, part) = gateway.router.route_part(span, reverse)?;
-            self.come_near(&route, at).await;
+            self.prepare_follower_read(&route, at).await;
             gateway.router.scan(&route, part, reverse, at).await
         };
         let opened = self.settling(at, opened).await?;

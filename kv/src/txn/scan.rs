@@ -10,7 +10,7 @@ use futures::FutureExt;
 
 use crate::error::Error;
 use crate::keys::{Span, after};
-use crate::routing::Rows;
+use crate::routing::ScannedRows;
 use crate::timestamp::Timestamp;
 use crate::txn::api::{KvBatch, ScanOptions};
 use crate::txn::buffer::WriteView;
@@ -31,7 +31,7 @@ pub struct Scan {
     reverse: bool,
     left: u64,
     batch_rows: usize,
-    rows: Option<Rows>,
+    rows: Option<ScannedRows>,
     /// The transaction's writes, when there are some in the span.
     own: Option<WriteView>,
     /// A stored row that sorts after the next buffered write.
@@ -122,7 +122,7 @@ impl Scan {
     }
 
     /// Opens the scan of the next range.
-    async fn open_part(&mut self) -> Result<Rows, Error> {
+    async fn open_part(&mut self) -> Result<ScannedRows, Error> {
         let opened = self.txn.open_scan(&self.rest, self.reverse, self.at);
         let (rows, part) = opened.await?;
         if self.reverse {
@@ -135,7 +135,7 @@ impl Scan {
     }
 
     /// The next rows of the range that is being scanned.
-    fn batch(&mut self, mut rows: Rows) -> Result<KvBatch, Error> {
+    fn batch(&mut self, mut rows: ScannedRows) -> Result<KvBatch, Error> {
         let rows_max = usize::try_from(self.left)
             .unwrap_or(usize::MAX)
             .min(self.batch_rows);
@@ -185,7 +185,7 @@ impl Scan {
     /// Fills `batch` from the store and the buffered writes; returns whether there may be more.
     fn merge(
         &mut self,
-        rows: &mut Rows,
+        rows: &mut ScannedRows,
         own: &WriteView,
         batch: &mut KvBatch,
         rows_max: usize,
@@ -232,7 +232,7 @@ impl Scan {
     }
 }
 
-fn fill(rows: &mut Rows, batch: &mut KvBatch, rows_max: usize) -> Result<bool, Error> {
+fn fill(rows: &mut ScannedRows, batch: &mut KvBatch, rows_max: usize) -> Result<bool, Error> {
     rows.for_each(&mut |key, value| {
         batch.push(key, value);
         batch.len() < rows_max && batch.bytes() < BATCH_BYTES_MAX

@@ -13,15 +13,15 @@ use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
-use crate::txn::ahead::Ahead;
 use crate::txn::api::TxnOptions;
-use crate::txn::asked::AskedRanges;
 use crate::txn::buffer::{WriteBuffer, WriteView};
+use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::numbers::Numbers;
+use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
-use crate::txn::rests::RestsOn;
+use crate::txn::request_stats::AskedRanges;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
@@ -38,7 +38,7 @@ pub(super) struct State {
     /// The last announced catalog change as of the read timestamp.
     pub(super) announced: Timestamp,
     /// Its catalog dependencies.
-    pub(super) rests_on: Option<RestsOn>,
+    pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
     pub(super) private: PrivateBuffers,
     /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::make_room`](super::Txn::make_room).
@@ -51,9 +51,9 @@ pub(super) struct State {
     /// It holds compressed locks at local leaders.
     pub(super) many_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
-    pub(super) away: Vec<Route>,
+    pub(super) remote: Vec<Route>,
     pub(super) unwritten: Unwritten,
-    pub(super) ahead: Ahead,
+    pub(super) ahead: Prefetched,
     /// Parent keys whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
     pub(super) numbers: Numbers,
@@ -110,17 +110,23 @@ impl State {
     }
 
     /// Registers a range with a remote leader before locks are taken there.
-    pub(super) fn note_away(&mut self, route: &Route) {
-        if !self.away.iter().any(|known| known.range() == route.range()) {
-            self.away.push(route.clone());
+    pub(super) fn note_remote(&mut self, route: &Route) {
+        if !self
+            .remote
+            .iter()
+            .any(|known| known.range() == route.range())
+        {
+            self.remote.push(route.clone());
         }
     }
 
     /// Records a dependency on the catalog as of the read timestamp.
-    pub(super) fn rest_on_catalog(&mut self) {
+    pub(super) fn depend_on_catalog(&mut self) {
         let read = self.read;
-        let rests_on = self.rests_on.get_or_insert_with(|| RestsOn::new(read));
-        rests_on.use_it(read);
+        let dependencies = self
+            .dependencies
+            .get_or_insert_with(|| CatalogDependencies::new(read));
+        dependencies.use_it(read);
     }
 }
 
@@ -154,13 +160,13 @@ impl Inner {
     }
 
     /// Releases all locks.
-    pub(super) fn release_all(&self, keys: &[Bytes], many: bool, away: &[Route]) {
+    pub(super) fn release_all(&self, keys: &[Bytes], many: bool, remote: &[Route]) {
         if many {
             self.disperse();
         }
         self.release(keys);
-        for route in away {
-            self.unlock_away(route, Unlock::All);
+        for route in remote {
+            self.unlock_remote(route, Unlock::All);
         }
     }
 }
@@ -170,7 +176,7 @@ pub(super) struct HeldLocks<'a> {
     inner: &'a Inner,
     keys: Vec<Bytes>,
     many: bool,
-    away: Vec<Route>,
+    remote: Vec<Route>,
 }
 
 impl<'a> HeldLocks<'a> {
@@ -179,7 +185,7 @@ impl<'a> HeldLocks<'a> {
             inner,
             keys: Vec::new(),
             many: false,
-            away: Vec::new(),
+            remote: Vec::new(),
         }
     }
 
@@ -189,7 +195,7 @@ impl<'a> HeldLocks<'a> {
             inner,
             keys: std::mem::take(&mut state.locks),
             many: std::mem::take(&mut state.many_locks),
-            away: std::mem::take(&mut state.away),
+            remote: std::mem::take(&mut state.remote),
         }
     }
 
@@ -197,7 +203,7 @@ impl<'a> HeldLocks<'a> {
     pub(super) fn ended_in(&mut self, range: u64) {
         // The leader releases by start timestamp, which misses the locks of a restarted transaction.
         if self.inner.holder == self.inner.start {
-            self.away.retain(|away| away.range() != range);
+            self.remote.retain(|remote| remote.range() != range);
         }
     }
 
@@ -205,13 +211,13 @@ impl<'a> HeldLocks<'a> {
     pub(super) fn put_into(mut self, state: &mut State) {
         state.locks = std::mem::take(&mut self.keys);
         state.many_locks = std::mem::take(&mut self.many);
-        state.away = std::mem::take(&mut self.away);
+        state.remote = std::mem::take(&mut self.remote);
     }
 }
 
 impl Drop for HeldLocks<'_> {
     fn drop(&mut self) {
-        self.inner.release_all(&self.keys, self.many, &self.away);
+        self.inner.release_all(&self.keys, self.many, &self.remote);
     }
 }
 
@@ -219,11 +225,11 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let state = self.state.get_mut();
         let many = std::mem::take(&mut state.many_locks);
-        let (keys, away) = (
+        let (keys, remote) = (
             std::mem::take(&mut state.locks),
-            std::mem::take(&mut state.away),
+            std::mem::take(&mut state.remote),
         );
-        self.release_all(&keys, many, &away);
+        self.release_all(&keys, many, &remote);
         if self.holder != self.start {
             self.gateway.holding.leave(self.holder);
         }

@@ -28,7 +28,7 @@ fn all() -> Span {
 /// A store whose ranges begin at these names.
 fn split_at<'a>(names: impl IntoIterator<Item = &'a str>) -> Db {
     let config = DbConfig {
-        founding_splits: names.into_iter().map(key).collect(),
+        initial_splits: names.into_iter().map(key).collect(),
         ..DbConfig::default()
     };
     Db::in_memory_with(config).unwrap()
@@ -199,7 +199,7 @@ async fn what_writes_rest_on_is_validated_at_every_level() {
         for (row, conflicts) in [("mine", true), ("other", false)] {
             let writer = begin_at(&db, level).await;
             writer.require_catalog();
-            writer.rest_on(&[key("mine")]);
+            writer.depend_on(&[key("mine")]);
             writer.put(key("row"), row.into()).unwrap();
             let change = begin(&db).await;
             change
@@ -227,7 +227,7 @@ async fn what_writes_rest_on_is_validated_at_every_level() {
 }
 
 /// The cached catalog value that is valid for a new transaction, if any.
-async fn recalled(db: &Db, remembered: &Remembered<String>) -> Option<String> {
+async fn recalled(db: &Db, remembered: &CatalogCacheEntry<String>) -> Option<String> {
     let txn = begin(db).await;
     remembered.recall(&txn).map(|what| (*what).clone())
 }
@@ -235,7 +235,7 @@ async fn recalled(db: &Db, remembered: &Remembered<String>) -> Option<String> {
 #[tokio::test]
 async fn what_was_read_of_the_catalog_serves_until_it_changes() {
     let db = Db::in_memory();
-    let remembered = Remembered::default();
+    let remembered = CatalogCacheEntry::default();
     change_catalog(&db, "1").await;
     let (reader, old) = (begin(&db).await, begin(&db).await);
     assert!(remembered.recall(&reader).is_none());
@@ -565,22 +565,22 @@ async fn a_read_only_transaction_commits_without_work_and_without_a_switch() {
 #[tokio::test]
 async fn after_shutdown_nothing_hangs() {
     let config = DbConfig {
-        patience_ms: 50,
+        request_timeout_ms: 50,
         ..DbConfig::default()
     };
     let db = Db::in_memory_with(config).unwrap();
     let txn = begin(&db).await;
     txn.put(key("a"), "1".into()).unwrap();
     db.shutdown().await.unwrap();
-    let patience = Duration::from_secs(20);
+    let time_limit = Duration::from_secs(20);
     assert!(
-        tokio::time::timeout(patience, txn.commit())
+        tokio::time::timeout(time_limit, txn.commit())
             .await
             .unwrap()
             .is_err()
     );
     assert!(
-        tokio::time::timeout(patience, db.begin(TxnOptions::default()))
+        tokio::time::timeout(time_limit, db.begin(TxnOptions::default()))
             .await
             .unwrap()
             .is_err()

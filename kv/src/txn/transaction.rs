@@ -16,14 +16,14 @@ use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
-use crate::txn::ahead::Ahead;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
-use crate::txn::asked::AskedRanges;
 use crate::txn::backlog::{PIECE_BYTES, wait_for_merges};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::numbers::Numbers;
+use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
+use crate::txn::request_stats::AskedRanges;
 use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
 
@@ -135,7 +135,7 @@ impl Txn {
         let state = State {
             read: start,
             announced: moment.announced,
-            rests_on: None,
+            dependencies: None,
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
             pieces: 0,
@@ -144,9 +144,9 @@ impl Txn {
             reads: ReadSet::of_first_statement(),
             locks: Vec::new(),
             many_locks: false,
-            away: Vec::new(),
+            remote: Vec::new(),
             unwritten: Unwritten::default(),
-            ahead: Ahead::default(),
+            ahead: Prefetched::default(),
             referenced: BTreeSet::new(),
             numbers: Numbers::of(start),
             finished: false,
@@ -247,8 +247,8 @@ impl Txn {
         }
         state.reads.begin_statement(!beside_others);
         state.numbers.begin_statement();
-        if let Some(rests_on) = &mut state.rests_on {
-            rests_on.begin_statement();
+        if let Some(dependencies) = &mut state.dependencies {
+            dependencies.begin_statement();
         }
         if let Some(now) = now {
             state.move_to(now);
@@ -271,7 +271,7 @@ impl Txn {
         }
     }
 
-    /// The timestamp for catalog cache lookups ([`super::Remembered`]); counts as a catalog read. `None` if
+    /// The timestamp for catalog cache lookups ([`super::CatalogCacheEntry`]); counts as a catalog read. `None` if
     /// the transaction itself has changed the catalog.
     pub(super) fn catalog_moment(&self) -> Option<Moment> {
         let mut state = self.inner.state.lock();
@@ -279,7 +279,7 @@ impl Txn {
             return None;
         }
         if self.inner.notes_reads() {
-            state.rest_on_catalog();
+            state.depend_on_catalog();
         }
         Some(Moment {
             at: state.read,
@@ -292,7 +292,7 @@ impl Txn {
     /// set does not show that.
     pub fn require_catalog(&self) {
         if !self.inner.is_read_only() {
-            self.inner.state.lock().rest_on_catalog();
+            self.inner.state.lock().depend_on_catalog();
         }
     }
 
@@ -300,9 +300,9 @@ impl Txn {
     /// conflict.
     ///
     /// Invariant: these rows describe everything that the statement reads or writes.
-    pub fn rest_on(&self, rows: &[Key]) {
-        if let Some(rests_on) = &mut self.inner.state.lock().rests_on {
-            rests_on.say(rows);
+    pub fn depend_on(&self, rows: &[Key]) {
+        if let Some(dependencies) = &mut self.inner.state.lock().dependencies {
+            dependencies.declare(rows);
         }
     }
 
@@ -330,8 +330,8 @@ impl Txn {
     }
 
     /// The ranges with remote leaders in which it may hold locks.
-    pub(super) fn ranges_away(&self) -> Vec<Route> {
-        self.inner.state.lock().away.clone()
+    pub(super) fn remote_ranges(&self) -> Vec<Route> {
+        self.inner.state.lock().remote.clone()
     }
 
     /// Its gateway node.

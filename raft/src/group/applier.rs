@@ -1,6 +1,6 @@
 //! [`Applier`]: applies entries to a replica's state machine and tracks the applied position and membership.
 //!
-//! Used both under openraft ([`super::machine`]) and in single-replica mode ([`super::alone`]). A batch that
+//! Used both under openraft ([`super::machine`]) and in single-replica mode ([`super::single`]). A batch that
 //! the state machine declares non-blocking is applied inline; any other runs on the blocking pool, so that it
 //! does not stall the caller's task.
 
@@ -83,12 +83,12 @@ impl Applier {
             cell,
             panicked: Arc::new(AtomicBool::new(false)),
         };
-        applier.tell_cell();
+        applier.publish_applied();
         Ok(applier)
     }
 
     /// Publishes the applied position and membership to a freshly reset leader cell.
-    pub(super) fn tell_cell(&self) {
+    pub(super) fn publish_applied(&self) {
         let progress = self.progress.lock();
         if let Some(membership) = progress.memberships.back() {
             self.cell.on_membership_applied(membership);

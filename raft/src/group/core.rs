@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use openraft::async_runtime::Instant as _;
-use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader,
     InitializeError, LinearizableReadError, RaftError,
@@ -20,11 +19,11 @@ use super::applier::Applier;
 use super::convert;
 use super::handle::{Committed, GroupInner, GroupStatus, MemberChange, Proposed};
 use super::leadership::{CellView, Leadership};
-use super::proposal::{News, Proposal, ProposalResponder, Proposer};
+use super::proposal::{Proposal, ProposalEvent, ProposalResponder, Proposer};
 use super::quiesce::Quiescence;
-use super::together::Panicked;
 use super::types::{Command, Instant, LogId, MetricsWatch, Raft, Types};
 use crate::error::{BarrierError, MembershipError, ProposeError};
+use crate::group::task_set::Panicked;
 use crate::ids::{LogPosition, ReplicaId};
 use crate::log_store::GroupLog;
 use crate::membership::Peer;
@@ -146,9 +145,9 @@ impl Core {
                 .responder(ProposalResponder::new(&proposal));
             write.await.map_err(|_| ProposeError::Stopped)?;
             let outcome = match proposer.news().await {
-                News::Committed => return Ok(Committed::Unapplied),
-                News::Answered(outcome) => outcome,
-                News::Dropped => return Err(ProposeError::Ambiguous { hint: None }),
+                ProposalEvent::Committed => return Ok(Committed::Unapplied),
+                ProposalEvent::Answered(outcome) => outcome,
+                ProposalEvent::Dropped => return Err(ProposeError::Ambiguous { hint: None }),
             };
             match outcome {
                 Ok(done) => {

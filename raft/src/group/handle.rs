@@ -12,7 +12,6 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::alone::Alone;
 use super::applier::MachineFactory;
 use super::core::Core;
 use super::leadership::{CellView, LeaderCell, Leadership};
@@ -20,6 +19,7 @@ use super::suspension::Suspensions;
 use crate::config::HostConfig;
 use crate::counts::Counters;
 use crate::error::{BarrierError, MembershipError, ProposeError};
+use crate::group::single::SingleReplica;
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::log_store::LogEngine;
 use crate::membership::{Membership, Peer};
@@ -87,10 +87,10 @@ pub enum MemberChange {
 }
 
 /// Decides from the first chunk of a snapshot whether an empty replica may be initialized from it.
-pub(crate) type Admits = Arc<dyn Fn(&Bytes) -> bool + Send + Sync>;
+pub(crate) type SnapshotFilter = Arc<dyn Fn(&Bytes) -> bool + Send + Sync>;
 
 /// State shared by all groups of a host.
-pub(crate) struct Wiring {
+pub(crate) struct HostContext {
     pub(crate) config: HostConfig,
     pub(crate) raft_config: Arc<openraft::Config>,
     pub(crate) log: Arc<dyn LogEngine>,
@@ -107,7 +107,7 @@ pub(crate) struct Wiring {
     pub(crate) keeps_logs_short: AtomicBool,
 }
 
-impl Wiring {
+impl HostContext {
     /// Bytes of applied entries that the log of a group keeps now.
     pub(crate) fn log_bytes_kept(&self) -> u64 {
         const SHORT_LOG_BYTES: u64 = 256 << 10;
@@ -129,19 +129,19 @@ impl Wiring {
 #[derive(Clone)]
 pub(crate) enum Running {
     Core(Arc<Core>),
-    Alone(Arc<Alone>),
+    SingleReplica(Arc<SingleReplica>),
 }
 
 /// The state of a replica that survives restarts and mode switches.
 pub(crate) struct GroupInner {
     pub(crate) id: GroupId,
     pub(crate) me: Peer,
-    pub(crate) wiring: Arc<Wiring>,
+    pub(crate) wiring: Arc<HostContext>,
     pub(crate) cell: Arc<LeaderCell>,
     pub(crate) factory: MachineFactory,
     /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
     /// from the log.
-    pub(crate) admits: Option<Admits>,
+    pub(crate) admits: Option<SnapshotFilter>,
     pub(crate) running: RwLock<Option<Running>>,
     /// Set when the group must not become quiescent.
     pub(crate) stays_awake: AtomicBool,
@@ -238,10 +238,10 @@ impl Group {
     pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
-            Some(Running::Alone(_)) => Err(MembershipError::founded()),
+            Some(Running::SingleReplica(_)) => Err(MembershipError::founded()),
             Some(Running::Core(_)) if members == [self.inner.me] => {
                 let inner = Arc::clone(&self.inner);
-                whole(async move { inner.found_alone().await }).await
+                whole(async move { inner.bootstrap_single().await }).await
             }
             Some(Running::Core(core)) => core.initialize(&members).await,
         }
@@ -281,7 +281,7 @@ impl Group {
         }
         self.inner.wiring.counters.proposals.add();
         match self.inner.running().ok_or(ProposeError::Stopped)? {
-            Running::Alone(alone) => alone.submit(command, enough_in).await,
+            Running::SingleReplica(alone) => alone.submit(command, enough_in).await,
             Running::Core(core) => {
                 self.inner.use_core(&core);
                 core.submit(&self.inner, command, enough_in).await
@@ -326,7 +326,7 @@ impl Group {
                 core.confirm(&self.inner).await
             }
             // A single replica leads as soon as its log is applied.
-            Running::Alone(alone) => {
+            Running::SingleReplica(alone) => {
                 let ready = alone.wait(|| self.leadership().is_some());
                 let _ = tokio::time::timeout(self.lease(), ready).await;
                 self.leadership().ok_or(BarrierError::NoQuorum)
@@ -339,7 +339,7 @@ impl Group {
         match &*self.inner.running.read() {
             None => 0,
             Some(Running::Core(core)) => core.term(),
-            Some(Running::Alone(alone)) => alone.term(),
+            Some(Running::SingleReplica(alone)) => alone.term(),
         }
     }
 
@@ -348,7 +348,7 @@ impl Group {
         match &*self.inner.running.read() {
             None => None,
             Some(Running::Core(core)) => core.leader_hint(),
-            Some(Running::Alone(_)) => Some(self.inner.me),
+            Some(Running::SingleReplica(_)) => Some(self.inner.me),
         }
     }
 
@@ -357,7 +357,7 @@ impl Group {
     pub fn has_leader(&self) -> bool {
         match self.inner.running() {
             None => false,
-            Some(Running::Alone(_)) => true,
+            Some(Running::SingleReplica(_)) => true,
             Some(Running::Core(core)) => {
                 let patience = self.inner.wiring.config.timing.promise();
                 core.is_quiescent() || self.leads() || core.has_heard_within(patience * 2)
@@ -379,7 +379,7 @@ impl Group {
     async fn wait(&self, is_so: impl Fn() -> bool) -> Result<(), BarrierError> {
         let is_so = match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => core.wait(is_so).await,
-            Running::Alone(alone) => alone.wait(is_so).await,
+            Running::SingleReplica(alone) => alone.wait(is_so).await,
         };
         is_so.then_some(()).ok_or(BarrierError::Stopped)
     }
@@ -394,7 +394,7 @@ impl Group {
     ) -> Result<(), MembershipError> {
         let core = match self.inner.running().ok_or(MembershipError::Stopped)? {
             Running::Core(core) => core,
-            Running::Alone(alone) => {
+            Running::SingleReplica(alone) => {
                 let newest = alone.applier().membership().position;
                 if only_if.is_some() && only_if != newest {
                     return Err(MembershipError::Refused {
@@ -420,7 +420,7 @@ impl Group {
                 self.inner.use_core(&core);
                 core.transfer_leader(&self.inner, to).await
             }
-            Running::Alone(_) => Err(MembershipError::no_voter(to)),
+            Running::SingleReplica(_) => Err(MembershipError::no_voter(to)),
         }
     }
 
@@ -438,7 +438,7 @@ impl Group {
                 elected.map_err(|_| BarrierError::Stopped)
             }
             // A single replica is always the leader.
-            Running::Alone(_) => Ok(()),
+            Running::SingleReplica(_) => Ok(()),
         }
     }
 
@@ -447,7 +447,7 @@ impl Group {
         match &*self.inner.running.read() {
             None => GroupStatus::default(),
             Some(Running::Core(core)) => core.status(),
-            Some(Running::Alone(alone)) => alone.status(self.inner.me),
+            Some(Running::SingleReplica(alone)) => alone.status(self.inner.me),
         }
     }
 

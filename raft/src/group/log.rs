@@ -13,11 +13,11 @@ use tokio::sync::oneshot;
 
 use super::convert;
 use super::leadership::LeaderCell;
-use super::pace::Pace;
 use super::types::{LogId, RaftEntry, RaftVote, Types};
 use super::unsynced::Unsynced;
 use crate::codec::Malformed;
 use crate::counts::Counters;
+use crate::group::pacer::AppendPacer;
 use crate::log_store::GroupLog;
 use crate::membership::Membership;
 use crate::state_machine::{EntryPayload, StorageError};
@@ -31,7 +31,7 @@ pub(crate) struct LogAdapter {
     pub(super) log: Arc<dyn GroupLog>,
     pub(super) cell: Arc<LeaderCell>,
     pub(super) unsynced: Arc<Unsynced>,
-    pub(super) pace: Arc<Pace>,
+    pub(super) pace: Arc<AppendPacer>,
     pub(super) counters: Arc<Counters>,
 }
 

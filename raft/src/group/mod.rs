@@ -7,28 +7,28 @@
 //!                                   \--> network (other replicas) -------> core
 //!                                                     committed --> machine --> StateMachine
 //! ```
-//! A replica that is the only member of its group runs without openraft ([`alone`]).
+//! A replica that is the only member of its group runs without openraft ([`single`]).
 
 mod acknowledged;
-mod alone;
 mod applier;
 mod convert;
 mod core;
 mod handle;
 mod leadership;
-mod life;
+mod lifecycle;
 mod log;
 mod machine;
 mod network;
-mod pace;
+mod pacer;
 mod proposal;
 mod quiesce;
 mod runtime;
 mod serve;
+mod single;
 #[cfg(test)]
 mod suite_test;
 mod suspension;
-mod together;
+mod task_set;
 mod types;
 mod unanswered;
 mod unsynced;
@@ -39,5 +39,5 @@ pub use leadership::Leadership;
 
 pub(crate) use applier::MachineFactory;
 pub(crate) use core::{Core, CoreFailure};
-pub(crate) use handle::{Admits, GroupInner, Running, Wiring};
+pub(crate) use handle::{GroupInner, HostContext, Running, SnapshotFilter};
 pub(crate) use suspension::Suspensions;

@@ -25,11 +25,11 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::acknowledged::Acknowledged;
 use super::convert;
-use super::pace::{Pace, paced};
 use super::types::{RaftVote, Types};
 use super::unanswered::Unanswered;
 use crate::clock::sim_now;
 use crate::counts::Counters;
+use crate::group::pacer::{AppendPacer, paced};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::membership::{Peer, Place};
 use crate::snapshot::SnapshotData;
@@ -40,8 +40,8 @@ use crate::transport::{
 };
 
 /// The stream of a peer's append responses.
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
-type Appending<'s> = BoxFuture<'s, Result<Answers<'s>, RPCError<Types>>>;
+type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Appending<'s> = BoxFuture<'s, Result<AppendResponses<'s>, RPCError<Types>>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// Timeout of a snapshot chunk, on top of its transfer time. The chunk is then resent.
@@ -64,7 +64,7 @@ pub(crate) struct Network {
     pub(crate) transfers: Arc<AtomicU64>,
     pub(crate) sends: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
-    pub(super) pace: Arc<Pace>,
+    pub(super) pace: Arc<AppendPacer>,
     pub(super) acknowledged: Arc<Acknowledged>,
     pub(super) unanswered: Arc<Unanswered>,
     /// Timeout of an append request, on top of its transfer time.
@@ -104,7 +104,7 @@ pub(crate) struct Connection {
     transfers: Arc<AtomicU64>,
     sends: Arc<Semaphore>,
     counters: Arc<Counters>,
-    pace: Arc<Pace>,
+    pace: Arc<AppendPacer>,
     acknowledged: Arc<Acknowledged>,
     unanswered: Arc<Unanswered>,
     patience: Duration,
@@ -146,7 +146,7 @@ impl Connection {
     }
 
     /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
-    async fn tell_of_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
+    async fn report_log_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
         let told = self.call(lost, RPCTypes::AppendEntries, self.patience);
         if let Ok(Reply::LogLost { confirmed: false }) = told.await {
@@ -248,7 +248,7 @@ impl Connection {
             position,
             membership,
         } = source.state();
-        let mut pieces = Pieces::read(source);
+        let mut pieces = SnapshotChunks::read(source);
         let mut next = SnapshotChunk {
             vote: convert::vote(&vote),
             transfer: self.transfers.fetch_add(1, Ordering::Relaxed),
@@ -282,14 +282,14 @@ impl Connection {
 }
 
 /// The chunks of a snapshot that is being read.
-enum Pieces {
+enum SnapshotChunks {
     /// Read up front on a single-threaded runtime, where another thread would break determinism.
     Whole(VecDeque<Bytes>, Result<(), StorageError>),
     /// Read by another thread, with backpressure; the channel closes after the last chunk.
     Reading(mpsc::Receiver<Result<Bytes, StorageError>>),
 }
 
-impl Pieces {
+impl SnapshotChunks {
     fn read(source: Box<dyn SnapshotSource>) -> Self {
         if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
             let mut pieces = VecDeque::new();
@@ -347,7 +347,7 @@ impl RaftNetworkV2<Types> for Connection {
         };
         let (term, previous) = (request.vote.term, request.previous);
         if let Some(acknowledged) = self.acknowledged.lost_by(term, self.to.replica) {
-            return Err(self.tell_of_loss(term, acknowledged).await);
+            return Err(self.report_log_loss(term, acknowledged).await);
         }
         if self.unanswered.note_append(self.to.replica, sim_now()) {
             let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.patience);

@@ -29,7 +29,7 @@ enum Stage<T> {
 }
 
 /// An event delivered to the proposer.
-pub(crate) enum News<T> {
+pub(crate) enum ProposalEvent<T> {
     /// The command is committed, in the term that the proposer named.
     Committed,
     Answered(T),
@@ -64,7 +64,7 @@ impl<T> Proposal<T> {
         }
     }
 
-    fn poll(&self, cx: &Context<'_>) -> Poll<News<T>> {
+    fn poll(&self, cx: &Context<'_>) -> Poll<ProposalEvent<T>> {
         self.proposer.register(cx.waker());
         let mut stage = self.stage.lock();
         match std::mem::replace(&mut *stage, Stage::Dropped) {
@@ -74,10 +74,10 @@ impl<T> Proposal<T> {
             }
             Stage::Committed => {
                 *stage = Stage::Committed;
-                Poll::Ready(News::Committed)
+                Poll::Ready(ProposalEvent::Committed)
             }
-            Stage::Answered(answer) => Poll::Ready(News::Answered(answer)),
-            Stage::Dropped => Poll::Ready(News::Dropped),
+            Stage::Answered(answer) => Poll::Ready(ProposalEvent::Answered(answer)),
+            Stage::Dropped => Poll::Ready(ProposalEvent::Dropped),
         }
     }
 }
@@ -91,7 +91,7 @@ impl<T> Proposer<T> {
     }
 
     /// Waits for an event. The result is delivered once.
-    pub(super) async fn news(&self) -> News<T> {
+    pub(super) async fn news(&self) -> ProposalEvent<T> {
         std::future::poll_fn(|cx| self.0.poll(cx)).await
     }
 }
@@ -151,9 +151,9 @@ mod tests {
     fn news(proposal: &Proposal<u8>) -> &'static str {
         match proposal.poll(&Context::from_waker(Waker::noop())) {
             Poll::Pending => "none",
-            Poll::Ready(News::Committed) => "committed",
-            Poll::Ready(News::Answered(_)) => "answered",
-            Poll::Ready(News::Dropped) => "dropped",
+            Poll::Ready(ProposalEvent::Committed) => "committed",
+            Poll::Ready(ProposalEvent::Answered(_)) => "answered",
+            Poll::Ready(ProposalEvent::Dropped) => "dropped",
         }
     }
 

@@ -109,7 +109,7 @@ impl Core {
 
     /// The quiesce request and its recipients, if the leader may quiesce: every member has the whole log and
     /// nothing is in flight.
-    fn may_rest(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
+    fn may_quiesce(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
         let last = self.is_settled()?;
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
@@ -195,7 +195,7 @@ impl GroupInner {
 
     /// Runs once per supervisor round: an idle leader quiesces, and a quiescent follower periodically probes
     /// its leader.
-    pub(crate) fn look_after_rest(self: &Arc<Self>, core: &Arc<Core>) {
+    pub(crate) fn supervise_quiescence(self: &Arc<Self>, core: &Arc<Core>) {
         let config = &self.wiring.config;
         if config.quiesce_after_ms == 0 || self.stays_awake.load(Ordering::Relaxed) {
             return;
@@ -216,14 +216,14 @@ impl GroupInner {
             }
         } else if passed_ms >= config.quiesce_after_ms
             && let CellView::Leased(term) = self.cell.view()
-            && let Some((quiesce, others)) = core.may_rest(term)
+            && let Some((quiesce, others)) = core.may_quiesce(term)
         {
-            self.go_to_rest(core, quiesce, others);
+            self.quiesce_group(core, quiesce, others);
         }
     }
 
     /// Stops the leader's timers and asks the other members to stop theirs.
-    fn go_to_rest(self: &Arc<Self>, core: &Arc<Core>, quiesce: Quiesce, others: Vec<Peer>) {
+    fn quiesce_group(self: &Arc<Self>, core: &Arc<Core>, quiesce: Quiesce, others: Vec<Peer>) {
         // The leader quiesces first: any later use wakes it, and its heartbeats then wake the members that
         // receive the quiesce request late.
         if !core.rest() {

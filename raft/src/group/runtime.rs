@@ -2,7 +2,7 @@
 //!
 //! Randomness is seeded ([`super::types::seeded`]) and watch channels wake in order ([`super::watch`]). A
 //! paused single-threaded tokio runtime has no other source of nondeterminism. The tasks of one core run in
-//! one tokio task ([`super::together`]).
+//! one tokio task ([`super::task_set`]).
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use std::time::Duration;
 use openraft::impls::TokioRuntime;
 use openraft_rt::{AsyncRuntime, Instant as _, OptionalSend};
 
-use super::together::{self, TaskError, TaskHandle};
 use super::watch::OrderedWatch;
+use crate::group::task_set::{self, TaskError, TaskHandle};
 
 /// Shorter sleeps are skipped: tokio's timer rounds up to whole milliseconds, while openraft sleeps for a
 /// microsecond between two I/O completion notifications.
@@ -59,7 +59,7 @@ impl AsyncRuntime for OrderedTokio {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        together::spawn(future)
+        task_set::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -174,10 +174,10 @@ impl GroupInner {
         }
         let received = core.staging.lock().receive(from, &chunk);
         let staged = match received {
-            Received::Keep(slot) => return Ok(self.keep_piece(core, slot, &chunk).await),
+            Received::Keep(slot) => return Ok(self.spool_chunk(core, slot, &chunk).await),
             Received::Known => return Ok(Reply::Snapshot(SnapshotReply::Next)),
             Received::Restart => return Ok(Reply::Snapshot(SnapshotReply::Restart)),
-            Received::Again(install) => return see_to_the_end(core, install).await,
+            Received::Again(install) => return await_installation(core, install).await,
             Received::Complete(slot) => slot.lock().await.take(),
         };
         let staged = match staged {
@@ -207,11 +207,11 @@ impl GroupInner {
             counters.snapshots_received.add();
             Some(convert::vote(&installed.vote))
         };
-        see_to_the_end(core, Install::new(from, &chunk, Box::pin(done))).await
+        await_installation(core, Install::new(from, &chunk, Box::pin(done))).await
     }
 
     /// Spools a snapshot chunk until the transfer is complete.
-    async fn keep_piece(&self, core: &Core, slot: Slot, piece: &SnapshotChunk) -> Reply {
+    async fn spool_chunk(&self, core: &Core, slot: Slot, piece: &SnapshotChunk) -> Reply {
         let mut held = Arc::clone(&slot).lock_owned().await;
         let (spool, group) = (Arc::clone(&self.wiring.spool), self.id);
         let (begins, data) = (piece.sequence == 0, piece.data.clone());
@@ -241,7 +241,7 @@ impl GroupInner {
 
 /// Responds when the snapshot is installed, or with `Installing` after a while, so that the sender does not
 /// time out.
-async fn see_to_the_end(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
+async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
     Ok(Reply::Snapshot(match install.wait(INSTALL_ANSWER).await {
         Some(Some(vote)) => SnapshotReply::Installed(vote),
         Some(None) => return Err(Refusal::Stopped),

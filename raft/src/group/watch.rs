@@ -143,12 +143,12 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for OrderedSen
 }
 
 /// Takes a waiting receiver off the list when its future is dropped.
-struct Place<'a, T> {
+struct WaiterGuard<'a, T> {
     channel: &'a Channel<T>,
     id: Option<u64>,
 }
 
-impl<T> Drop for Place<'_, T> {
+impl<T> Drop for WaiterGuard<'_, T> {
     fn drop(&mut self) {
         if let Some(id) = self.id {
             self.channel.waiting.lock().wakers.remove(&id);
@@ -160,7 +160,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
     async fn changed(&mut self) -> Result<(), RecvError> {
         let Self { channel, seen } = self;
         let channel = &**channel;
-        let mut place = Place { channel, id: None };
+        let mut place = WaiterGuard { channel, id: None };
         // Not `move`: that would copy `place.id`, and `place` would leave the waker on the list.
         poll_fn(|context| {
             // The sender increments the version before it takes this lock, so no change is missed.

@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::config::HostConfig;
 use crate::counts::HostCounts;
 use crate::error::OpenError;
-use crate::group::{Admits, Group, GroupInner, MachineFactory, Suspensions, Wiring};
+use crate::group::{Group, GroupInner, HostContext, MachineFactory, SnapshotFilter, Suspensions};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::log_store::LogEngine;
 use crate::snapshot::SnapshotSpool;
@@ -33,7 +33,7 @@ pub struct Host {
 }
 
 pub(super) struct HostInner {
-    pub(super) wiring: Arc<Wiring>,
+    pub(super) wiring: Arc<HostContext>,
     pub(super) events: Arc<dyn HostEvents>,
     pub(super) groups: RwLock<BTreeMap<GroupId, Arc<GroupInner>>>,
     clock: Arc<dyn Clock>,
@@ -58,7 +58,7 @@ impl Host {
             reason: error.to_string(),
         })?;
         let every = Duration::from_millis(config.supervise_ms.max(1));
-        let wiring = Arc::new(Wiring {
+        let wiring = Arc::new(HostContext {
             config,
             raft_config: Arc::new(raft_config),
             log,
@@ -116,7 +116,7 @@ impl Host {
         machine: impl Fn() -> Result<Box<dyn StateMachine>, StorageError> + Send + Sync + 'static,
         admits: impl Fn(&Bytes) -> bool + Send + Sync + 'static,
     ) -> Result<Group, OpenError> {
-        let admits: Admits = Arc::new(admits);
+        let admits: SnapshotFilter = Arc::new(admits);
         self.open_with(group, replica, Arc::new(machine), Some(admits))
             .await
     }
@@ -126,7 +126,7 @@ impl Host {
         group: GroupId,
         replica: ReplicaId,
         factory: MachineFactory,
-        admits: Option<Admits>,
+        admits: Option<SnapshotFilter>,
     ) -> Result<Group, OpenError> {
         let wiring = Arc::clone(&self.inner.wiring);
         let opened = Arc::new(GroupInner::new(group, replica, wiring, factory, admits));

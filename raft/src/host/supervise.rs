@@ -15,7 +15,7 @@ use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 
 use super::open::HostInner;
-use crate::group::{Core, CoreFailure, GroupInner, Running, Wiring};
+use crate::group::{Core, CoreFailure, GroupInner, HostContext, Running};
 use crate::ids::GroupId;
 use crate::state_machine::StorageError;
 
@@ -47,7 +47,7 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
         let groups: Vec<_> = host.groups.read().values().cloned().collect();
         for group in groups {
             // The likeliest source of a panic is reopening the state machine.
-            let looked = AssertUnwindSafe(host.look_after(&group)).catch_unwind();
+            let looked = AssertUnwindSafe(host.supervise_group(&group)).catch_unwind();
             if looked.await.is_err() {
                 tracing::error!("internal error in the upkeep of range {}", group.id.0);
                 group.reopen_failures.fetch_add(1, Ordering::Relaxed);
@@ -62,7 +62,7 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
 ///
 /// # Errors
 /// When openraft has exited.
-async fn compact_log(core: &Core, wiring: &Wiring) -> Result<(), CoreFailure> {
+async fn compact_log(core: &Core, wiring: &HostContext) -> Result<(), CoreFailure> {
     let (applied, snapshot) = {
         let metrics = core.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index() + 1);
@@ -98,11 +98,11 @@ async fn compact_log(core: &Core, wiring: &Wiring) -> Result<(), CoreFailure> {
 }
 
 impl HostInner {
-    async fn look_after(&self, group: &Arc<GroupInner>) {
+    async fn supervise_group(&self, group: &Arc<GroupInner>) {
         match group.running() {
             None => self.try_reopen(group).await,
-            Some(Running::Core(core)) => self.look_after_core(group, core).await,
-            Some(Running::Alone(alone)) => match alone.failure() {
+            Some(Running::Core(core)) => self.supervise_core(group, core).await,
+            Some(Running::SingleReplica(alone)) => match alone.failure() {
                 None => {
                     let wiring = &group.wiring;
                     let kept = wiring.config.log_entries_kept;
@@ -117,7 +117,7 @@ impl HostInner {
         }
     }
 
-    async fn look_after_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
+    async fn supervise_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
         let failure = match core.failure() {
             Some(failure) => failure,
             None => match compact_log(&core, &group.wiring).await {
@@ -126,7 +126,7 @@ impl HostInner {
                     if core.vote_guard.is_some() && !core.vote_guard_holds() {
                         core.raft.runtime_config().elect(true);
                     }
-                    return group.look_after_rest(&core);
+                    return group.supervise_quiescence(&core);
                 }
             },
         };

@@ -32,7 +32,7 @@ struct Slot {
 }
 
 /// An entry, or where to read it.
-pub(super) enum Found {
+pub(super) enum EntrySource {
     Memory(Entry),
     Disk(LogPosition, Location),
 }
@@ -264,7 +264,7 @@ impl GroupIndex {
     }
 
     /// Entries `from..to` as far as the log holds them, stopping early after `bytes_max`.
-    pub(super) fn find(&self, from: u64, to: u64, bytes_max: usize) -> Vec<Found> {
+    pub(super) fn find(&self, from: u64, to: u64, bytes_max: usize) -> Vec<EntrySource> {
         let mut found = Vec::new();
         let mut bytes = 0_usize;
         for index in from.max(self.first)..to.min(self.end()) {
@@ -279,12 +279,12 @@ impl GroupIndex {
             };
             match (&slot.payload, slot.location) {
                 (Some(payload), _) => {
-                    found.push(Found::Memory(Entry {
+                    found.push(EntrySource::Memory(Entry {
                         position,
                         payload: payload.clone(),
                     }));
                 }
-                (None, Some(location)) => found.push(Found::Disk(position, location)),
+                (None, Some(location)) => found.push(EntrySource::Disk(position, location)),
                 (None, None) => {
                     debug_assert!(false, "an entry is neither in memory nor on disk");
                     break;
@@ -295,7 +295,7 @@ impl GroupIndex {
     }
 
     /// The entries stored in a segment.
-    pub(super) fn in_segment(&self, segment: u64) -> Vec<Found> {
+    pub(super) fn in_segment(&self, segment: u64) -> Vec<EntrySource> {
         let mut found = Vec::new();
         for (index, slot) in (self.first..).zip(&self.slots) {
             let Some(location) = slot.location.filter(|at| at.segment == segment) else {
@@ -306,11 +306,11 @@ impl GroupIndex {
                 index,
             };
             found.push(match &slot.payload {
-                Some(payload) => Found::Memory(Entry {
+                Some(payload) => EntrySource::Memory(Entry {
                     position,
                     payload: payload.clone(),
                 }),
-                None => Found::Disk(position, location),
+                None => EntrySource::Disk(position, location),
             });
         }
         found

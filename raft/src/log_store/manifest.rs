@@ -40,7 +40,7 @@ pub(super) struct Manifest {
 }
 
 /// The result of reading the manifest file.
-pub(super) enum Found {
+pub(super) enum ManifestState {
     /// Nothing was ever written.
     Empty,
     Valid(Manifest),
@@ -73,14 +73,14 @@ impl Manifest {
     }
 
     /// Reads the newest valid copy.
-    pub(super) fn read(file: &Arc<dyn DiskFile>) -> io::Result<Found> {
+    pub(super) fn read(file: &Arc<dyn DiskFile>) -> io::Result<ManifestState> {
         let length = usize::try_from(file.length()?)
             .unwrap_or(usize::MAX)
             .min(2 * COPY);
         let mut bytes = vec![0; length];
         file.read_at(0, &mut bytes)?;
         if bytes.iter().all(|byte| *byte == 0) {
-            return Ok(Found::Empty);
+            return Ok(ManifestState::Empty);
         }
         let mut newest: Option<Self> = None;
         let mut version = None;
@@ -96,9 +96,9 @@ impl Manifest {
             }
         }
         Ok(match (newest, version) {
-            (_, Some(version)) => Found::Version(version),
-            (Some(manifest), None) => Found::Valid(manifest),
-            (None, None) => Found::Damaged,
+            (_, Some(version)) => ManifestState::Version(version),
+            (Some(manifest), None) => ManifestState::Valid(manifest),
+            (None, None) => ManifestState::Damaged,
         })
     }
 

@@ -165,7 +165,7 @@ impl Reading<'_> {
             };
         };
         match Manifest::read(&file).map_err(&error)? {
-            manifest::Found::Valid(manifest) if manifest.store != self.store => {
+            manifest::ManifestState::Valid(manifest) if manifest.store != self.store => {
                 let (found, expected) = (manifest.store, self.store);
                 Err(LogOpenError::OtherStore {
                     path: path(),
@@ -173,12 +173,12 @@ impl Reading<'_> {
                     expected,
                 })
             }
-            manifest::Found::Valid(manifest) => Ok(Some((file, manifest))),
-            manifest::Found::Empty if !used => Ok(None),
-            manifest::Found::Empty | manifest::Found::Damaged => {
+            manifest::ManifestState::Valid(manifest) => Ok(Some((file, manifest))),
+            manifest::ManifestState::Empty if !used => Ok(None),
+            manifest::ManifestState::Empty | manifest::ManifestState::Damaged => {
                 Err(self.damaged(name, 0, "no valid copy of the manifest"))
             }
-            manifest::Found::Version(found) => Err(LogOpenError::Version {
+            manifest::ManifestState::Version(found) => Err(LogOpenError::Version {
                 path: path(),
                 found,
                 expected: manifest::VERSION,

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::disk::DiskFile;
 use super::engine::{Done, GroupLog, LogState};
-use super::index::{Dropped, Found, GroupIndex, Location};
+use super::index::{Dropped, EntrySource, GroupIndex, Location};
 use super::record::{self, Record};
 use super::store::Command;
 use crate::ids::{GroupId, LogPosition, StoreId};
@@ -274,10 +274,10 @@ impl WalGroup {
         StorageError::new(format!("raft log of group {} has been removed", self.id))
     }
 
-    fn read(&self, found: Found) -> Result<Entry, StorageError> {
+    fn read(&self, found: EntrySource) -> Result<Entry, StorageError> {
         let (position, mut location) = match found {
-            Found::Memory(entry) => return Ok(entry),
-            Found::Disk(position, location) => (position, location),
+            EntrySource::Memory(entry) => return Ok(entry),
+            EntrySource::Disk(position, location) => (position, location),
         };
         for _ in 0..READ_RETRIES {
             let outcome = self.shared.read_entry(self.id, position, location);
@@ -290,8 +290,8 @@ impl WalGroup {
                 .lock()
                 .find(position.index, position.index + 1, usize::MAX);
             match again.into_iter().next() {
-                Some(Found::Memory(entry)) if entry.position == position => return Ok(entry),
-                Some(Found::Disk(now, moved)) if now == position && moved != location => {
+                Some(EntrySource::Memory(entry)) if entry.position == position => return Ok(entry),
+                Some(EntrySource::Disk(now, moved)) if now == position && moved != location => {
                     location = moved;
                 }
                 _ => return outcome,

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use super::disk::{Disk, DiskFile};
 use super::engine::Done;
 use super::frame::{self, HEAD, HEADER, Head, Seal};
-use super::index::{Dropped, Found, Location};
+use super::index::{Dropped, EntrySource, Location};
 use super::manifest::{self, Manifest};
 use super::record::{self, Record};
 use super::recover::{Recovered, slot_name};
@@ -69,7 +69,7 @@ struct Segment {
 
 /// The contents of the frame being built.
 #[derive(Default)]
-struct Building {
+struct PendingFrame {
     /// Records in it.
     count: u64,
     /// Per entry: its group, its position, and its record's offset in the frame and length.
@@ -98,7 +98,7 @@ pub(super) struct Store {
     tail: usize,
     lsn: u64,
     buffer: Vec<u8>,
-    building: Building,
+    building: PendingFrame,
     /// The end-of-log marker is written at the tail.
     marked: bool,
     /// A segment was started since the last compaction.
@@ -109,7 +109,7 @@ pub(super) struct Store {
 
 /// How long a frame write may block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Patience {
+enum WriteMode {
     /// May wait for a new segment and for free space.
     Endless,
     /// Waits only for the write and its sync.
@@ -176,7 +176,7 @@ impl Store {
             tail: recovered.tail,
             lsn: recovered.lsn,
             buffer: Vec::new(),
-            building: Building::default(),
+            building: PendingFrame::default(),
             marked: false,
             compaction_due: false,
             measures: options.here_us > 0,
@@ -203,7 +203,7 @@ impl Store {
     pub(super) fn run(&mut self, commands: Vec<Command>) -> Result<(), StorageError> {
         let mut commands = commands.into_iter();
         let outcome = self.write_all(&mut commands);
-        self.refuse_rest(outcome, commands)
+        self.refuse_quiescence(outcome, commands)
     }
 
     /// Like [`Self::run`], but avoids slow operations. Returns false if the segment or the disk is full; the
@@ -213,8 +213,8 @@ impl Store {
         debug_assert!(!self.keeps_frame(), "a frame waits to be written");
         let mut commands = commands.into_iter();
         let filled = self.fill(&mut commands);
-        let outcome = filled.and_then(|()| self.flush(Patience::None));
-        self.refuse_rest(outcome, commands)
+        let outcome = filled.and_then(|()| self.flush(WriteMode::None));
+        self.refuse_quiescence(outcome, commands)
     }
 
     /// Waits for background preallocation.
@@ -227,7 +227,7 @@ impl Store {
         self.building.count > 0
     }
 
-    fn refuse_rest<T>(
+    fn refuse_quiescence<T>(
         &mut self,
         outcome: Result<T, StorageError>,
         commands: impl Iterator<Item = Command>,
@@ -246,10 +246,10 @@ impl Store {
         commands: &mut impl Iterator<Item = Command>,
     ) -> Result<(), StorageError> {
         if self.keeps_frame() {
-            self.flush(Patience::Endless)?;
+            self.flush(WriteMode::Endless)?;
         }
         self.fill(commands)?;
-        self.flush(Patience::Endless)?;
+        self.flush(WriteMode::Endless)?;
         if std::mem::take(&mut self.compaction_due) {
             // Padding does not count as garbage here, or every entry of a lone client would be written twice.
             self.compact(SEGMENTS_KEPT, |segment| segment.entries)?;
@@ -307,7 +307,7 @@ impl Store {
     fn put_entry(&mut self, group: &Arc<WalGroup>, entry: &Entry) -> Result<(), StorageError> {
         if self.buffer.len() > FRAME_BYTES {
             let last = self.building.done.pop();
-            let flushed = self.flush(Patience::Endless);
+            let flushed = self.flush(WriteMode::Endless);
             self.building.done.extend(last);
             flushed?;
             self.begin_frame();
@@ -330,7 +330,7 @@ impl Store {
 
     /// Writes and syncs the frame, then runs its callbacks. Returns false, with the frame still pending, if
     /// that would block longer than `patience` allows.
-    fn flush(&mut self, patience: Patience) -> Result<bool, StorageError> {
+    fn flush(&mut self, patience: WriteMode) -> Result<bool, StorageError> {
         if self.building.count == 0 {
             let idle = std::mem::take(&mut self.building);
             idle.done.into_iter().for_each(|done| done(Ok(())));
@@ -338,7 +338,7 @@ impl Store {
         }
         if !self.building.sealed {
             if !self.fits(self.buffer.len()) {
-                if patience == Patience::None {
+                if patience == WriteMode::None {
                     return Ok(false);
                 }
                 self.begin_segment(self.buffer.len())?;
@@ -440,17 +440,17 @@ impl Store {
     }
 
     /// Returns false if the disk is full and `patience` forbids waiting.
-    fn write_synced(&self, at: usize, patience: Patience) -> Result<bool, StorageError> {
+    fn write_synced(&self, at: usize, patience: WriteMode) -> Result<bool, StorageError> {
         let Some(segment) = self.segments.get(&self.current) else {
             return Err(StorageError::new("raft log has no segment"));
         };
         let begun = self.measures.then(crate::shell::now);
         let attempt = || segment.file.write_durably_at(at as u64, &self.buffer);
         let written = match patience {
-            Patience::Endless => self.with_room(attempt),
-            Patience::None => attempt(),
+            WriteMode::Endless => self.with_room(attempt),
+            WriteMode::None => attempt(),
         };
-        if patience == Patience::None && written.as_ref().is_err_and(out_of_room) {
+        if patience == WriteMode::None && written.as_ref().is_err_and(out_of_room) {
             return Ok(false);
         }
         written.map_err(|error| failed("write", &*self.disk, &slot_name(segment.slot))(error))?;
@@ -549,7 +549,7 @@ impl Store {
         );
         self.current = sequence;
         self.write_head(length)?;
-        self.write_synced(HEAD, Patience::Endless)?;
+        self.write_synced(HEAD, WriteMode::Endless)?;
         self.tail = HEAD + self.buffer.len();
         self.lsn += count;
         self.buffer = pending;
@@ -573,7 +573,7 @@ impl Store {
         };
         let frame = std::mem::take(&mut self.buffer);
         head.put(&mut self.buffer);
-        self.write_synced(0, Patience::Endless)?;
+        self.write_synced(0, WriteMode::Endless)?;
         self.buffer = frame;
         Ok(())
     }
@@ -673,8 +673,8 @@ impl Store {
             let found = group.index.lock().in_segment(sequence);
             for found in found {
                 let entry = match found {
-                    Found::Memory(entry) => entry,
-                    Found::Disk(position, location) => {
+                    EntrySource::Memory(entry) => entry,
+                    EntrySource::Disk(position, location) => {
                         self.shared.read_entry(group.id, position, location)?
                     }
                 };
@@ -687,7 +687,7 @@ impl Store {
                 self.put_entry(&group, &entry)?;
             }
         }
-        self.flush(Patience::Endless).map(|_| ())
+        self.flush(WriteMode::Endless).map(|_| ())
     }
 
     /// Writes the end-of-log marker without syncing. Called when the log is idle.

@@ -126,7 +126,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
 
 /// Name, type, help and value of the metrics aggregated over a node's ranges.
 fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
-    let (now, ever) = (node.store.range_figures(), node.store.host().counts());
+    let (now, ever) = (node.store.range_metrics(), node.store.host().counts());
     let count = |count: usize| count as u64;
     [
         (

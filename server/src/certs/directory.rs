@@ -18,7 +18,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::keyring::Held;
+use super::keyring::LoadedCertificate;
 
 const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "node.crt";
@@ -51,7 +51,7 @@ impl CertDir {
     ///
     /// # Errors
     /// When the other files are missing or do not match it.
-    pub(crate) fn load(&self) -> Result<Option<Held>, String> {
+    pub(crate) fn load(&self) -> Result<Option<LoadedCertificate>, String> {
         let path = self.0.join(CERTIFICATE);
         let exists = path.try_exists();
         let hidden = |e| {
@@ -67,7 +67,7 @@ impl CertDir {
         let authority = self.certificate(AUTHORITY)?;
         let path = self.0.join(KEY);
         let key = PrivateKeyDer::from_pem_file(&path).map_err(|e| unreadable(&path, &e))?;
-        let held = Held::new(certificate, authority, key);
+        let held = LoadedCertificate::new(certificate, authority, key);
         held.map(Some)
             .map_err(|e| format!("what lies in {} is of no use: {e}", self.0.display()))
     }

@@ -40,23 +40,23 @@ pub(crate) enum Credentials {
 /// The node's current certificate; empty until the first is issued.
 #[derive(Debug, Default)]
 pub(crate) struct Keyring {
-    held: RwLock<Option<Arc<Held>>>,
+    held: RwLock<Option<Arc<LoadedCertificate>>>,
 }
 
 impl Keyring {
     /// Uses this certificate for all new connections.
-    pub(crate) fn install(&self, held: Held) {
+    pub(crate) fn install(&self, held: LoadedCertificate) {
         *self.held.write() = Some(Arc::new(held));
     }
 
     /// The current certificate.
-    pub(crate) fn held(&self) -> Option<Arc<Held>> {
+    pub(crate) fn held(&self) -> Option<Arc<LoadedCertificate>> {
         self.held.read().clone()
     }
 }
 
 /// A certificate with its key, ready for use.
-pub(crate) struct Held {
+pub(crate) struct LoadedCertificate {
     /// The certificate's subject.
     pub(crate) name: NodeName,
     chain: [CertificateDer<'static>; 2],
@@ -65,7 +65,7 @@ pub(crate) struct Held {
     acceptor: TlsAcceptor,
 }
 
-impl std::fmt::Debug for Held {
+impl std::fmt::Debug for LoadedCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Held")
             .field("name", &self.name)
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Held {
     }
 }
 
-impl Held {
+impl LoadedCertificate {
     /// Builds the TLS configurations from a node certificate, its CA certificate and its key.
     ///
     /// # Errors

@@ -11,14 +11,14 @@ use tokio::sync::watch;
 
 use super::authority::{Authority, NODE_LIFETIME, PublicKey};
 use super::directory::CertDir;
-use super::keyring::{Held, Keyring};
+use super::keyring::{Keyring, LoadedCertificate};
 
 /// A certificate is renewed when it expires within this time.
 const RENEW_BEFORE: Duration = Duration::from_secs(NODE_LIFETIME.as_secs() / 3);
 /// The interval between expiry checks.
-const LOOK_EVERY: Duration = Duration::from_secs(24 * 3_600);
+const POLL_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 /// The retry interval after a failed renewal.
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Ensures that a node whose store is open has a valid certificate.
 ///
@@ -72,7 +72,7 @@ async fn renew(
         Some(stored) => stored,
         None => {
             let proposed = Authority::found(cluster)?.encode()?;
-            let founded = node.coordinator.found_authority(proposed).await;
+            let founded = node.coordinator.create_authority(proposed).await;
             founded.map_err(|e| e.to_string())?
         }
     };
@@ -82,13 +82,13 @@ async fn renew(
     let certificate = authority.certify(node.id(), &public)?;
     directory.save(&certificate, authority.certificate())?;
     let authority = authority.certificate().clone();
-    keyring.install(Held::new(certificate, authority, key.into())?);
+    keyring.install(LoadedCertificate::new(certificate, authority, key.into())?);
     tracing::info!("this node has a new certificate, valid for a year");
     Ok(())
 }
 
 /// Renews the certificate of a node in time, until shutdown.
-pub(crate) async fn keep_valid(
+pub(crate) async fn renew_periodically(
     db: Db,
     cluster: u64,
     directory: CertDir,
@@ -96,12 +96,12 @@ pub(crate) async fn keep_valid(
     mut shutdown: watch::Receiver<bool>,
 ) {
     loop {
-        let due = |held: Arc<Held>| held.expires_within(RENEW_BEFORE);
-        let mut pause = LOOK_EVERY;
+        let due = |held: Arc<LoadedCertificate>| held.expires_within(RENEW_BEFORE);
+        let mut pause = POLL_INTERVAL;
         if keyring.held().is_none_or(due)
             && let Err(error) = renew(&db, cluster, &directory, &keyring).await
         {
-            pause = AGAIN_AFTER;
+            pause = RETRY_DELAY;
             let expired = keyring
                 .held()
                 .is_none_or(|held| held.expires_within(Duration::ZERO));
@@ -165,7 +165,7 @@ mod tests {
             keyring.install(held_until(&authority, node, SystemTime::now() + left));
             let before = keyring.held().unwrap();
             let (shutdown, watched) = watch::channel(false);
-            let running = tokio::spawn(keep_valid(
+            let running = tokio::spawn(renew_periodically(
                 db.clone(),
                 7,
                 directory.clone(),

@@ -8,7 +8,7 @@ use rcgen::KeyPair;
 
 use super::authority::{Authority, NODE_LIFETIME, PublicKey};
 use super::directory::CertDir;
-use super::keyring::{Credentials, Held, Keyring};
+use super::keyring::{Credentials, Keyring, LoadedCertificate};
 use super::name::NodeName;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -23,10 +23,14 @@ pub(crate) fn an_hour_ago() -> SystemTime {
 }
 
 /// A certificate that is valid until then.
-pub(crate) fn held_until(authority: &Authority, node: NodeId, until: SystemTime) -> Held {
+pub(crate) fn held_until(
+    authority: &Authority,
+    node: NodeId,
+    until: SystemTime,
+) -> LoadedCertificate {
     let key = KeyPair::generate().unwrap();
     let certificate = authority.certify_until(node, &public(&key), until).unwrap();
-    Held::new(certificate, authority.certificate().clone(), key.into()).unwrap()
+    LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).unwrap()
 }
 
 /// Credentials with a certificate that expires at `until`.
@@ -65,7 +69,7 @@ fn what_does_not_belong_together_is_not_held() {
     let hold = |authority: &Authority, key: &KeyPair| {
         let key = KeyPair::try_from(key.serialized_der()).unwrap();
         let authority = authority.certificate().clone();
-        Held::new(certificate.clone(), authority, key.into())
+        LoadedCertificate::new(certificate.clone(), authority, key.into())
     };
     assert!(hold(&one, &key).is_ok());
     let error = hold(&one, &other).unwrap_err();
@@ -75,7 +79,7 @@ fn what_does_not_belong_together_is_not_held() {
     assert!(error.contains("do not belong together"), "{error}");
     // A CA certificate is not a node certificate.
     let authority = one.certificate().clone();
-    let error = Held::new(authority.clone(), authority, key.into()).unwrap_err();
+    let error = LoadedCertificate::new(authority.clone(), authority, key.into()).unwrap_err();
     assert_eq!(error, "the certificate names no node");
 }
 
@@ -87,7 +91,9 @@ fn an_authority_signs_after_it_was_kept() {
     assert_eq!(kept.certificate(), authority.certificate());
     let key = KeyPair::generate().unwrap();
     let certificate = kept.certify(NodeId(2), &public(&key)).unwrap();
-    assert!(Held::new(certificate, authority.certificate().clone(), key.into()).is_ok());
+    assert!(
+        LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).is_ok()
+    );
     for cut in 0..stored.len() {
         assert!(Authority::decode(&stored[..cut]).is_err(), "{cut}");
     }

@@ -5,27 +5,27 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Book, Call, Overview, PeerError, Peers, Whom};
+use pontoon_kv::cluster::{Answer, Call, Overview, PeerError, Peers, Recipient, ViewCache};
 use pontoon_kv::range::Refusal;
 use pontoon_kv::{Error, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::args::ContactArguments;
-use crate::certs::{CertDir, Credentials, Held, Keyring};
+use crate::certs::{CertDir, Credentials, Keyring, LoadedCertificate};
 use crate::diagnosis::Diagnosis;
 use crate::node::Failure;
-use crate::rpc::{Identity, Network, Operated, Operation, wrong_address};
+use crate::rpc::{Identity, Network, Operation, OperationResult, wrong_address};
 
 /// Timeout of an ordinary request.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 /// Timeout of a diagnosis request, which the node serves from memory.
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The retry interval while the node knows no coordinator.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long a statement may take.
 const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
 /// The polling interval for long-running operations.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(1_000);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1_000);
 
 /// Runs a command's future to completion on a new runtime.
 pub(super) fn block_on<F>(asking: F) -> Result<(), Failure>
@@ -73,7 +73,7 @@ pub(super) struct Contact {
     host: String,
     network: Network,
     /// The client certificate.
-    pub(super) held: Option<Arc<Held>>,
+    pub(super) held: Option<Arc<LoadedCertificate>>,
 }
 
 impl Contact {
@@ -89,7 +89,7 @@ impl Contact {
         }
         Ok(Self {
             host: contact.host.clone(),
-            network: Network::new(Arc::new(Book::default()), Arc::new(identity)),
+            network: Network::new(Arc::new(ViewCache::default()), Arc::new(identity)),
             held,
         })
     }
@@ -103,9 +103,9 @@ impl Contact {
     pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<Answer, Failure> {
         let asking = async {
             loop {
-                let whom = Whom::Address(address.to_owned());
-                match self.network.call(whom, call.clone()).await {
-                    Err(PeerError::Refused(Refusal::Elsewhere(_))) => sleep(ASK_AGAIN).await,
+                let recipient = Recipient::Address(address.to_owned());
+                match self.network.call(recipient, call.clone()).await {
+                    Err(PeerError::Refused(Refusal::Elsewhere(_))) => sleep(RETRY_BACKOFF).await,
                     answer => return answer,
                 }
             }
@@ -132,7 +132,7 @@ impl Contact {
     pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
         let asked = self.network.operate(self.host.clone(), Operation::Diagnose);
         match timeout(DIAGNOSIS_TIME_MAX, asked).await {
-            Ok(Ok(Operated::Diagnosed(diagnosis))) => Some(*diagnosis),
+            Ok(Ok(OperationResult::Diagnosed(diagnosis))) => Some(*diagnosis),
             _ => None,
         }
     }
@@ -141,7 +141,7 @@ impl Contact {
     async fn with_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         let lost = async {
             loop {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
                 if let Some(found) = self.diagnosis().await.filter(Diagnosis::stops_everything) {
                     return Failure::NoMajority(Box::new(found));
                 }
@@ -164,7 +164,7 @@ impl Contact {
         let mut rows = overview.view.nodes.iter().map(|status| &status.row);
         let row = rows.find(|row| row.place.node == coordinator);
         let address = row.map_or_else(|| self.host.clone(), |row| row.rpc.clone());
-        let called = self.network.call(Whom::Address(address.clone()), call);
+        let called = self.network.call(Recipient::Address(address.clone()), call);
         let reason = match self
             .with_majority(timeout(STATEMENT_TIME_MAX, called))
             .await?
@@ -187,7 +187,7 @@ impl Contact {
         &self,
         operation: Operation,
         patience: Duration,
-    ) -> Result<Operated, String> {
+    ) -> Result<OperationResult, String> {
         let asked = self.network.operate(self.host.clone(), operation);
         let answer = timeout(patience, asked).await;
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
@@ -200,7 +200,7 @@ impl Contact {
             .with_majority(self.operate(operation, STATEMENT_TIME_MAX))
             .await?
         {
-            Ok(Operated::Reshaped(notices)) => {
+            Ok(OperationResult::Reshaped(notices)) => {
                 notices
                     .iter()
                     .for_each(|notice| say(&format!("{notice}\n")));
@@ -213,7 +213,7 @@ impl Contact {
 
     /// Fetches the cluster overview.
     pub(super) async fn look(&self) -> Result<Overview, Failure> {
-        match self.ask(Call::Look).await? {
+        match self.ask(Call::Overview).await? {
             Answer::Overview(overview) => Ok(overview),
             _ => Err(self.odd()),
         }

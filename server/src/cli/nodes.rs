@@ -6,7 +6,7 @@ use pontoon_kv::cluster::{Answer, Call, NodeState, NodeStatus};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
-use super::contact::{Contact, LOOK_EVERY, block_on, number, say};
+use super::contact::{Contact, POLL_INTERVAL, block_on, number, say};
 use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
@@ -87,12 +87,12 @@ impl Contact {
     /// Cancels a decommission or a drain.
     async fn recommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Active;
-        self.ask(Call::Want { node, state }).await?;
+        self.ask(Call::SetNodeState { node, state }).await?;
         // Only the node itself knows that it was drained.
         let mut statuses = self.look().await?.view.nodes.into_iter();
         let drained = statuses.find(|of| of.row.place.node == node && of.alive && of.stopping);
         if let Some(status) = drained {
-            self.ask_at(&status.row.rpc, Call::Want { node, state })
+            self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
                 .await?;
         }
         say(&format!("{node} takes replicas again\n"));
@@ -109,7 +109,7 @@ impl Contact {
             )
         })?;
         let token = JoinToken::draw(held.authority()).map_err(Failure::Usage)?;
-        let call = Call::KeepToken {
+        let call = Call::StoreToken {
             hash: JoinToken::hash(token.secret()),
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         };
@@ -123,7 +123,7 @@ impl Contact {
     /// Decommissions a node and prints the progress.
     async fn decommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Leaving;
-        self.ask(Call::Want { node, state }).await?;
+        self.ask(Call::SetNodeState { node, state }).await?;
         let mut said = String::new();
         loop {
             let overview = self.look_at_ranges().await?;
@@ -138,7 +138,7 @@ impl Contact {
                     say(now);
                     now.clone_into(&mut said);
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             };
             let member = overview.memberships_of(node);
@@ -160,10 +160,10 @@ impl Contact {
                 say(&now);
                 said = now;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let state = NodeState::Gone;
-        self.ask(Call::Want { node, state }).await?;
+        self.ask(Call::SetNodeState { node, state }).await?;
         say(&format!(
             "{node} has left the cluster for good; its process ends, and its directory can be removed\n"
         ));

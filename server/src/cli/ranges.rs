@@ -6,22 +6,22 @@
 
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Call, Overview, RangeReport, RangeWish, Wanted};
+use pontoon_kv::cluster::{Answer, Call, OperatorAction, OperatorRequest, Overview, RangeReport};
 use pontoon_kv::{NodeId, Span, placement};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::contact::{Contact, LOOK_EVERY, block_on, number, say};
+use super::contact::{Contact, POLL_INTERVAL, block_on, number, say};
 use super::range_args::{RangeAction, RangeCommand, Splittable};
 use crate::admin::ranges;
 use crate::node::Failure;
-use crate::rpc::{Operated, Operation};
+use crate::rpc::{Operation, OperationResult};
 
 /// Timeout for resolving table names.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 /// Attempts to get a complete overview: a range is briefly unreported after a leader change.
 const LOOKS_MAX: usize = 6;
 /// The delay between those attempts.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_DELAY: Duration = Duration::from_millis(500);
 
 /// Runs the command and prints its result.
 pub(super) fn run(command: &RangeCommand) -> Result<(), Failure> {
@@ -53,7 +53,9 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             let node = number(node)?;
             let overview = asked.look_at_ranges().await?;
             let report = find(&overview, *range)?;
-            asked.want(&overview, report, Wanted::Lead(node)).await?;
+            asked
+                .want(&overview, report, OperatorAction::Lead(node))
+                .await?;
             say(&format!("{node} leads range {range}\n"));
             Ok(())
         }
@@ -90,7 +92,9 @@ impl Contact {
     pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
         let operation = Operation::Name(spans.clone());
         let unknown = match self.operate(operation, NAMES_TIME_MAX).await {
-            Ok(Operated::Named(named)) if named.len() == spans.len() => return (named, None),
+            Ok(OperationResult::Named(named)) if named.len() == spans.len() => {
+                return (named, None);
+            }
             Ok(_) => "it gives an odd answer".to_owned(),
             Err(reason) => reason,
         };
@@ -104,7 +108,7 @@ impl Contact {
             if overview.gaps().is_empty() {
                 return Ok(overview);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_DELAY).await;
         }
         self.look().await
     }
@@ -160,9 +164,9 @@ impl Contact {
         &self,
         overview: &Overview,
         range: &RangeReport,
-        what: Wanted,
+        what: OperatorAction,
     ) -> Result<(), Failure> {
-        let wish = Call::WantRange(RangeWish {
+        let wish = Call::Operate(OperatorRequest {
             range: range.descriptor.range,
             membership: range.membership.position,
             what,
@@ -188,7 +192,8 @@ impl Contact {
                 false => format!("no node leads the range before range {range}"),
             })
         })?;
-        self.want(&overview, left, Wanted::Absorb(range)).await?;
+        self.want(&overview, left, OperatorAction::Merge(range))
+            .await?;
         let left = left.descriptor.range;
         say(&format!("range {range} is a part of range {left}\n"));
         Ok(())
@@ -198,7 +203,7 @@ impl Contact {
     async fn move_replica(&self, range: u64, from: NodeId, to: NodeId) -> Result<(), Failure> {
         let overview = self.look_at_ranges().await?;
         let report = find(&overview, range)?;
-        let wanted = Wanted::Move { from, to };
+        let wanted = OperatorAction::Move { from, to };
         self.want(&overview, report, wanted).await?;
         let mut said = String::new();
         loop {
@@ -220,7 +225,7 @@ impl Contact {
                     )));
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         say(&format!(
             "range {range} has its replica on {to}, and none on {from} any more\n"

@@ -10,7 +10,7 @@ use pontoon_kv::cluster::Roles;
 use super::args::{Arguments, Command};
 use super::{demo, log, nodes, ranges, verify, watch};
 use crate::allocator;
-use crate::node::{Bound, Failure, Node, NodeConfig, PeerMode};
+use crate::node::{BoundNode, Failure, Node, NodeConfig, PeerMode};
 
 /// Runs the command of the process.
 pub(crate) fn run() -> ExitCode {
@@ -80,12 +80,12 @@ async fn serve(
             _ => PeerMode::Insecure,
         };
     }
-    let first = Bound::take(config.clone(), data_dir, is_demo).await?;
+    let first = BoundNode::take(config.clone(), data_dir, is_demo).await?;
     let mut all = Vec::new();
     for number in 2..=nodes {
         let config = demo::joining(&config, first.rpc_address());
         let data_dir = data_dir.join(format!("node{number}"));
-        all.push(Bound::take(config, &data_dir, true).await?);
+        all.push(BoundNode::take(config, &data_dir, true).await?);
     }
     all.insert(0, first);
     // Start concurrently: after a restart, the first node needs the others for a quorum.

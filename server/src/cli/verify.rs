@@ -10,7 +10,7 @@ use super::contact::say;
 use crate::node::Failure;
 
 /// How often the progress is printed.
-const EVERY: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// An isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -89,7 +89,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
     ));
     let verdicts = verify::run(&options, |committed| {
         while let Some(left) = time.checked_sub(began.elapsed()).filter(|l| !l.is_zero()) {
-            std::thread::sleep(left.min(EVERY));
+            std::thread::sleep(left.min(INTERVAL));
             let secs = began.elapsed().as_secs();
             say(&format!("{secs:>5} s  {} committed\n", committed()));
         }

@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::args::WatchCommand;
-use super::contact::{Contact, LOOK_EVERY, block_on, keyring};
+use super::contact::{Contact, POLL_INTERVAL, block_on, keyring};
 use crate::certs::Credentials;
 use crate::node::Failure;
 use crate::rpc::watch::{Event, Request, Response, watch};
 
 /// How long to keep reconnecting to an unavailable node.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before reconnecting.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Runs the command.
 pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
@@ -28,14 +28,14 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
         let asked = Contact::new(&command.contact)?;
         tokio::select! {
             ended = follow(command) => ended,
-            never = tell_health(&asked) => match never {},
+            never = print_health(&asked) => match never {},
         }
     })
 }
 
 /// Prints changes of the cluster's health to standard error. Node rows do not show health: they hold the
 /// state that the operator has requested.
-async fn tell_health(asked: &Contact) -> Infallible {
+async fn print_health(asked: &Contact) -> Infallible {
     let mut told = None;
     loop {
         if let Some(found) = asked.diagnosis().await {
@@ -46,7 +46,7 @@ async fn tell_health(asked: &Contact) -> Infallible {
             }
             told = trouble;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -72,7 +72,7 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
         if since != before {
             told_at = Instant::now();
         }
-        if status.code() != Code::Unavailable || told_at.elapsed() > PATIENCE {
+        if status.code() != Code::Unavailable || told_at.elapsed() > TIMEOUT {
             let host = &command.contact.host;
             let reason = status.message();
             return Err(Failure::Usage(format!(
@@ -80,7 +80,7 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
                  Go on where it ended, at this node or another: --host HOST:PORT --since {since}"
             )));
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

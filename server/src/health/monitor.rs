@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use pontoon_kv::cluster::{Answer, Call, NodeState, Whom};
+use pontoon_kv::cluster::{Answer, Call, NodeState, Recipient};
 use pontoon_kv::{Db, NodeId};
 use pontoon_sql::engine::Engine;
 use time::OffsetDateTime;
@@ -17,12 +17,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::logged::Logged;
-use super::silence::Silences;
+use super::silence::SuspectNodes;
 use crate::diagnosis::Diagnosis;
 use crate::rpc::{Network, Obstacle};
 
 /// How often the diagnosis is renewed.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a ping to a suspected node. Round trips between regions may take 400 ms.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
 
@@ -62,7 +62,7 @@ impl Monitor {
             engine: Arc::clone(engine),
             forget_after,
             began: Instant::now(),
-            silences: Silences::default(),
+            silences: SuspectNodes::default(),
             logged: Logged::default(),
             coordinator: None,
         };
@@ -109,7 +109,7 @@ struct Rounds {
     engine: EngineSlot,
     forget_after: Duration,
     began: Instant,
-    silences: Silences,
+    silences: SuspectNodes,
     logged: Logged,
     /// The coordinator of the last round that had one.
     coordinator: Option<NodeId>,
@@ -128,7 +128,7 @@ impl Rounds {
             self.log_changes(&found);
             *self.monitor.found.lock() = found;
             self.forget(&silent);
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(INTERVAL).await;
         }
     }
 
@@ -141,12 +141,15 @@ impl Rounds {
             return false;
         }
         let suspects = self.silences.suspects(me, &view, self.began.elapsed());
-        let ping = |suspect: &NodeId| self.network.ping(Whom::Node(*suspect), ANSWER_TIME_MAX);
+        let ping = |suspect: &NodeId| {
+            self.network
+                .ping(Recipient::Node(*suspect), ANSWER_TIME_MAX)
+        };
         let answers = join_all(suspects.iter().map(ping)).await;
         for (suspect, has_answered) in suspects.iter().zip(answers) {
             if has_answered {
                 self.silences.note_answer(*suspect, self.began.elapsed());
-            } else if self.network.obstacle(Whom::Node(*suspect)) == Some(Obstacle::Removed) {
+            } else if self.network.obstacle(Recipient::Node(*suspect)) == Some(Obstacle::Removed) {
                 return false;
             }
         }
@@ -223,7 +226,7 @@ impl Rounds {
             .filter(|(_, time)| **time >= self.forget_after)
         {
             let (db, node) = (db.clone(), *node);
-            tokio::spawn(tokio::time::timeout(EVERY, forget(db, node)));
+            tokio::spawn(tokio::time::timeout(INTERVAL, forget(db, node)));
         }
     }
 }
@@ -239,7 +242,7 @@ async fn forget(db: Db, node: NodeId) {
         return;
     }
     let state = NodeState::Gone;
-    if let Ok(Answer::Done) = db.node().answer(Call::Want { node, state }).await {
+    if let Ok(Answer::Done) = db.node().answer(Call::SetNodeState { node, state }).await {
         tracing::info!(
             "{node} is removed from the cluster: it has been silent for longer than \
              --forget-dead-after, and no range has a replica there"

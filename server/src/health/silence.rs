@@ -17,7 +17,7 @@ const STALE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// The suspects of one node. Times count from the start of its monitor.
 #[derive(Debug, Default)]
-pub(super) struct Silences {
+pub(super) struct SuspectNodes {
     /// The revision of the last view, and when it was first seen.
     renewed: Option<((u64, u64), Duration)>,
     /// The coordinator's term when suspects were chosen last.
@@ -28,7 +28,7 @@ pub(super) struct Silences {
     answered: BTreeMap<NodeId, Duration>,
 }
 
-impl Silences {
+impl SuspectNodes {
     /// Updates the suspects from the newest view and returns the nodes to ping.
     pub(super) fn suspects(&mut self, me: NodeId, view: &View, now: Duration) -> Vec<NodeId> {
         let renewed = self.note_view(view, now);
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_costs_no_messages() {
-        let mut silences = Silences::default();
+        let mut silences = SuspectNodes::default();
         for second in 0..10 {
             let view = view((1, second), &[true; 3]);
             assert_eq!(silences.suspects(ME, &view, at(second)), []);
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_new_coordinator_does_not_end_a_silence() {
-        let mut silences = Silences::default();
+        let mut silences = SuspectNodes::default();
         let asked = silences.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
         assert_eq!(asked, [NodeId(2)]);
         assert_eq!(silences.silent(at(10)), [(NodeId(2), at(4))].into());
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn without_views_a_node_is_silent_since_its_last_answer() {
-        let (mut silences, view) = (Silences::default(), view((1, 1), &[true; 3]));
+        let (mut silences, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
         for second in 10..30 {
             let asked = silences.suspects(ME, &view, at(second));
             if asked.contains(&NodeId(3)) && second <= 20 {

@@ -14,7 +14,7 @@ use crate::VERSION;
 use crate::node::{NodeConfig, PeerMode};
 
 /// A node that has locked its directory and bound its ports.
-pub(crate) struct Bound {
+pub(crate) struct BoundNode {
     pub(super) config: NodeConfig,
     pub(super) data_dir: PathBuf,
     pub(super) taken: DataDir,
@@ -24,7 +24,7 @@ pub(crate) struct Bound {
     pub(super) rpc_address: Option<SocketAddr>,
 }
 
-impl Bound {
+impl BoundNode {
     /// Locks the directory and binds the ports. With `other_ports`, a default port that is in use is replaced
     /// by a free one.
     pub(crate) async fn take(

@@ -15,8 +15,8 @@ use crate::metrics::Metrics;
 use crate::node::NodeConfig;
 use crate::pgwire::admission::Admission;
 use crate::pgwire::cancel::{CancelRegistry, PIDS_A_NODE};
-use crate::pgwire::homes::Homes;
-use crate::pgwire::listener::{self, Front};
+use crate::pgwire::listener::{self, SqlListener};
+use crate::pgwire::session_threads::SessionThreads;
 
 /// The interval at which running statements are cancelled during shutdown.
 const CANCEL_AGAIN: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ const CANCEL_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Clients {
     address: SocketAddr,
     sessions: mpsc::Receiver<()>,
-    front: Arc<Front>,
+    front: Arc<SqlListener>,
 }
 
 impl Clients {
@@ -40,13 +40,13 @@ impl Clients {
     ) -> Result<Self, Failure> {
         let address = address(&listener)?;
         let (alive, sessions) = mpsc::channel(1);
-        let homes = Homes::start(engine.long_threads())
+        let session_threads = SessionThreads::start(engine.long_threads())
             .map(Arc::new)
             .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
-        let front = Arc::new(Front {
+        let front = Arc::new(SqlListener {
             engine: Arc::clone(engine),
             cancels: CancelRegistry::of(engine.node()),
-            homes,
+            session_threads,
             metrics: Arc::clone(metrics),
             admission: Arc::new(Admission::new(
                 config.sessions_max().min(PIDS_A_NODE as usize / 2),

@@ -6,11 +6,14 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_kv::cluster::{
-    Answer, Call, Candidate, Denial, Joined, Joining, NotJoined, PeerError, Peers, Secret, Whom,
+    Answer, Call, Denial, JoinClient, JoinRequest, Joined, NotJoined, PeerError, Peers, Recipient,
+    Secret,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use crate::certs::{CertDir, Credentials, Held, JoinToken, Keyring, Pin, SigningRequest};
+use crate::certs::{
+    CertDir, Credentials, JoinToken, Keyring, LoadedCertificate, Pin, SigningRequest,
+};
 use crate::rpc::{Identity, Network, wrong_address};
 
 /// The advice for a rejected token.
@@ -18,18 +21,18 @@ const GET_ANOTHER: &str =
     "run `pontoon node token` on the machine of a node that runs, and start again with that token";
 
 /// Joins without authentication.
-pub(super) struct Insecurely(pub(super) Network);
+pub(super) struct InsecureJoin(pub(super) Network);
 
-impl Joining for Insecurely {
+impl JoinClient for InsecureJoin {
     fn ask(
         &self,
         address: String,
-        candidate: Candidate,
+        candidate: JoinRequest,
     ) -> BoxFuture<'static, Result<Joined, NotJoined>> {
         let network = self.0.clone();
         async move {
-            let whom = Whom::Address(address.clone());
-            match network.call(whom, Call::Join(candidate)).await {
+            let recipient = Recipient::Address(address.clone());
+            match network.call(recipient, Call::Join(candidate)).await {
                 Ok(Answer::Joined(joined)) => Ok(joined),
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Ever(denial.to_string())),
                 other => Err(not_joined(&network, address, other).await),
@@ -49,11 +52,11 @@ pub(super) struct ByToken {
     pub(super) keyring: Arc<Keyring>,
 }
 
-impl Joining for ByToken {
+impl JoinClient for ByToken {
     fn ask(
         &self,
         address: String,
-        candidate: Candidate,
+        candidate: JoinRequest,
     ) -> BoxFuture<'static, Result<Joined, NotJoined>> {
         let (token, directory) = (self.token.clone(), self.directory.clone());
         let keyring = Arc::clone(&self.keyring);
@@ -69,7 +72,10 @@ impl Joining for ByToken {
                 secret: Secret(Bytes::copy_from_slice(token.secret())),
                 request,
             };
-            match network.call(Whom::Address(address.clone()), call).await {
+            match network
+                .call(Recipient::Address(address.clone()), call)
+                .await
+            {
                 Ok(Answer::Certified {
                     joined,
                     certificate,
@@ -118,7 +124,7 @@ fn keep(
     }
     // Verify before saving: the next start depends on these files.
     let key = directory.key()?;
-    let held = Held::new(certificate.clone(), authority.clone(), key.into())?;
+    let held = LoadedCertificate::new(certificate.clone(), authority.clone(), key.into())?;
     directory.save(&certificate, &authority)?;
     keyring.install(held);
     Ok(())
@@ -135,7 +141,10 @@ async fn not_joined(
         Err(PeerError::Unreachable { reason }) => reason,
         Err(error) => return NotJoined::Yet(format!("{address}: {error}")),
     };
-    if network.obstacle(Whom::Address(address.clone())).is_some() {
+    if network
+        .obstacle(Recipient::Address(address.clone()))
+        .is_some()
+    {
         return NotJoined::Here(reason);
     }
     match wrong_address(&address).await {

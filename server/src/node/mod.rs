@@ -11,7 +11,7 @@ mod memory;
 mod peers;
 mod start;
 
-pub(crate) use bound::Bound;
+pub(crate) use bound::BoundNode;
 pub(crate) use config::{LogFormat, NodeConfig, PeerMode, Sessions};
 pub(crate) use failure::Failure;
 pub(crate) use limits::{FileShares, share_open_files};

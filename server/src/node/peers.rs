@@ -8,10 +8,10 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use pontoon_kv::cluster::{
-    Answer, Book, Call, Candidate, Denial, Joined, Joining, NodeRow, NotJoined, Topic, Watched,
-    Whom,
+    Answer, Call, Denial, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Recipient, Topic,
+    ViewCache, WatchResponse,
 };
-use pontoon_kv::db::Belonging;
+use pontoon_kv::db::ClusterOptions;
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Db, Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
@@ -19,11 +19,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::Failure;
-use super::joining::{ByToken, Insecurely};
+use super::joining::{ByToken, InsecureJoin};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
 use crate::node::{NodeConfig, PeerMode};
-use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operated, Operation};
+use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operation, OperationResult};
 
 /// How long a node at `--join` may take to show which cluster it belongs to.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
@@ -33,12 +33,12 @@ pub(super) struct Peers {
     listener: TcpListener,
     identity: Arc<Identity>,
     network: Network,
-    book: Arc<Book>,
+    view_cache: Arc<ViewCache>,
     row: NodeRow,
     keeps_locality: bool,
     join: Vec<String>,
     certificates: Option<Certificates>,
-    joining: Arc<dyn Joining>,
+    joining: Arc<dyn JoinClient>,
     /// The node already has an id but joins again to obtain a certificate.
     rejoin: bool,
 }
@@ -65,17 +65,17 @@ impl Peers {
         let certificates = certificates.map_err(Failure::Certificates)?;
         let credentials = certificates.as_ref().map(Certificates::credentials);
         let identity = Identity::at(row.rpc.clone(), credentials.unwrap_or_default());
-        let (book, identity) = (Arc::default(), Arc::new(identity));
-        let network = Network::new(Arc::clone(&book), Arc::clone(&identity));
+        let (view_cache, identity) = (Arc::default(), Arc::new(identity));
+        let network = Network::new(Arc::clone(&view_cache), Arc::clone(&identity));
         let (joining, rejoin) = match &certificates {
             Some(certificates) => certificates.joining(config, data_dir)?,
-            None => (Arc::new(Insecurely(network.clone())) as _, false),
+            None => (Arc::new(InsecureJoin(network.clone())) as _, false),
         };
         Ok(Self {
             listener,
             network,
             identity,
-            book,
+            view_cache,
             row,
             keeps_locality: config.locality.is_none(),
             join: config.join.clone(),
@@ -91,9 +91,9 @@ impl Peers {
     }
 
     /// The cluster configuration for opening the store.
-    pub(super) fn belonging(&self) -> Belonging {
+    pub(super) fn cluster_options(&self) -> ClusterOptions {
         let identity = Arc::clone(&self.identity);
-        Belonging {
+        ClusterOptions {
             row: self.row.clone(),
             keeps_locality: self.keeps_locality,
             join: self.join.clone(),
@@ -101,7 +101,7 @@ impl Peers {
             joining: Arc::clone(&self.joining),
             transport: Arc::new(self.network.clone()),
             peers: Arc::new(self.network.clone()),
-            book: Arc::clone(&self.book),
+            view_cache: Arc::clone(&self.view_cache),
             identify: Arc::new(move |cluster, node| identity.set(cluster, node)),
         }
     }
@@ -112,20 +112,22 @@ impl Peers {
     /// # Errors
     /// [`Failure::Foreign`].
     pub(super) async fn check_cluster(&self, data_dir: &Path) -> Result<(), Failure> {
-        let members = self.book.view().nodes;
+        let members = self.view_cache.view().nodes;
         let is_member = |address: &String| members.iter().any(|known| known.row.rpc == *address);
         if self.join.is_empty() || self.join.iter().any(is_member) {
             return Ok(());
         }
         let ping = |address: &String| {
             self.network
-                .ping(Whom::Address(address.clone()), CHECK_TIME_MAX)
+                .ping(Recipient::Address(address.clone()), CHECK_TIME_MAX)
         };
         if join_all(self.join.iter().map(ping)).await.contains(&true) {
             return Ok(());
         }
         let is_foreign = |address: &&String| {
-            self.network.obstacle(Whom::Address((*address).clone())) == Some(Obstacle::Foreign)
+            self.network
+                .obstacle(Recipient::Address((*address).clone()))
+                == Some(Obstacle::Foreign)
         };
         if let Some(address) = self.join.iter().find(is_foreign) {
             return Err(Failure::Foreign {
@@ -159,7 +161,7 @@ impl Peers {
             .await
             .map_err(Failure::Certificates)?;
         let (directory, keyring) = (directory.clone(), Arc::clone(keyring));
-        tokio::spawn(certs::keep_valid(
+        tokio::spawn(certs::renew_periodically(
             db.clone(),
             cluster,
             directory,
@@ -176,7 +178,7 @@ impl Peers {
         engine: &EngineSlot,
         shutdown: watch::Receiver<bool>,
     ) {
-        let handler = Arc::new(Answers {
+        let handler = Arc::new(RpcDispatcher {
             db: monitor.db().clone(),
             monitor: Arc::clone(monitor),
             engine: Arc::clone(engine),
@@ -211,7 +213,7 @@ impl Certificates {
         &self,
         config: &NodeConfig,
         data_dir: &Path,
-    ) -> Result<(Arc<dyn Joining>, bool), Failure> {
+    ) -> Result<(Arc<dyn JoinClient>, bool), Failure> {
         let held = self.keyring.held();
         if let (Some(token), Some(held)) = (&config.join_token, &held)
             && !config.join.is_empty()
@@ -244,16 +246,16 @@ impl Certificates {
                     .to_owned(),
             )),
             // Neither an existing member nor the first node sends a join request.
-            _ => Ok((Arc::new(Nobody), false)),
+            _ => Ok((Arc::new(NoJoin), false)),
         }
     }
 }
 
 /// The join method of a node that is not expected to join: it always fails.
-struct Nobody;
+struct NoJoin;
 
-impl Joining for Nobody {
-    fn ask(&self, _: String, _: Candidate) -> BoxFuture<'static, Result<Joined, NotJoined>> {
+impl JoinClient for NoJoin {
+    fn ask(&self, _: String, _: JoinRequest) -> BoxFuture<'static, Result<Joined, NotJoined>> {
         let message = "the store does not know its number: its first start was interrupted; start \
                        again with --join and --join-token (another one if that has expired)";
         async move { Err(NotJoined::Ever(message.to_owned())) }.boxed()
@@ -261,7 +263,7 @@ impl Joining for Nobody {
 }
 
 /// Dispatches incoming RPCs to the store and the SQL engine.
-struct Answers {
+struct RpcDispatcher {
     db: Db,
     monitor: Arc<Monitor>,
     engine: EngineSlot,
@@ -269,11 +271,11 @@ struct Answers {
     secure: bool,
 }
 
-impl Answers {
+impl RpcDispatcher {
     /// Admits a node that presents a join token's secret, and signs a certificate for it.
     async fn let_in(
         db: Db,
-        candidate: Candidate,
+        candidate: JoinRequest,
         secret: &[u8],
         request: &[u8],
     ) -> Result<Answer, CallRefusal> {
@@ -301,7 +303,7 @@ impl Answers {
     }
 }
 
-impl Handler for Answers {
+impl Handler for RpcDispatcher {
     fn raft(&self, envelope: Envelope) -> BoxFuture<'static, Result<Reply, Refusal>> {
         let host = self.db.node().store.host().clone();
         async move { host.handle(envelope).await }.boxed()
@@ -324,17 +326,22 @@ impl Handler for Answers {
         .boxed()
     }
 
-    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<Operated, String>> {
+    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
         let engine = engine.ok_or("it does not run statements at this moment");
         let monitor = Arc::clone(&self.monitor);
         async move {
             match operation {
-                Operation::Name(spans) => engine?.name_spans(&spans).await.map(Operated::Named),
-                Operation::Reshape(statement) => {
-                    engine?.reshape(&statement).await.map(Operated::Reshaped)
+                Operation::Name(spans) => {
+                    engine?.name_spans(&spans).await.map(OperationResult::Named)
                 }
-                Operation::Diagnose => Ok(Operated::Diagnosed(Box::new(monitor.diagnosis()))),
+                Operation::Reshape(statement) => engine?
+                    .reshape(&statement)
+                    .await
+                    .map(OperationResult::Reshaped),
+                Operation::Diagnose => {
+                    Ok(OperationResult::Diagnosed(Box::new(monitor.diagnosis())))
+                }
             }
         }
         .boxed()
@@ -354,7 +361,7 @@ impl Handler for Answers {
         topics: Vec<Topic>,
         since: Timestamp,
         wait: Duration,
-    ) -> BoxFuture<'static, Result<Watched, Error>> {
+    ) -> BoxFuture<'static, Result<WatchResponse, Error>> {
         let db = self.db.clone();
         async move { db.watch(&topics, since, wait).await }.boxed()
     }

@@ -18,7 +18,7 @@ use pontoon_sql::{SqlError, SqlState};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::bound::{Bound, address};
+use super::bound::{BoundNode, address};
 use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::peers::Peers;
@@ -53,8 +53,8 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Starts a node on its locked directory and bound ports.
-    pub(crate) async fn start(bound: Bound) -> Result<Self, Failure> {
-        let Bound {
+    pub(crate) async fn start(bound: BoundNode) -> Result<Self, Failure> {
+        let BoundNode {
             config,
             data_dir,
             taken,
@@ -224,7 +224,7 @@ async fn open(
         () = monitor.removed() => return Err(Failure::Removed(db.node().id())),
     };
     if let Some(network) = network {
-        engine.meet(Arc::new(network));
+        engine.set_peers(Arc::new(network));
     }
     slot.get_or_init(|| Arc::downgrade(&engine));
     Ok((monitor, engine))
@@ -247,7 +247,7 @@ async fn open_store(
     };
     let path = data_dir.join("store");
     match peers {
-        Some(peers) => Db::open_in_cluster(&path, settings, peers.belonging()).await,
+        Some(peers) => Db::open_in_cluster(&path, settings, peers.cluster_options()).await,
         None => Db::open(&path, settings).await,
     }
 }

@@ -121,7 +121,7 @@ impl<S: Stream> Connection<S> {
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;
         loop {
-            place::go_home().await;
+            place::return_to_session_thread().await;
             let woken = match self.place.is_reserved() {
                 false => self.wait().await,
                 true => Box::pin(self.wait_in_reserved_place()).await,

@@ -11,10 +11,10 @@ use tokio_rustls::TlsAcceptor;
 
 use super::admission::Admission;
 use super::cancel::CancelRegistry;
-use super::homes::Homes;
 use super::socket::Socket;
 use super::startup;
 use crate::metrics::Metrics;
+use crate::pgwire::session_threads::SessionThreads;
 
 /// A client that has not started a session by then is dropped.
 pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);
@@ -22,13 +22,13 @@ pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// State shared by all SQL connections of a node.
-pub(crate) struct Front {
+pub(crate) struct SqlListener {
     /// Opens sessions.
     pub(crate) engine: Arc<Engine>,
     /// The sessions that can be cancelled.
     pub(crate) cancels: CancelRegistry,
     /// The session threads.
-    pub(crate) homes: Arc<Homes>,
+    pub(crate) session_threads: Arc<SessionThreads>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
     /// Slots for connections and sessions.
@@ -44,12 +44,12 @@ pub(crate) struct Front {
 /// Starts the accept loop on a session thread, since long statements may occupy all pool threads.
 pub(crate) fn start(
     listener: TcpListener,
-    front: Arc<Front>,
+    front: Arc<SqlListener>,
     alive: mpsc::Sender<()>,
 ) -> io::Result<()> {
     let listener = listener.into_std()?;
-    let homes = Arc::clone(&front.homes);
-    homes.spawn(async move {
+    let session_threads = Arc::clone(&front.session_threads);
+    session_threads.spawn(async move {
         match TcpListener::from_std(listener) {
             Ok(listener) => serve(listener, front, alive).await,
             Err(error) => tracing::error!("this node cannot accept clients; restart it: {error}"),
@@ -59,7 +59,7 @@ pub(crate) fn start(
 }
 
 /// Accepts until shutdown. Every connection holds a clone of `alive`.
-async fn serve(listener: TcpListener, front: Arc<Front>, alive: mpsc::Sender<()>) {
+async fn serve(listener: TcpListener, front: Arc<SqlListener>, alive: mpsc::Sender<()>) {
     let mut shutdown = front.shutdown.clone();
     loop {
         let accepted = tokio::select! {
@@ -83,7 +83,7 @@ async fn serve(listener: TcpListener, front: Arc<Front>, alive: mpsc::Sender<()>
         };
         let Some(place) = place else { return };
         let (alive, admitted) = (alive.clone(), Arc::clone(&front));
-        front.homes.take_in(socket, |socket| async move {
+        front.session_threads.assign(socket, |socket| async move {
             startup::serve(Socket::new(socket), place, &admitted).await;
             drop(alive);
         });

@@ -1,6 +1,6 @@
 //! The PostgreSQL wire protocol: from a socket to a [`pontoon_sql`] session and back.
 //!
-//! [`admission`] limits connections. A connection is one future, which runs on a session thread ([`homes`])
+//! [`admission`] limits connections. A connection is one future, which runs on a session thread ([`session_threads`])
 //! and migrates to a pool for long statements. [`startup`] negotiates encryption, protocol version and
 //! session; [`connection`] then reads frames and hands them to [`simple`] and [`extended`]; [`rows`] encodes
 //! results into one output buffer that is written once per Sync, Flush, ReadyForQuery or when it exceeds
@@ -18,11 +18,11 @@ pub(crate) mod connection;
 pub(crate) mod copy;
 pub(crate) mod extended;
 pub(crate) mod frames;
-pub(crate) mod homes;
 pub(crate) mod io;
 pub(crate) mod listener;
 pub(crate) mod out;
 pub(crate) mod rows;
+pub(crate) mod session_threads;
 mod shutdown;
 pub(crate) mod simple;
 pub(crate) mod socket;

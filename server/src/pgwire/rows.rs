@@ -21,7 +21,7 @@ use super::out;
 
 /// How the values of a column are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
+enum ColumnEncoding {
     /// Decimal digits.
     IntText,
     /// `t` or `f`.
@@ -36,24 +36,24 @@ enum Way {
     Binary,
 }
 
-fn way(ty: PgType, format: Format) -> Way {
+fn way(ty: PgType, format: Format) -> ColumnEncoding {
     match (ty.oid, format) {
         (Oid::TEXT | Oid::VARCHAR | Oid::NAME | Oid::UNKNOWN | Oid::JSON, _)
-        | (Oid::JSONB, Format::Text) => Way::Chars,
-        (Oid::INT2 | Oid::INT4 | Oid::INT8 | Oid::OID, Format::Text) => Way::IntText,
-        (Oid::BOOL, Format::Text) => Way::BoolText,
+        | (Oid::JSONB, Format::Text) => ColumnEncoding::Chars,
+        (Oid::INT2 | Oid::INT4 | Oid::INT8 | Oid::OID, Format::Text) => ColumnEncoding::IntText,
+        (Oid::BOOL, Format::Text) => ColumnEncoding::BoolText,
         (
             Oid::INT2 | Oid::INT4 | Oid::INT8 | Oid::OID | Oid::BOOL | Oid::FLOAT4 | Oid::FLOAT8,
             Format::Binary,
-        ) => Way::Fixed,
-        (_, Format::Text) => Way::Text,
-        (_, Format::Binary) => Way::Binary,
+        ) => ColumnEncoding::Fixed,
+        (_, Format::Text) => ColumnEncoding::Text,
+        (_, Format::Binary) => ColumnEncoding::Binary,
     }
 }
 
 /// Writes the rows of one result.
 pub(crate) struct RowEncoder {
-    columns: Vec<(Way, PgType)>,
+    columns: Vec<(ColumnEncoding, PgType)>,
     context: Arc<dyn EvalContext>,
 }
 
@@ -180,20 +180,20 @@ impl RowEncoder {
                 continue;
             }
             match (array, way) {
-                (Typed::Utf8(a), Way::Chars) => value(out, a.value(row).as_bytes())?,
-                (Typed::I16(a), Way::IntText) => digits(out, a.value(row))?,
-                (Typed::I32(a), Way::IntText) => digits(out, a.value(row))?,
-                (Typed::I64(a), Way::IntText) => digits(out, a.value(row))?,
-                (Typed::U32(a), Way::IntText) => digits(out, a.value(row))?,
-                (Typed::Bool(a), Way::BoolText) => value(out, truth(a.value(row)))?,
-                (Typed::Bool(a), Way::Fixed) => value(out, &[u8::from(a.value(row))])?,
-                (Typed::I16(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (Typed::I32(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (Typed::I64(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (Typed::U32(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (Typed::F32(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (Typed::F64(a), Way::Fixed) => value(out, &a.value(row).to_be_bytes())?,
-                (_, Way::Fixed | Way::Binary) => {
+                (Typed::Utf8(a), ColumnEncoding::Chars) => value(out, a.value(row).as_bytes())?,
+                (Typed::I16(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
+                (Typed::I32(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
+                (Typed::I64(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
+                (Typed::U32(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
+                (Typed::Bool(a), ColumnEncoding::BoolText) => value(out, truth(a.value(row)))?,
+                (Typed::Bool(a), ColumnEncoding::Fixed) => value(out, &[u8::from(a.value(row))])?,
+                (Typed::I16(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (Typed::I32(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (Typed::I64(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (Typed::U32(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (Typed::F32(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (Typed::F64(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
+                (_, ColumnEncoding::Fixed | ColumnEncoding::Binary) => {
                     sized(out, |o| io::wire_binary_at(raw.as_ref(), row, ty, o))?;
                 }
                 _ => sized(out, |o| {
@@ -271,7 +271,7 @@ fn digits(out: &mut Vec<u8>, n: impl itoa::Integer) -> Result<(), SqlError> {
 
 fn datum(
     d: &Datum,
-    way: Way,
+    way: ColumnEncoding,
     ty: PgType,
     context: &dyn EvalContext,
     out: &mut Vec<u8>,
@@ -281,22 +281,28 @@ fn datum(
             out.extend_from_slice(&(-1i32).to_be_bytes());
             Ok(())
         }
-        (Way::Chars, Datum::Text(s)) => value(out, s.as_bytes()),
-        (Way::IntText, Datum::Int2(v)) => digits(out, *v),
-        (Way::IntText, Datum::Int4(v)) => digits(out, *v),
-        (Way::IntText, Datum::Int8(v)) => digits(out, *v),
-        (Way::IntText, Datum::Oid(v)) => digits(out, v.0),
-        (Way::BoolText, Datum::Bool(b)) => value(out, truth(*b)),
-        (Way::Fixed, Datum::Bool(v)) => value(out, &[u8::from(*v)]),
-        (Way::Fixed, Datum::Int2(v)) => value(out, &v.to_be_bytes()),
-        (Way::Fixed, Datum::Int4(v)) => value(out, &v.to_be_bytes()),
-        (Way::Fixed, Datum::Int8(v)) => value(out, &v.to_be_bytes()),
-        (Way::Fixed, Datum::Oid(v)) => value(out, &v.0.to_be_bytes()),
-        (Way::Fixed, Datum::Float4(v)) => value(out, &v.to_be_bytes()),
-        (Way::Fixed, Datum::Float8(v)) => value(out, &v.to_be_bytes()),
-        (Way::Fixed | Way::Binary, _) => sized(out, |o| io::wire_binary(d, ty, o)),
-        (Way::Chars | Way::IntText | Way::BoolText | Way::Text, _) => {
-            sized(out, |o| io::wire_text(d, ty, context, o))
+        (ColumnEncoding::Chars, Datum::Text(s)) => value(out, s.as_bytes()),
+        (ColumnEncoding::IntText, Datum::Int2(v)) => digits(out, *v),
+        (ColumnEncoding::IntText, Datum::Int4(v)) => digits(out, *v),
+        (ColumnEncoding::IntText, Datum::Int8(v)) => digits(out, *v),
+        (ColumnEncoding::IntText, Datum::Oid(v)) => digits(out, v.0),
+        (ColumnEncoding::BoolText, Datum::Bool(b)) => value(out, truth(*b)),
+        (ColumnEncoding::Fixed, Datum::Bool(v)) => value(out, &[u8::from(*v)]),
+        (ColumnEncoding::Fixed, Datum::Int2(v)) => value(out, &v.to_be_bytes()),
+        (ColumnEncoding::Fixed, Datum::Int4(v)) => value(out, &v.to_be_bytes()),
+        (ColumnEncoding::Fixed, Datum::Int8(v)) => value(out, &v.to_be_bytes()),
+        (ColumnEncoding::Fixed, Datum::Oid(v)) => value(out, &v.0.to_be_bytes()),
+        (ColumnEncoding::Fixed, Datum::Float4(v)) => value(out, &v.to_be_bytes()),
+        (ColumnEncoding::Fixed, Datum::Float8(v)) => value(out, &v.to_be_bytes()),
+        (ColumnEncoding::Fixed | ColumnEncoding::Binary, _) => {
+            sized(out, |o| io::wire_binary(d, ty, o))
         }
+        (
+            ColumnEncoding::Chars
+            | ColumnEncoding::IntText
+            | ColumnEncoding::BoolText
+            | ColumnEncoding::Text,
+            _,
+        ) => sized(out, |o| io::wire_text(d, ty, context, o)),
     }
 }

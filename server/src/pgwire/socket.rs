@@ -1,7 +1,7 @@
 //! A client's socket, and disconnect detection for CPU-bound statements.
 //!
 //! A CPU-bound session does not read its socket, so it would miss a disconnect. The reactor of its session
-//! thread records the event in the socket's readiness, which [`Line`] reads from any thread without a system
+//! thread records the event in the socket's readiness, which [`DisconnectProbe`] reads from any thread without a system
 //! call and without consuming input.
 
 use std::io;
@@ -19,12 +19,12 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// A client's socket.
 pub(crate) struct Socket {
     reader: OwnedReadHalf,
-    /// Contended only by a [`Line`], and only while the session computes.
+    /// Contended only by a [`DisconnectProbe`], and only while the session computes.
     writer: Arc<Mutex<OwnedWriteHalf>>,
 }
 
 /// Detects that the client of a [`Socket`] has disconnected.
-pub(crate) struct Line(Weak<Mutex<OwnedWriteHalf>>);
+pub(crate) struct DisconnectProbe(Weak<Mutex<OwnedWriteHalf>>);
 
 impl Socket {
     /// Wraps a TCP stream.
@@ -37,8 +37,8 @@ impl Socket {
     }
 
     /// The disconnect detector for this socket.
-    pub(crate) fn line(&self) -> Line {
-        Line(Arc::downgrade(&self.writer))
+    pub(crate) fn line(&self) -> DisconnectProbe {
+        DisconnectProbe(Arc::downgrade(&self.writer))
     }
 
     /// Waits for bytes and copies them without taking them.
@@ -52,7 +52,7 @@ impl Socket {
     }
 }
 
-impl Line {
+impl DisconnectProbe {
     /// Whether the client has closed the connection, or it broke.
     pub(crate) fn is_hung_up(&self) -> bool {
         let Some(socket) = self.0.upgrade() else {

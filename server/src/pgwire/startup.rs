@@ -19,8 +19,8 @@ use super::admission::{SessionPlace, StartingPlace};
 use super::connection::Connection;
 use super::frames::utf8;
 use super::io::{Io, Stream};
-use super::listener::{AUTHENTICATION_TIME_MAX, Front};
-use super::socket::{Line, Socket};
+use super::listener::{AUTHENTICATION_TIME_MAX, SqlListener};
+use super::socket::{DisconnectProbe, Socket};
 use super::{out, tls};
 
 /// Longest start-up packet, PostgreSQL's number.
@@ -34,7 +34,7 @@ const MINOR_MAX: u32 = 2;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
-pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &Front) {
+pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &SqlListener) {
     let Ok(peer) = socket.peer() else { return };
     let client = Client {
         peer,
@@ -166,7 +166,7 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
 /// The other end of a connection.
 struct Client {
     peer: SocketAddr,
-    line: Line,
+    line: DisconnectProbe,
 }
 
 /// A parsed start-up packet.
@@ -187,7 +187,7 @@ async fn session<S: Stream>(
     packet: Packet,
     client: Client,
     starting: StartingPlace,
-    front: &Front,
+    front: &SqlListener,
 ) {
     let Client { peer, line } = client;
     if packet.code == CANCEL {
@@ -233,7 +233,7 @@ async fn open(
     startup: Startup,
     pid: i32,
     peer: SocketAddr,
-    front: &Front,
+    front: &SqlListener,
     answer: &mut Vec<u8>,
 ) -> Result<(Session, Vec<u8>, SessionPlace), SqlError> {
     let Startup {

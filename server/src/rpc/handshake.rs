@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::cluster::Book;
+use pontoon_kv::cluster::ViewCache;
 use pontoon_raft::NodeId;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -185,15 +185,15 @@ pub(super) fn check_proof(
     hello: &Hello,
     proof: Proof,
     here: &Identity,
-    book: &Book,
-) -> Result<Standing, Status> {
+    view_cache: &ViewCache,
+) -> Result<AccessLevel, Status> {
     if let Credentials::Insecure = here.credentials() {
-        return Ok(Standing::Member);
+        return Ok(AccessLevel::Member);
     }
     let name = match proof {
         Proof::Node(name) => name,
         // Without a certificate or a node id, the caller may only ask to join.
-        Proof::Nothing if hello.from.0 == 0 => return Ok(Standing::Stranger),
+        Proof::Nothing if hello.from.0 == 0 => return Ok(AccessLevel::Stranger),
         Proof::Nothing => {
             return Err(Status::unauthenticated(format!(
                 "the caller says that it is {}, and shows no certificate",
@@ -219,10 +219,10 @@ pub(super) fn check_proof(
             hello.from, name.node
         )));
     }
-    if book.is_gone(name.node) {
+    if view_cache.is_gone(name.node) {
         return Err(gone(name.node));
     }
-    Ok(Standing::Member)
+    Ok(AccessLevel::Member)
 }
 
 /// The status returned to a decommissioned node.
@@ -233,7 +233,7 @@ pub(super) fn gone(node: NodeId) -> Status {
 
 /// A caller's access level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Standing {
+pub(super) enum AccessLevel {
     /// Any request.
     Member,
     /// Unauthenticated: only a join request with a token.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pontoon_kv::cluster::{Book, Whom};
+use pontoon_kv::cluster::{Recipient, ViewCache};
 use pontoon_raft::NodeId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -54,11 +54,11 @@ pub(super) enum Target {
     Address(String),
 }
 
-impl From<Whom> for Target {
-    fn from(whom: Whom) -> Self {
-        match whom {
-            Whom::Node(node) => Self::Node(node),
-            Whom::Address(address) => Self::Address(address),
+impl From<Recipient> for Target {
+    fn from(recipient: Recipient) -> Self {
+        match recipient {
+            Recipient::Node(node) => Self::Node(node),
+            Recipient::Address(address) => Self::Address(address),
         }
     }
 }
@@ -74,9 +74,9 @@ impl fmt::Display for Target {
 
 /// State shared by the links of a node.
 #[derive(Clone)]
-pub(super) struct Here {
+pub(super) struct LinkContext {
     /// The cached cluster view, for node addresses.
-    pub(super) book: Arc<Book>,
+    pub(super) view_cache: Arc<ViewCache>,
     /// The local node's identity.
     pub(super) identity: Arc<Identity>,
     /// The idle timeout of a stream.
@@ -89,7 +89,7 @@ pub(super) struct Here {
 pub(super) struct Link {
     target: Target,
     class: Class,
-    here: Here,
+    here: LinkContext,
     counters: Arc<Counters>,
     /// Failures since the last response.
     failures: AtomicU32,
@@ -100,7 +100,7 @@ struct State {
     stage: Stage,
     used: Instant,
     /// Relaying through other nodes is suspended until then, after a failed attempt.
-    no_way_around_until: Instant,
+    relaying_suspended_until: Instant,
     /// Why the last attempt to open a stream failed, if the cause is permanent.
     obstacle: Option<Obstacle>,
 }
@@ -121,7 +121,12 @@ enum End {
 
 impl Link {
     /// A link that is idle.
-    pub(super) fn new(target: Target, class: Class, here: Here, counters: Arc<Counters>) -> Self {
+    pub(super) fn new(
+        target: Target,
+        class: Class,
+        here: LinkContext,
+        counters: Arc<Counters>,
+    ) -> Self {
         Self {
             target,
             class,
@@ -131,7 +136,7 @@ impl Link {
             state: Mutex::new(State {
                 stage: Stage::Idle,
                 used: Instant::now(),
-                no_way_around_until: Instant::now(),
+                relaying_suspended_until: Instant::now(),
                 obstacle: None,
             }),
         }
@@ -158,12 +163,12 @@ impl Link {
 
     /// Whether requests may be relayed through another node.
     pub(super) fn may_go_around(&self) -> bool {
-        Instant::now() >= self.state.lock().no_way_around_until
+        Instant::now() >= self.state.lock().relaying_suspended_until
     }
 
     /// Suspends relaying after a relay could not reach the node either.
-    pub(super) fn no_way_around(&self) {
-        self.state.lock().no_way_around_until = Instant::now() + PAUSE_MAX;
+    pub(super) fn suspend_relaying(&self) {
+        self.state.lock().relaying_suspended_until = Instant::now() + PAUSE_MAX;
     }
 
     /// Queues an encoded request without waiting.
@@ -301,7 +306,7 @@ impl Link {
 
     async fn open(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
         let (node, address) = match &self.target {
-            Target::Node(node) => (*node, self.here.book.address(*node)),
+            Target::Node(node) => (*node, self.here.view_cache.address(*node)),
             Target::Address(address) => (NodeId(0), Some(address.clone())),
         };
         let address = address.ok_or("its address is not known")?;

@@ -1,4 +1,4 @@
-//! The wire format of requests (`Question`) and responses (`Answer`).
+//! The wire format of requests (`RpcRequest`) and responses (`Answer`).
 //!
 //! ```text
 //! frame   = message, message, ...
@@ -29,7 +29,7 @@ const ENTRY_BYTES: usize = 32;
 
 /// An RPC request.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Question {
+pub(super) enum RpcRequest {
     /// A Raft message.
     Raft(Envelope),
     /// A request of the key-value layer.
@@ -43,7 +43,7 @@ pub(super) enum Question {
         /// The final recipient.
         to: NodeId,
         /// The request, which must not itself be a relay request.
-        question: Box<Question>,
+        question: Box<RpcRequest>,
     },
 }
 
@@ -60,7 +60,7 @@ pub(crate) enum Operation {
 
 /// The response to an [`Operation`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Operated {
+pub(crate) enum OperationResult {
     /// To [`Operation::Name`], in the same order.
     Named(Vec<NamedSpan>),
     /// To [`Operation::Reshape`]: the statement's notices.
@@ -72,19 +72,19 @@ pub(crate) enum Operated {
 /// An RPC response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
-    /// To [`Question::Raft`].
+    /// To [`RpcRequest::Raft`].
     Raft(Result<Reply, Refusal>),
-    /// To [`Question::Call`].
+    /// To [`RpcRequest::Call`].
     Call(Result<CallAnswer, CallRefusal>),
     /// The handler did not complete, or its response cannot be encoded. The request may have taken effect.
     Failed,
-    /// To [`Question::Sql`]; the error is a readable message.
+    /// To [`RpcRequest::Sql`]; the error is a readable message.
     Sql(Result<Bytes, String>),
-    /// To [`Question::Operate`]; the error is a readable message.
-    Operate(Result<Operated, String>),
-    /// To [`Question::PassOn`]: the final recipient's response.
+    /// To [`RpcRequest::Operate`]; the error is a readable message.
+    Operate(Result<OperationResult, String>),
+    /// To [`RpcRequest::PassOn`]: the final recipient's response.
     PassedOn(Box<Answer>),
-    /// To [`Question::PassOn`]: the other node was not reached.
+    /// To [`RpcRequest::PassOn`]: the other node was not reached.
     NotPassedOn,
 }
 
@@ -107,7 +107,7 @@ pub(super) enum EncodeError {
 #[error("malformed message")]
 pub(super) struct Malformed;
 
-impl Question {
+impl RpcRequest {
     /// The estimated encoded size, to avoid reallocations for large messages.
     fn bytes_hint(&self) -> usize {
         let envelope = match self {

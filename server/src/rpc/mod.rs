@@ -44,7 +44,7 @@ pub(crate) mod watch;
 
 pub(crate) use class::ClassStats;
 pub(crate) use handshake::Identity;
-pub(crate) use message::{Operated, Operation};
+pub(crate) use message::{Operation, OperationResult};
 pub(crate) use network::Network;
 pub(crate) use obstacle::{Obstacle, wrong_address};
 pub(crate) use server::{Handler, serve};

@@ -9,17 +9,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use pontoon_kv::cluster::{Answer as CallAnswer, Book, Call, PeerError, Peers, Whom};
+use pontoon_kv::cluster::{Answer as CallAnswer, Call, PeerError, Peers, Recipient, ViewCache};
 use pontoon_raft::transport::{Envelope, Reply};
 use pontoon_raft::{NodeId, Transport, TransportError};
-use pontoon_sql::exec::remote::Colleagues;
+use pontoon_sql::exec::remote::SqlTransport;
 use tokio::runtime::Handle;
 
 use super::class::{Class, ClassStats, Counters};
 use super::exchange::Broken;
 use super::handshake::Identity;
-use super::link::{Here, Link, Target};
-use super::message::{Answer, Operated, Operation, Question};
+use super::link::{Link, LinkContext, Target};
+use super::message::{Answer, Operation, OperationResult, RpcRequest};
 use super::obstacle::Obstacle;
 
 /// The idle timeout of a connection.
@@ -32,7 +32,7 @@ pub(crate) struct Network {
 }
 
 struct Inner {
-    here: Here,
+    here: LinkContext,
     links: RwLock<HashMap<(Target, Class), Arc<Link>>>,
     /// The next request id.
     next: AtomicU64,
@@ -40,22 +40,22 @@ struct Inner {
 }
 
 impl Network {
-    /// A client that identifies as `identity` and resolves nodes through `book`. Its connections run on the
+    /// A client that identifies as `identity` and resolves nodes through `view_cache`. Its connections run on the
     /// current runtime.
-    pub(crate) fn new(book: Arc<Book>, identity: Arc<Identity>) -> Self {
-        Self::closing_after(book, identity, IDLE_TIME_MAX)
+    pub(crate) fn new(view_cache: Arc<ViewCache>, identity: Arc<Identity>) -> Self {
+        Self::closing_after(view_cache, identity, IDLE_TIME_MAX)
     }
 
     /// [`Self::new`] with a custom idle timeout.
     pub(super) fn closing_after(
-        book: Arc<Book>,
+        view_cache: Arc<ViewCache>,
         identity: Arc<Identity>,
         idle_after: Duration,
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
-                here: Here {
-                    book,
+                here: LinkContext {
+                    view_cache,
                     identity,
                     idle_after,
                     runtime: Handle::try_current().ok(),
@@ -75,9 +75,11 @@ impl Network {
         &self,
         address: String,
         operation: Operation,
-    ) -> Result<Operated, String> {
+    ) -> Result<OperationResult, String> {
         let (target, class) = (Target::Address(address), Class::Data);
-        let asked = self.inner.ask(target, class, Question::Operate(operation));
+        let asked = self
+            .inner
+            .ask(target, class, RpcRequest::Operate(operation));
         let reason = match asked.await {
             Ok(Answer::Operate(answer)) => return answer,
             Ok(_) => "it could not answer".to_owned(),
@@ -88,14 +90,14 @@ impl Network {
     }
 
     /// Whether a node responds within `patience`. The request needs no quorum, and every release supports it.
-    pub(crate) async fn ping(&self, whom: Whom, patience: Duration) -> bool {
-        let called = self.call(whom, Call::OpenTxns(Vec::new()));
+    pub(crate) async fn ping(&self, recipient: Recipient, patience: Duration) -> bool {
+        let called = self.call(recipient, Call::OpenTxns(Vec::new()));
         matches!(tokio::time::timeout(patience, called).await, Ok(Ok(_)))
     }
 
     /// Why the last attempt to open a data-class stream to a node failed, if the cause is permanent.
-    pub(crate) fn obstacle(&self, whom: Whom) -> Option<Obstacle> {
-        self.inner.link(whom.into(), Class::Data).obstacle()
+    pub(crate) fn obstacle(&self, recipient: Recipient) -> Option<Obstacle> {
+        self.inner.link(recipient.into(), Class::Data).obstacle()
     }
 
     /// Request and response counts since startup, per class.
@@ -112,15 +114,15 @@ impl Network {
     }
 
     /// The cached cluster view, for node addresses.
-    pub(super) fn book(&self) -> &Arc<Book> {
-        &self.inner.here.book
+    pub(super) fn view_cache(&self) -> &Arc<ViewCache> {
+        &self.inner.here.view_cache
     }
 
     /// Relays another node's request.
     ///
     /// Invariant: a request is relayed at most once, which rules out loops.
-    pub(super) async fn pass_on(&self, to: NodeId, class: Class, question: Question) -> Answer {
-        if matches!(question, Question::PassOn { .. }) {
+    pub(super) async fn pass_on(&self, to: NodeId, class: Class, question: RpcRequest) -> Answer {
+        if matches!(question, RpcRequest::PassOn { .. }) {
             return Answer::NotPassedOn;
         }
         let link = self.inner.link(Target::Node(to), class);
@@ -170,7 +172,7 @@ impl Inner {
         &self,
         target: Target,
         class: Class,
-        question: Question,
+        question: RpcRequest,
     ) -> Result<Answer, Broken> {
         let around = match target {
             Target::Node(node) => Some(node),
@@ -193,10 +195,10 @@ impl Inner {
         to: NodeId,
         link: &Link,
         class: Class,
-        question: Question,
+        question: RpcRequest,
     ) -> Option<Result<Answer, Broken>> {
         let here = self.here.identity.node();
-        let others = self.here.book.alive().into_iter();
+        let others = self.here.view_cache.alive().into_iter();
         let others = others.filter(|node| *node != to && *node != here);
         let ways = others.map(|node| self.link(Target::Node(node), class));
         let ways: Vec<_> = ways.filter(|way| way.check().is_ok()).collect();
@@ -205,12 +207,12 @@ impl Inner {
         let way = ways.get(turn.checked_rem(ways.len())?)?;
         let question = Box::new(question);
         match self
-            .ask_directly(way, Question::PassOn { to, question })
+            .ask_directly(way, RpcRequest::PassOn { to, question })
             .await
         {
             Ok(Answer::PassedOn(answer)) => Some(Ok(*answer)),
             Ok(Answer::NotPassedOn) => {
-                link.no_way_around();
+                link.suspend_relaying();
                 None
             }
             Ok(_) => Some(Err(Broken::Lost("it could not be passed on".into()))),
@@ -221,7 +223,7 @@ impl Inner {
 
     /// Sends a request and waits until the response arrives or the stream ends. Dropping the future abandons
     /// the call.
-    async fn ask_directly(&self, link: &Arc<Link>, question: Question) -> Result<Answer, Broken> {
+    async fn ask_directly(&self, link: &Arc<Link>, question: RpcRequest) -> Result<Answer, Broken> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let message = question
             .encode(id)
@@ -249,7 +251,7 @@ impl Transport for Network {
         async move {
             let class = Class::of_envelope(&envelope);
             let node = envelope.to.place.node;
-            let asking = inner.ask(Target::Node(node), class, Question::Raft(envelope));
+            let asking = inner.ask(Target::Node(node), class, RpcRequest::Raft(envelope));
             let error = match tokio::time::timeout(timeout, asking).await {
                 Ok(Ok(Answer::Raft(answer))) => return answer.map_err(TransportError::Refused),
                 Ok(Ok(_)) => unreachable(&format!("{node} could not answer")),
@@ -264,11 +266,18 @@ impl Transport for Network {
 }
 
 impl Peers for Network {
-    fn call(&self, whom: Whom, call: Call) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
+    fn call(
+        &self,
+        recipient: Recipient,
+        call: Call,
+    ) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::of_call(&call);
-            let error = match inner.ask(whom.into(), class, Question::Call(call)).await {
+            let error = match inner
+                .ask(recipient.into(), class, RpcRequest::Call(call))
+                .await
+            {
                 Ok(Answer::Call(answer)) => return answer.map_err(PeerError::Refused),
                 Ok(_) | Err(Broken::Lost(_)) => PeerError::Lost,
                 Err(Broken::Unsent(reason)) => PeerError::Unreachable {
@@ -282,12 +291,12 @@ impl Peers for Network {
     }
 }
 
-impl Colleagues for Network {
+impl SqlTransport for Network {
     fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::Bulk;
-            let asking = inner.ask(Target::Node(node), class, Question::Sql(question));
+            let asking = inner.ask(Target::Node(node), class, RpcRequest::Sql(question));
             let reason = match asking.await {
                 Ok(Answer::Sql(answer)) => return answer,
                 Ok(_) => format!("{node} could not answer"),

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Call, Candidate, NodeRow, NodeState, NodeStatus, PeerError, Peers,
-    Secret, View, Whom,
+    Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeState, NodeStatus, PeerError, Peers,
+    Recipient, Secret, View,
 };
 use pontoon_raft::{NodeId, Place, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,7 +20,7 @@ use tonic::Code;
 
 use super::class::Class;
 use super::handshake::{Hello, Identity};
-use super::message::{self, Answer, Question};
+use super::message::{self, Answer, RpcRequest};
 use super::tests::{
     CLUSTER, LONG, ME, NOTICED, PEER, Served, network_of, now, now_at_last, raw_with, reason,
 };
@@ -53,7 +53,7 @@ fn hello(from: NodeId) -> Hello {
 }
 
 fn question(call: Call) -> Vec<Bytes> {
-    vec![Question::Call(call).encode(1).unwrap()]
+    vec![RpcRequest::Call(call).encode(1).unwrap()]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,7 +63,7 @@ async fn members_talk() {
     let me = identity(member(&authority, ME), ME);
     let network = network_of(&peer.address, me);
     assert!(matches!(now(&network).await, Ok(CallAnswer::Now(_))));
-    let by_address = Whom::Address(peer.address.clone());
+    let by_address = Recipient::Address(peer.address.clone());
     let answer = network.call(by_address, Call::Now { count: 1 }).await;
     assert!(matches!(answer, Ok(CallAnswer::Now(_))));
 }
@@ -91,7 +91,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
 
     // An unauthenticated caller may send only small frames.
     let call = |bytes| Call::JoinByToken {
-        candidate: Candidate {
+        candidate: JoinRequest {
             row: NodeRow::default(),
         },
         secret: Secret(vec![0; bytes].into()),
@@ -147,7 +147,7 @@ async fn who_watches_shows_a_certificate_of_the_cluster() {
         replicas: 0,
         leads: 0,
     };
-    peer.book.learn(View {
+    peer.view_cache.learn(View {
         revision: (1, 1),
         nodes: vec![left],
         ..View::default()
@@ -233,7 +233,7 @@ async fn a_node_is_who_its_certificate_says() {
         error,
         "n2: the caller says that it is n5, and its certificate that it is n1"
     );
-    assert_eq!(peer.book.address(NodeId(5)), None);
+    assert_eq!(peer.view_cache.address(NodeId(5)), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -292,7 +292,7 @@ async fn who_has_left_is_heard_no_more() {
         state: NodeState::Gone,
         ..NodeRow::default()
     };
-    peer.book.learn(View {
+    peer.view_cache.learn(View {
         revision: (1, 1),
         nodes: vec![NodeStatus {
             row,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
 use futures::stream::StreamExt;
-use pontoon_kv::cluster::{Answer as CallAnswer, Call, Topic, Watched};
+use pontoon_kv::cluster::{Answer as CallAnswer, Call, Topic, WatchResponse};
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};
@@ -27,8 +27,8 @@ use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataMap;
 
 use super::codec::{self, FRAME_BYTES_MAX, Frame, FrameReader, PATH};
-use super::handshake::{self, Hello, Standing};
-use super::message::{self, Answer, Operated, Operation, Question};
+use super::handshake::{self, AccessLevel, Hello};
+use super::message::{self, Answer, Operation, OperationResult, RpcRequest};
 use super::network::Network;
 use super::outbox::{Batches, Outbox, Refused};
 use super::socket::{self, Caller, Proof};
@@ -61,18 +61,18 @@ pub(crate) trait Handler: Send + Sync + 'static {
     fn sql(&self, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 
     /// Handles an operator request.
-    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<Operated, String>>;
+    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>>;
     /// Returns changes of the cluster's metadata; see [`pontoon_kv::Db::watch`].
     fn watch(
         &self,
         topics: Vec<Topic>,
         since: Timestamp,
         wait: Duration,
-    ) -> BoxFuture<'static, Result<Watched, Error>>;
+    ) -> BoxFuture<'static, Result<WatchResponse, Error>>;
 }
 
 /// State shared by the incoming streams of a node.
-pub(super) struct Front {
+pub(super) struct RpcListener {
     pub(super) handler: Arc<dyn Handler>,
     pub(super) network: Network,
     pub(super) shutdown: watch::Receiver<bool>,
@@ -92,7 +92,7 @@ pub(crate) async fn serve(
     shutdown: watch::Receiver<bool>,
 ) -> Result<(), tonic::transport::Error> {
     let identity = Arc::clone(network.identity());
-    let service = NodeService(Arc::new(Front {
+    let service = NodeService(Arc::new(RpcListener {
         handler,
         network,
         shutdown: shutdown.clone(),
@@ -121,7 +121,7 @@ pub(super) async fn wait_for(mut shutdown: watch::Receiver<bool>) {
 
 /// The gRPC service, written without a code generator.
 #[derive(Clone)]
-struct NodeService(Arc<Front>);
+struct NodeService(Arc<RpcListener>);
 
 impl Service<http::Request<Body>> for NodeService {
     type Response = http::Response<Body>;
@@ -161,12 +161,12 @@ impl NodeService {
         &self,
         metadata: &MetadataMap,
         caller: Option<Caller>,
-    ) -> Result<(Hello, Standing), Status> {
-        let (identity, book) = (self.0.network.identity(), self.0.network.book());
+    ) -> Result<(Hello, AccessLevel), Status> {
+        let (identity, view_cache) = (self.0.network.identity(), self.0.network.view_cache());
         let hello = Hello::read(metadata)?;
         // Authenticate first: later errors reveal this node's identity.
         let proof = caller.map_or(Proof::Plain, |caller| caller.proof);
-        let standing = handshake::check_proof(&hello, proof, identity, book)?;
+        let standing = handshake::check_proof(&hello, proof, identity, view_cache)?;
         hello.check(identity)?;
         Ok((hello, standing))
     }
@@ -188,7 +188,10 @@ impl NodeService {
         // Record addresses only for this cluster: node ids are per cluster.
         let known = hello.from.0 != 0 && hello.cluster == self.0.network.identity().cluster();
         if known && !hello.rpc.is_empty() {
-            self.0.network.book().note(hello.from, hello.rpc.clone());
+            self.0
+                .network
+                .view_cache()
+                .note(hello.from, hello.rpc.clone());
         }
         let outbox = Outbox::new(true);
         let answers = Batches(Arc::clone(&outbox)).map(|batch| {
@@ -196,7 +199,7 @@ impl NodeService {
             let messages = batch?.into_iter().map(|(_, message)| message);
             Ok(Frame(messages.collect()))
         });
-        let conversation = Conversation {
+        let conversation = AcceptedStream {
             front: Arc::clone(&self.0),
             hello,
             standing,
@@ -220,10 +223,10 @@ struct InWork {
 }
 
 /// A stream that has been accepted.
-struct Conversation {
-    front: Arc<Front>,
+struct AcceptedStream {
+    front: Arc<RpcListener>,
     hello: Hello,
-    standing: Standing,
+    standing: AccessLevel,
     outbox: Answers,
     in_work: Arc<Semaphore>,
     bytes_in_work: Arc<Semaphore>,
@@ -231,7 +234,7 @@ struct Conversation {
     ended: watch::Sender<bool>,
 }
 
-impl Conversation {
+impl AcceptedStream {
     async fn run(self, mut questions: FrameReader) {
         let status = tokio::select! {
             status = self.listen(&mut questions) => status,
@@ -249,7 +252,7 @@ impl Conversation {
         if let Credentials::Insecure = self.front.network.identity().credentials() {
             return future::pending().await;
         }
-        while !self.front.network.book().is_gone(self.hello.from) {
+        while !self.front.network.view_cache().is_gone(self.hello.from) {
             tokio::time::sleep(LEFT_CHECK_EVERY).await;
         }
     }
@@ -268,7 +271,7 @@ impl Conversation {
             };
             loop {
                 let before = frame.len();
-                let (id, question) = match message::decode::<Question>(&mut frame) {
+                let (id, question) = match message::decode::<RpcRequest>(&mut frame) {
                     Ok(Some(question)) => question,
                     Ok(None) => break,
                     Err(error) => {
@@ -279,8 +282,8 @@ impl Conversation {
                         return Some(Status::invalid_argument(error.to_string()));
                     }
                 };
-                let joins = matches!(&question, Question::Call(Call::JoinByToken { .. }));
-                if self.standing == Standing::Stranger && !joins {
+                let joins = matches!(&question, RpcRequest::Call(Call::JoinByToken { .. }));
+                if self.standing == AccessLevel::Stranger && !joins {
                     return Some(Status::unauthenticated(
                         "the caller shows no certificate of this cluster",
                     ));
@@ -304,8 +307,8 @@ impl Conversation {
         })
     }
 
-    fn answer(&self, id: u64, question: Question, in_work: InWork) {
-        let mut reply = Answering {
+    fn answer(&self, id: u64, question: RpcRequest, in_work: InWork) {
+        let mut reply = ResponseGuard {
             outbox: Arc::clone(&self.outbox),
             id,
             in_work: Some(in_work),
@@ -313,20 +316,20 @@ impl Conversation {
         let (front, class) = (Arc::clone(&self.front), self.hello.class);
         let ended = self.ended.subscribe();
         tokio::spawn(async move {
-            let Front {
+            let RpcListener {
                 handler, network, ..
             } = &*front;
             // The handler is called inside the task, so that a panic ends only this task.
             reply.send(&match question {
-                Question::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),
-                Question::Call(call) => Answer::Call(handler.call(call).await),
+                RpcRequest::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),
+                RpcRequest::Call(call) => Answer::Call(handler.call(call).await),
                 // A plan fragment has no deadline and no side effects, so it is cancelled with its stream.
-                Question::Sql(question) => tokio::select! {
+                RpcRequest::Sql(question) => tokio::select! {
                     answer = handler.sql(question) => Answer::Sql(answer),
                     () = wait_for(ended) => Answer::Failed,
                 },
-                Question::Operate(operation) => Answer::Operate(handler.operate(operation).await),
-                Question::PassOn { to, question } => network.pass_on(to, class, *question).await,
+                RpcRequest::Operate(operation) => Answer::Operate(handler.operate(operation).await),
+                RpcRequest::PassOn { to, question } => network.pass_on(to, class, *question).await,
             });
         });
     }
@@ -339,13 +342,13 @@ impl Conversation {
 }
 
 /// Guarantees a response: sends `Failed` if it is dropped without one.
-struct Answering {
+struct ResponseGuard {
     outbox: Answers,
     id: u64,
     in_work: Option<InWork>,
 }
 
-impl Answering {
+impl ResponseGuard {
     fn send(&mut self, answer: &Answer) {
         let message = answer.encode(self.id).or_else(|error| {
             tracing::error!("could not answer another node: {error}");
@@ -358,7 +361,7 @@ impl Answering {
     }
 }
 
-impl Drop for Answering {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
         if self.in_work.is_some() {
             self.send(&Answer::Failed);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Book, Call, Candidate, NodeRow, NodeStatus, PeerError, Peers, Report,
-    Topic, Usage, View, WatchEvent, Watched, WatchedKind, Whom,
+    Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeStatus, PeerError, Peers, Recipient,
+    Report, Topic, Usage, View, ViewCache, WatchEvent, WatchResponse, WatchedKind,
 };
 use pontoon_kv::oracle::Moment;
 use pontoon_kv::range::Refusal as CallRefusal;
@@ -34,11 +34,11 @@ use super::codec::tests::FrameCodec;
 use super::codec::{FRAME_BYTES_MAX, Frame, PATH};
 use super::exchange::{Broken, Exchange, NotTaken};
 use super::handshake::{Hello, Identity, PROTOCOL};
-use super::message::{self, Answer, Malformed, Question};
+use super::message::{self, Answer, Malformed, RpcRequest};
 use super::outbox::{
     Batches, FRAME_BYTES, FRAME_MESSAGES, Outbox, QUEUE_BYTES_MAX, QUEUE_MESSAGES_MAX, Refused,
 };
-use super::{Handler, Network, Operated, Operation, serve, socket};
+use super::{Handler, Network, Operation, OperationResult, serve, socket};
 use crate::certs::Credentials;
 
 pub(super) const CLUSTER: u64 = 7;
@@ -69,12 +69,12 @@ impl Handler for Echo {
         async move { Ok(question) }.boxed()
     }
 
-    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<Operated, String>> {
+    fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
         async move {
             match operation {
-                Operation::Name(_) => Ok(Operated::Named(Vec::new())),
+                Operation::Name(_) => Ok(OperationResult::Named(Vec::new())),
                 Operation::Reshape(statement) => Err(statement),
-                Operation::Diagnose => Ok(Operated::Diagnosed(Box::default())),
+                Operation::Diagnose => Ok(OperationResult::Diagnosed(Box::default())),
             }
         }
         .boxed()
@@ -86,7 +86,7 @@ impl Handler for Echo {
         topics: Vec<Topic>,
         since: Timestamp,
         _: Duration,
-    ) -> BoxFuture<'static, Result<Watched, Error>> {
+    ) -> BoxFuture<'static, Result<WatchResponse, Error>> {
         async move {
             if since.0 >= 3 {
                 return futures::future::pending().await;
@@ -99,7 +99,7 @@ impl Handler for Echo {
                 value: Some(Bytes::from_static(b"new")),
                 old: None,
             };
-            Ok(Watched {
+            Ok(WatchResponse {
                 revision,
                 kind: WatchedKind::Changes,
                 events: topics.into_iter().map(event).collect(),
@@ -139,7 +139,7 @@ const fn close(range: u64) -> Call {
 /// A node with a runtime of its own, so that it can die like a process.
 pub(super) struct Served {
     pub(super) address: String,
-    pub(super) book: Arc<Book>,
+    pub(super) view_cache: Arc<ViewCache>,
     runtime: Option<Runtime>,
     shutdown: watch::Sender<bool>,
     ended: oneshot::Receiver<()>,
@@ -159,8 +159,8 @@ impl Served {
         let address = listener.local_addr().unwrap().to_string();
         let (shutdown, down) = watch::channel(false);
         let (end, ended) = oneshot::channel();
-        let book = Arc::new(Book::default());
-        let known = Arc::clone(&book);
+        let view_cache = Arc::new(ViewCache::default());
+        let known = Arc::clone(&view_cache);
         runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
             let network = Network::new(known, Arc::new(identity));
@@ -171,7 +171,7 @@ impl Served {
         });
         Self {
             address,
-            book,
+            view_cache,
             runtime: Some(runtime),
             shutdown,
             ended,
@@ -202,16 +202,16 @@ impl Drop for Served {
 }
 
 fn network(peer: &str) -> Network {
-    let book = Book::default();
-    book.note(PEER, peer.into());
-    Network::new(Arc::new(book), Arc::new(Identity::new(CLUSTER, ME)))
+    let view_cache = ViewCache::default();
+    view_cache.note(PEER, peer.into());
+    Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)))
 }
 
 /// [`network`] with a custom identity.
 pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
-    let book = Book::default();
-    book.note(PEER, peer.into());
-    Network::new(Arc::new(book), Arc::new(identity))
+    let view_cache = ViewCache::default();
+    view_cache.note(PEER, peer.into());
+    Network::new(Arc::new(view_cache), Arc::new(identity))
 }
 
 fn envelope(body: RaftRequest) -> Envelope {
@@ -254,7 +254,9 @@ fn heartbeat() -> Call {
 }
 
 pub(super) async fn now(network: &Network) -> Result<CallAnswer, PeerError> {
-    network.call(Whom::Node(PEER), Call::Now { count: 1 }).await
+    network
+        .call(Recipient::Node(PEER), Call::Now { count: 1 })
+        .await
 }
 
 pub(super) fn reason(error: PeerError) -> String {
@@ -280,8 +282,8 @@ async fn a_question_takes_a_way_around() {
     const THIRD: NodeId = NodeId(3);
     let mut peer = Served::peer();
     let third = Served::start("127.0.0.1:0", CLUSTER, THIRD);
-    third.book.note(PEER, peer.address.clone());
-    let book = Book::default();
+    third.view_cache.note(PEER, peer.address.clone());
+    let view_cache = ViewCache::default();
     let mut status = NodeStatus {
         row: NodeRow::default(),
         alive: true,
@@ -291,15 +293,15 @@ async fn a_question_takes_a_way_around() {
         leads: 0,
     };
     status.row.place.node = THIRD;
-    book.learn(View {
+    view_cache.learn(View {
         revision: (1, 1),
         nodes: vec![status],
         ..View::default()
     });
-    book.note(THIRD, third.address.clone());
+    view_cache.note(THIRD, third.address.clone());
     // A closed port.
-    book.note(PEER, "127.0.0.1:1".into());
-    let network = Network::new(Arc::new(book), Arc::new(Identity::new(CLUSTER, ME)));
+    view_cache.note(PEER, "127.0.0.1:1".into());
+    let network = Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)));
     now_at_last(&network).await;
     let sent = async {
         loop {
@@ -316,8 +318,8 @@ async fn a_question_takes_a_way_around() {
     let refused = async { while now(&network).await.is_ok() {} };
     tokio::time::timeout(NOTICED, refused).await.unwrap();
     // A request is never relayed twice.
-    let question = Box::new(Question::Call(Call::Now { count: 1 }));
-    let question = Question::PassOn { to: PEER, question };
+    let question = Box::new(RpcRequest::Call(Call::Now { count: 1 }));
+    let question = RpcRequest::PassOn { to: PEER, question };
     let answer = network.pass_on(THIRD, Class::Data, question).await;
     assert!(matches!(answer, Answer::NotPassedOn));
 }
@@ -334,13 +336,13 @@ async fn questions_of_both_kinds_are_answered() {
             ..
         }))
     ));
-    let by_address = Whom::Address(peer.address.clone());
+    let by_address = Recipient::Address(peer.address.clone());
     let answer = network.call(by_address, Call::Now { count: 1 }).await;
     assert!(matches!(answer, Ok(CallAnswer::Now(_))));
-    let joining = Call::Join(Candidate {
+    let joining = Call::Join(JoinRequest {
         row: NodeRow::default(),
     });
-    let refused = network.call(Whom::Node(PEER), joining).await;
+    let refused = network.call(Recipient::Node(PEER), joining).await;
     assert!(matches!(
         refused,
         Err(PeerError::Refused(CallRefusal::Moved))
@@ -411,7 +413,7 @@ async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
 
 /// A call that has been handed to its stream and is never answered.
 async fn ask_in_vain(network: &Network) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
-    let mut waiting = network.call(Whom::Node(PEER), NEVER);
+    let mut waiting = network.call(Recipient::Node(PEER), NEVER);
     assert!(futures::poll!(&mut waiting).is_pending());
     // The response to a later request proves that the first was sent.
     now(network).await.unwrap();
@@ -474,7 +476,7 @@ async fn strangers_are_refused_in_plain_words() {
     let error = reason(now(&network(&other.address)).await.unwrap_err());
     assert_eq!(error, "n2: this node is n3, the caller wants n2");
     // A call by address accepts any node.
-    let by_address = Whom::Address(other.address.clone());
+    let by_address = Recipient::Address(other.address.clone());
     let answer = network(&other.address)
         .call(by_address, Call::Now { count: 1 })
         .await;
@@ -499,12 +501,12 @@ async fn strangers_are_refused_in_plain_words() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_is_heard_and_learns_who_it_is() {
     let peer = Served::peer();
-    let book = Arc::new(Book::default());
+    let view_cache = Arc::new(ViewCache::default());
     let identity = Arc::new(Identity::default());
-    let network = Network::new(Arc::clone(&book), Arc::clone(&identity));
+    let network = Network::new(Arc::clone(&view_cache), Arc::clone(&identity));
     let error = reason(now(&network).await.unwrap_err());
     assert_eq!(error, "n2: its address is not known");
-    let by_address = Whom::Address(peer.address.clone());
+    let by_address = Recipient::Address(peer.address.clone());
     assert!(
         network
             .call(by_address, Call::Now { count: 1 })
@@ -513,22 +515,22 @@ async fn a_new_node_is_heard_and_learns_who_it_is() {
     );
 
     identity.set(CLUSTER, ME);
-    book.note(PEER, peer.address.clone());
+    view_cache.note(PEER, peer.address.clone());
     now_at_last(&network).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_calls_says_where_it_is() {
     let peer = Served::peer();
-    let book = Arc::new(Book::default());
-    book.note(PEER, peer.address.clone());
+    let view_cache = Arc::new(ViewCache::default());
+    view_cache.note(PEER, peer.address.clone());
     // The address of a node that has not joined is not recorded.
     for (cluster, told) in [(0, None), (CLUSTER, Some("elsewhere:7".to_owned()))] {
         let identity = Identity::at("elsewhere:7".to_owned(), Credentials::Insecure);
         identity.set(cluster, ME);
-        let network = Network::new(Arc::clone(&book), Arc::new(identity));
+        let network = Network::new(Arc::clone(&view_cache), Arc::new(identity));
         now(&network).await.unwrap();
-        assert_eq!(peer.book.address(ME), told);
+        assert_eq!(peer.view_cache.address(ME), told);
     }
 }
 
@@ -558,7 +560,7 @@ async fn who_waits_for_a_node_that_dies_is_told_so() {
 async fn a_handler_that_panics_leaves_no_one_waiting() {
     let peer = Served::peer();
     let network = network(&peer.address);
-    is_lost(network.call(Whom::Node(PEER), PANIC)).await;
+    is_lost(network.call(Recipient::Node(PEER), PANIC)).await;
     now(&network).await.unwrap();
 }
 
@@ -684,7 +686,7 @@ async fn garbage_hurts_nobody_else() {
     }
 
     let hello = Hello::new(&Identity::new(CLUSTER, ME), PEER, Class::Data);
-    let cut = Question::Call(Call::Now { count: 1 })
+    let cut = RpcRequest::Call(Call::Now { count: 1 })
         .encode(1)
         .unwrap()
         .split_to(5);
@@ -737,7 +739,7 @@ async fn many_calls_at_a_time_are_all_answered() {
 async fn a_long_append_does_not_delay_heartbeats() {
     let peer = Served::peer();
     let network = network(&peer.address);
-    let beat = || network.call(Whom::Node(PEER), heartbeat());
+    let beat = || network.call(Recipient::Node(PEER), heartbeat());
     beat().await.unwrap();
     let command = Bytes::from(vec![7; 32 << 20]);
     let sender = network.clone();
@@ -774,11 +776,11 @@ async fn a_node_that_comes_back_is_found_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unused_connections_are_closed() {
     let peer = Served::peer();
-    let book = Book::default();
-    book.note(PEER, peer.address.clone());
+    let view_cache = ViewCache::default();
+    view_cache.note(PEER, peer.address.clone());
     let identity = Arc::new(Identity::new(CLUSTER, ME));
     let soon = Duration::from_millis(100);
-    let network = Network::closing_after(Arc::new(book), identity, soon);
+    let network = Network::closing_after(Arc::new(view_cache), identity, soon);
     for _ in 0..2 {
         now(&network).await.unwrap();
         assert_eq!(network.connections(), 1);
@@ -854,16 +856,16 @@ fn an_outbox_keeps_its_limits() {
 
 #[test]
 fn messages_are_read_as_they_were_written() {
-    let question = Question::Raft(append(&["a command".into()]));
-    let call = Question::Call(Call::Now { count: 1 });
+    let question = RpcRequest::Raft(append(&["a command".into()]));
+    let call = RpcRequest::Call(Call::Now { count: 1 });
     let mut frame = [question.encode(1).unwrap(), call.encode(2).unwrap()]
         .concat()
         .into();
-    let read = message::decode::<Question>(&mut frame).unwrap().unwrap();
+    let read = message::decode::<RpcRequest>(&mut frame).unwrap().unwrap();
     assert_eq!(format!("{read:?}"), format!("{:?}", (1, question)));
-    let read = message::decode::<Question>(&mut frame).unwrap().unwrap();
+    let read = message::decode::<RpcRequest>(&mut frame).unwrap().unwrap();
     assert_eq!(format!("{read:?}"), format!("{:?}", (2, call)));
-    assert!(message::decode::<Question>(&mut frame).unwrap().is_none());
+    assert!(message::decode::<RpcRequest>(&mut frame).unwrap().is_none());
 
     let whole = Answer::Failed.encode(9).unwrap();
     for cut in 1..whole.len() {
@@ -871,5 +873,5 @@ fn messages_are_read_as_they_were_written() {
         assert_eq!(read.unwrap_err(), Malformed);
     }
     let too_long = append(&[vec![0; FRAME_BYTES_MAX].into()]);
-    assert!(Question::Raft(too_long).encode(1).is_err());
+    assert!(RpcRequest::Raft(too_long).encode(1).is_err());
 }

@@ -9,7 +9,7 @@ use sqlparser::ast::{
 use super::coerce::Context;
 use super::context::Binder;
 use super::names::{Level, NamedColumn};
-use super::query::{Bound, exact};
+use super::query::{BoundSubquery, exact};
 use super::tree::{Column, Expr, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
@@ -136,7 +136,7 @@ impl Binder<'_> {
             recursive: None,
             materialized: matches!(materialized, Some(CteAsMaterialized::Materialized)),
         };
-        let rename = |bound: &Bound| -> Result<Vec<(Arc<str>, PgType)>, SqlError> {
+        let rename = |bound: &BoundSubquery| -> Result<Vec<(Arc<str>, PgType)>, SqlError> {
             if names.len() > bound.columns.len() {
                 return Err(SqlError::new(
                     SqlState::INVALID_COLUMN_REFERENCE,
@@ -302,7 +302,7 @@ impl Binder<'_> {
         body: &SetExpr,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let mut bound = self.body(body, &super::query::Tail::default(), parent, false)?;
         if settle {
             for i in 0..bound.columns.len() {
@@ -322,7 +322,7 @@ impl Binder<'_> {
     /// Coerces an output column of a bound query.
     pub(crate) fn coerce_output(
         &mut self,
-        bound: &mut Bound,
+        bound: &mut BoundSubquery,
         index: usize,
         target: PgType,
         position: usize,

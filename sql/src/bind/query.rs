@@ -19,7 +19,7 @@ use crate::parse::depth::with_stack;
 use crate::types::{OWN_BLANKS, Oid, PgType, format_type};
 
 /// A bound query within a statement.
-pub(crate) struct Bound {
+pub(crate) struct BoundSubquery {
     pub(crate) rel: Rel,
     /// The output columns, in order.
     pub(crate) columns: Vec<Column>,
@@ -235,7 +235,7 @@ impl Binder<'_> {
         q: &Query,
         level: &Level<'_>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         self.query_bound(q, Some(level), settle)
     }
 
@@ -244,7 +244,7 @@ impl Binder<'_> {
         q: &Query,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         self.whole_query(q, tail(q)?, parent, settle)
     }
 
@@ -254,7 +254,7 @@ impl Binder<'_> {
         q: &Query,
         name: &str,
         parent: Option<&Level<'_>>,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let tail = Tail {
             is_locked: self.locked.contains(name),
             ..tail(q)?
@@ -268,7 +268,7 @@ impl Binder<'_> {
         tail: Tail<'_>,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         with_stack(|| {
             if let (Some(_), SetExpr::Query(inner)) = (&q.with, &*q.body)
                 && inner.with.is_some()
@@ -289,7 +289,7 @@ impl Binder<'_> {
         tail: &Tail<'_>,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         with_stack(|| {
             let count = self.enter_with(q.with.as_ref(), parent)?;
             let bound = self.body(&q.body, tail, parent, settle);
@@ -313,7 +313,7 @@ impl Binder<'_> {
         tail: &Tail<'_>,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let bound = match body {
             SetExpr::Select(s) => return self.select(s, tail, parent, settle),
             SetExpr::Query(inner) => {
@@ -339,10 +339,10 @@ impl Binder<'_> {
     /// ORDER BY and LIMIT over output columns.
     fn finish(
         &mut self,
-        mut bound: Bound,
+        mut bound: BoundSubquery,
         tail: &Tail<'_>,
         parent: Option<&Level<'_>>,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         if !tail.locks.is_empty() || (tail.is_locked && !matches!(bound.rel, Rel::Values { .. })) {
             return Err(not_lockable("UNION/INTERSECT/EXCEPT"));
         }
@@ -487,7 +487,7 @@ impl Binder<'_> {
         left: &SetExpr,
         right: &SetExpr,
         parent: Option<&Level<'_>>,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let (op, what) = match op {
             SetOperator::Union => (SetOp::Union, "UNION"),
             SetOperator::Except | SetOperator::Minus => (SetOp::Except, "EXCEPT"),
@@ -542,7 +542,7 @@ impl Binder<'_> {
             columns: columns.clone(),
         };
         let origins = vec![None; columns.len()];
-        Ok(Bound {
+        Ok(BoundSubquery {
             rel,
             columns,
             origins,
@@ -555,7 +555,7 @@ impl Binder<'_> {
         v: &Values,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let Values {
             explicit_row: _,
             value_keyword: _,
@@ -596,7 +596,7 @@ impl Binder<'_> {
             columns.push(self.new_column(format!("column{}", i + 1), ty));
         }
         let origins = vec![None; columns.len()];
-        Ok(Bound {
+        Ok(BoundSubquery {
             rel: Rel::Values {
                 rows: out,
                 columns: columns.clone(),

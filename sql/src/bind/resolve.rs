@@ -587,7 +587,9 @@ impl Binder<'_> {
             return None;
         }
         // A long-running call on a session thread would block other sessions.
-        if function.volatility != Volatility::Immutable || (function.is_long && place::is_home()) {
+        if function.volatility != Volatility::Immutable
+            || (function.is_long && place::is_on_session_thread())
+        {
             return None;
         }
         let mut values = Vec::with_capacity(args.len());

@@ -15,7 +15,7 @@ use super::names::{Clause, Level};
 use super::output_name;
 use super::position::bare;
 use super::position_of;
-use super::query::{Bound, Counts, Tail, limit, output_position};
+use super::query::{BoundSubquery, Counts, Tail, limit, output_position};
 use super::same::same;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::is_volatile;
@@ -93,7 +93,7 @@ impl Binder<'_> {
         tail: &Tail<'_>,
         parent: Option<&Level<'_>>,
         settle: bool,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let Select {
             select_token: _,
             optimizer_hints: _,
@@ -579,7 +579,7 @@ impl Binder<'_> {
         tail: &Tail<'_>,
         level: &Level<'_>,
         counts: Counts,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundSubquery, SqlError> {
         let mut exprs: Vec<(Expr, Column)> = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
         let mut origins = Vec::with_capacity(items.len());
@@ -636,7 +636,7 @@ impl Binder<'_> {
             let input = Box::new(rel);
             rel = Rel::Lock { input, locks };
         }
-        Ok(Bound {
+        Ok(BoundSubquery {
             rel,
             columns,
             origins,

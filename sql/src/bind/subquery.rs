@@ -8,7 +8,7 @@ use super::expr::{refuse_vector, row_items, unequal_rows};
 use super::names::Level;
 use super::position::bare;
 use super::position_of;
-use super::query::Bound;
+use super::query::BoundSubquery;
 use super::tree::{Expr, Rel, Subquery, SubqueryKind};
 use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
@@ -403,7 +403,7 @@ impl Binder<'_> {
     }
 
     /// The values of the one row of a subquery, which is run once for all of them.
-    pub(crate) fn row_of(&mut self, bound: Bound) -> Result<Vec<Expr>, SqlError> {
+    pub(crate) fn row_of(&mut self, bound: BoundSubquery) -> Result<Vec<Expr>, SqlError> {
         let types: Vec<PgType> = bound.columns.iter().map(|c| c.ty).collect();
         let row = Expr::Subquery(Box::new(Subquery {
             id: self.new_subquery(),

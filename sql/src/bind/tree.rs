@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::types::elements::Elements;
 use crate::types::registry::{Comparison, Function};
-use crate::types::{Datum, Oid, PgType, RowNames, travel};
+use crate::types::{Datum, Oid, PgType, RowNames, serialize};
 
 /// Id of a column within one statement.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ pub struct Column {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CastKind {
     /// By a function of pg_cast.
-    Function(#[serde(with = "travel::function")] &'static Function),
+    Function(#[serde(with = "serialize::function")] &'static Function),
     /// Binary-coercible: the representation is unchanged.
     Binary,
     /// I/O conversion through the text form.
@@ -61,7 +61,7 @@ pub enum Expr {
     /// A call of a scalar function or operator.
     Call {
         /// The function.
-        #[serde(with = "travel::function")]
+        #[serde(with = "serialize::function")]
         function: &'static Function,
         /// Arguments, already cast to the declared types. Variadic ones are expanded.
         args: Vec<Expr>,
@@ -110,7 +110,7 @@ pub enum Expr {
         /// Right.
         right: Box<Expr>,
         /// The equality function.
-        #[serde(with = "travel::function")]
+        #[serde(with = "serialize::function")]
         equals: &'static Function,
         /// IS NOT DISTINCT FROM.
         negated: bool,
@@ -131,7 +131,7 @@ pub enum Expr {
         /// Operands of one type.
         args: Vec<Expr>,
         /// The `<` of that type.
-        #[serde(with = "travel::function")]
+        #[serde(with = "serialize::function")]
         less: &'static Function,
         /// GREATEST.
         greatest: bool,
@@ -144,7 +144,7 @@ pub enum Expr {
         /// Left operand.
         left: Box<Expr>,
         /// The operator's function (element on the right).
-        #[serde(with = "travel::function")]
+        #[serde(with = "serialize::function")]
         function: &'static Function,
         /// The comparison that the operator implements.
         comparison: Option<Comparison>,
@@ -245,7 +245,7 @@ pub struct SortKey {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AggCall {
     /// The aggregate.
-    #[serde(with = "travel::function")]
+    #[serde(with = "serialize::function")]
     pub function: &'static Function,
     /// Arguments (none: `count(*)`).
     pub args: Vec<Expr>,

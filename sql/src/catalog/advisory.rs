@@ -21,7 +21,7 @@ pub(crate) fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
 
 /// Decodes a store key into its advisory lock and database.
 pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
-    let name = pontoon_kv::keys::lasting_lock_name(key)?;
+    let name = pontoon_kv::keys::session_lock_name(key)?;
     let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
     let (object, rest) = rest.split_first_chunk()?;
     let (numbers, rest) = rest.split_first()?;

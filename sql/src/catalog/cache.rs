@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
-use pontoon_kv::{Db, Remembered, ScanOptions, Span, Txn, TxnOptions};
+use pontoon_kv::{CatalogCacheEntry, Db, ScanOptions, Span, Txn, TxnOptions};
 use serde::de::DeserializeOwned;
 
 use super::database::{Databases, POSTGRES_DATABASE, TEMPLATE0};
@@ -57,7 +57,7 @@ impl Catalogs {
                 database,
                 self.latest_databases(),
             ))),
-            remembered: Remembered::default(),
+            remembered: CatalogCacheEntry::default(),
         });
         caches.insert(database, Arc::clone(&cache));
         cache
@@ -82,7 +82,7 @@ pub struct CatalogCache {
     pub database: Oid,
     databases: Arc<NewestDatabases>,
     current: RwLock<Arc<CatalogSnapshot>>,
-    remembered: Remembered<CatalogSnapshot>,
+    remembered: CatalogCacheEntry<CatalogSnapshot>,
 }
 
 impl CatalogCache {

@@ -128,7 +128,7 @@ pub(crate) fn dropped_index_key(storage: u32, index: u32) -> Key {
 
 /// The name of a table that was dropped.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Gone {
+pub(crate) struct DroppedName {
     /// `None` stands for `postgres`.
     pub(crate) database: Option<Oid>,
     pub(crate) schema_name: String,

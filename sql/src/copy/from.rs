@@ -27,7 +27,7 @@ use crate::types::{Datum, io, typmod};
 /// Rows inserted at once.
 const BATCH_ROWS: usize = 4_096;
 /// Rows between two interrupt checks; the client may send large chunks.
-const LOOK_ROWS: u64 = 64;
+const CHECK_ROWS: u64 = 64;
 /// Longest text of a line in a message.
 const SHOWN_BYTES_MAX: usize = 100;
 
@@ -207,7 +207,7 @@ impl CopyIn {
     /// Fills in defaults and generated values, and buffers the row.
     fn complete(&mut self, mut row: Vec<Datum>, line: u64, raw: String) -> Result<(), SqlError> {
         let eval = self.context.eval.as_ref();
-        if line.is_multiple_of(LOOK_ROWS) {
+        if line.is_multiple_of(CHECK_ROWS) {
             eval.check_cancelled()?;
         }
         for (position, expr) in &self.defaults {
@@ -484,7 +484,7 @@ pub(crate) fn copy_in(
     let rows: Vec<_> = tied
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();
-    context.txn.rest_on(&rows);
+    context.txn.depend_on(&rows);
     Ok(Outcome::CopyIn(Box::new(CopyIn {
         columns: positions,
         defaults,

@@ -17,7 +17,7 @@ use crate::catalog::desc::{
 };
 use crate::catalog::names;
 use crate::catalog::placement::rule_of;
-use crate::catalog::rows::{self, Gone, RowKind};
+use crate::catalog::rows::{self, DroppedName, RowKind};
 use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
@@ -28,7 +28,7 @@ use crate::types::Oid;
 static OWN_VERSION: AtomicU64 = AtomicU64::new(OWN_VERSIONS);
 
 /// The catalog while a statement changes it.
-pub(crate) struct Change {
+pub(crate) struct CatalogChange {
     txn: Txn,
     snapshot: CatalogSnapshot,
     /// The version row must still be written.
@@ -36,7 +36,7 @@ pub(crate) struct Change {
     dirty: bool,
 }
 
-impl Change {
+impl CatalogChange {
     /// Takes the schema change lock. Returns true if that advanced the read timestamp past a concurrent
     /// change, which conflicts only with earlier statements that used the changed objects.
     pub(crate) async fn lock(
@@ -49,7 +49,7 @@ impl Change {
         }
         let before = txn.read_timestamp();
         // This statement has not used the catalog yet.
-        txn.rest_on(&[]);
+        txn.depend_on(&[]);
         txn.lock(&[rows::version_key()], LockStrength::Update, wait)
             .await?;
         Ok(txn.read_timestamp() != before)
@@ -275,7 +275,7 @@ impl Change {
         self.update_parents(table)?;
         if table.view.is_none() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
-            let gone = Gone {
+            let gone = DroppedName {
                 database: Some(database),
                 schema_name: table.schema_name.clone(),
                 name: table.name.clone(),
@@ -466,7 +466,7 @@ pub(crate) fn creation_target(
 
 /// A free name for a relation in `schema`; `also` are names that the same statement takes.
 pub(crate) fn choose_relation(
-    change: &Change,
+    change: &CatalogChange,
     schema: Oid,
     table: &str,
     column: Option<&str>,

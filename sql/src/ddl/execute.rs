@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::change::Change;
+use super::change::CatalogChange;
 use super::temporary::is_about_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
@@ -23,7 +23,7 @@ pub(crate) struct Done {
 /// The state of a running DDL statement.
 pub(crate) struct Ddl {
     pub(crate) runner: Runner,
-    pub(crate) change: Change,
+    pub(crate) change: CatalogChange,
     pub(crate) notices: Vec<SqlError>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) async fn wait_for_turn(
     if is_about_temporary(statement, catalog, &runner.values.search_path) {
         return Ok(false);
     }
-    Change::lock(&runner.txn, catalog, runner.lock_wait()).await
+    CatalogChange::lock(&runner.txn, catalog, runner.lock_wait()).await
 }
 
 /// Runs a schema change, after [`wait_for_turn`].
@@ -47,8 +47,8 @@ pub(crate) async fn execute(
     catalog: Arc<CatalogSnapshot>,
 ) -> Result<Done, SqlError> {
     let change = match is_about_temporary(statement, &catalog, &runner.values.search_path) {
-        true => Change::begin_temporary(&runner.txn, &catalog),
-        false => Change::begin(&runner.txn, &catalog).await?,
+        true => CatalogChange::begin_temporary(&runner.txn, &catalog),
+        false => CatalogChange::begin(&runner.txn, &catalog).await?,
     };
     let mut ddl = Ddl {
         runner,

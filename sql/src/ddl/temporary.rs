@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::change::{Change, creation_target};
+use super::change::{CatalogChange, creation_target};
 use super::execute::Ddl;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
@@ -93,7 +93,7 @@ pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Resu
     if dropped.is_empty() {
         return Ok(());
     }
-    let change = Change::begin_temporary(&runner.txn, catalog);
+    let change = CatalogChange::begin_temporary(&runner.txn, catalog);
     let mut ddl = Ddl {
         runner,
         change,
@@ -110,7 +110,7 @@ impl Ddl {
         relations.any(|relation| relation.schema() == TEMPORARY)
     }
 
-    /// [`names::creation`] for a view, which is temporary if it reads something temporary.
+    /// [`creation_target`] for a view, which is temporary if it reads something temporary.
     pub(crate) fn place_of_view(
         &mut self,
         written: &Name,

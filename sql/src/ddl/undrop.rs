@@ -12,7 +12,7 @@ use super::execute::Ddl;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::names;
-use crate::catalog::rows::{self, Gone};
+use crate::catalog::rows::{self, DroppedName};
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
@@ -54,7 +54,7 @@ impl Ddl {
     /// The last timestamp at which a table of that name existed.
     async fn dropped_at(&self, name: &Name) -> Result<Timestamp, SqlError> {
         let (schema, table) = names::split(self.catalog(), name)?;
-        let within = |gone: &Gone| match &schema {
+        let within = |gone: &DroppedName| match &schema {
             Some(schema) => *schema == gone.schema_name,
             None => self.search_path().contains(&gone.schema_name),
         };
@@ -63,7 +63,7 @@ impl Ddl {
         let mut last = None;
         while let Some(batch) = scan.next_batch().await? {
             for (key, value) in batch.iter() {
-                let gone: Gone = rows::decode(value)?;
+                let gone: DroppedName = rows::decode(value)?;
                 let database = gone.database.unwrap_or(POSTGRES_DATABASE);
                 if database == self.catalog().database && gone.name == table && within(&gone) {
                     last = last.max(txn.written_at(&Key::copy_from_slice(key)).await?);

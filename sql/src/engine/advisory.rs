@@ -1,6 +1,6 @@
 //! A session's advisory locks, with their hold counts and scopes.
 //!
-//! Each maps to one session lock in the store ([`LastingLock`]), whatever its hold count. Once acquired
+//! Each maps to one session lock in the store ([`SessionLock`]), whatever its hold count. Once acquired
 //! exclusively, it stays exclusive until every hold is released.
 //!
 //! A retried statement or replayed transaction already holds its locks. The transaction's calls are therefore
@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use pontoon_kv::{LastingLock, LockWait};
+use pontoon_kv::{LockWait, SessionLock};
 
 use super::lock_log::LockLog;
 use crate::catalog::advisory::name;
-use crate::engine::context::Shared;
+use crate::engine::context::SharedSession;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
@@ -44,14 +44,14 @@ impl Counts {
     }
 }
 
-struct Held {
-    lock: Arc<LastingLock>,
+struct HeldLock {
+    lock: Arc<SessionLock>,
     for_session: Counts,
     /// Transaction-level hold count.
     for_transaction: u32,
 }
 
-impl Held {
+impl HeldLock {
     fn is_free(&self) -> bool {
         self.for_session.is_zero() && self.for_transaction == 0
     }
@@ -59,7 +59,7 @@ impl Held {
 
 #[derive(Default)]
 struct State {
-    held: BTreeMap<AdvisoryLock, Held>,
+    held: BTreeMap<AdvisoryLock, HeldLock>,
     /// Transaction-level locks, in acquisition order.
     in_transaction: Vec<AdvisoryLock>,
     /// The open transaction's calls and their results.
@@ -72,13 +72,13 @@ struct State {
 
 impl State {
     /// Removes and returns a lock if no holds remain.
-    fn take_free(&mut self, lock: &AdvisoryLock) -> Option<Arc<LastingLock>> {
+    fn take_free(&mut self, lock: &AdvisoryLock) -> Option<Arc<SessionLock>> {
         self.held.get(lock).filter(|held| held.is_free())?;
         self.held.remove(lock).map(|held| held.lock)
     }
 
     /// Drops the transaction-level holds from index `from` on; returns the locks to release.
-    fn leave(&mut self, from: usize) -> Vec<Arc<LastingLock>> {
+    fn leave(&mut self, from: usize) -> Vec<Arc<SessionLock>> {
         let from = from.min(self.in_transaction.len());
         let mut free = Vec::new();
         for lock in self.in_transaction.split_off(from) {
@@ -106,7 +106,11 @@ impl AdvisoryLocks {
         self.used.load(Ordering::Acquire).then(|| self.state.lock())
     }
 
-    async fn answer(&self, shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
+    async fn answer(
+        &self,
+        shared: &Arc<SharedSession>,
+        call: AdvisoryCall,
+    ) -> Result<bool, SqlError> {
         match call {
             AdvisoryCall::Take {
                 lock,
@@ -123,7 +127,7 @@ impl AdvisoryLocks {
                     return Ok(false);
                 };
                 let mut state = self.state.lock();
-                let held = state.held.entry(lock).or_insert_with(|| Held {
+                let held = state.held.entry(lock).or_insert_with(|| HeldLock {
                     lock: taken,
                     for_session: Counts::default(),
                     for_transaction: 0,
@@ -137,7 +141,7 @@ impl AdvisoryLocks {
                 state.is_behind = true;
                 Ok(true)
             }
-            AdvisoryCall::GiveBack {
+            AdvisoryCall::Unlock {
                 lock,
                 shared: together,
             } => {
@@ -161,11 +165,11 @@ impl AdvisoryLocks {
                     *count -= 1;
                     state.take_free(&lock)
                 };
-                give_back(free).boxed().await;
+                unlock(free).boxed().await;
                 Ok(true)
             }
-            AdvisoryCall::GiveBackAll => {
-                self.give_back_all().boxed().await;
+            AdvisoryCall::UnlockAll => {
+                self.unlock_all().boxed().await;
                 Ok(true)
             }
         }
@@ -174,11 +178,11 @@ impl AdvisoryLocks {
     /// Acquires the lock; `None` if it is unavailable and the call does not wait.
     async fn take(
         &self,
-        session: &Arc<Shared>,
+        session: &Arc<SharedSession>,
         lock: AdvisoryLock,
         shared: bool,
         wait: LockWait,
-    ) -> Result<Option<Arc<LastingLock>>, SqlError> {
+    ) -> Result<Option<Arc<SessionLock>>, SqlError> {
         let known = {
             let state = self.state.lock();
             if state.held.len() >= MOST && !state.held.contains_key(&lock) {
@@ -191,7 +195,7 @@ impl AdvisoryLocks {
             None => {
                 let name = name(lock, session.catalog.database);
                 Arc::new(
-                    LastingLock::new(&session.engine.db.node().gateway, &name, session.pid).await?,
+                    SessionLock::new(&session.engine.db.node().gateway, &name, session.pid).await?,
                 )
             }
         };
@@ -207,7 +211,7 @@ impl AdvisoryLocks {
     }
 
     /// Releases all session-level holds.
-    pub(crate) async fn give_back_all(&self) {
+    pub(crate) async fn unlock_all(&self) {
         let free: Vec<_> = {
             let Some(mut state) = self.state() else {
                 return;
@@ -220,11 +224,11 @@ impl AdvisoryLocks {
             let free = free.iter().filter_map(|lock| state.take_free(lock));
             free.collect()
         };
-        give_back(free).await;
+        unlock(free).await;
     }
 
     /// Drops all transaction-level holds; returns the locks to release.
-    pub(crate) fn end_transaction(&self) -> Vec<Arc<LastingLock>> {
+    pub(crate) fn end_transaction(&self) -> Vec<Arc<SessionLock>> {
         let Some(mut state) = self.state() else {
             return Vec::new();
         };
@@ -240,7 +244,7 @@ impl AdvisoryLocks {
     }
 
     /// Drops the transaction-level holds after the first `count`; returns the locks to release.
-    pub(crate) fn return_to(&self, count: usize) -> Vec<Arc<LastingLock>> {
+    pub(crate) fn return_to(&self, count: usize) -> Vec<Arc<SessionLock>> {
         self.state()
             .map_or_else(Vec::new, |mut state| state.leave(count))
     }
@@ -280,7 +284,10 @@ impl AdvisoryLocks {
 }
 
 /// Executes an advisory lock function.
-pub(crate) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<bool, SqlError> {
+pub(crate) async fn call(
+    shared: &Arc<SharedSession>,
+    call: AdvisoryCall,
+) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
     let _turn = locks.turn.lock().await;
@@ -304,9 +311,9 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: AdvisoryCall) -> Result<boo
 }
 
 /// Releases locks and waits until the release is visible to other sessions.
-pub(crate) async fn give_back(locks: impl IntoIterator<Item = Arc<LastingLock>>) {
+pub(crate) async fn unlock(locks: impl IntoIterator<Item = Arc<SessionLock>>) {
     for lock in locks {
-        lock.give_back().await;
+        lock.unlock().await;
     }
 }
 

@@ -39,7 +39,7 @@ use crate::types::{Datum, Oid};
 pub(crate) const DATABASE_OWNER: &str = "postgres";
 
 /// State that a session shares with its statements.
-pub(crate) struct Shared {
+pub(crate) struct SharedSession {
     pub(crate) engine: Arc<Engine>,
     /// The catalog of its database.
     pub(crate) catalog: Arc<CatalogCache>,
@@ -88,7 +88,7 @@ impl TakenValues {
     }
 }
 
-impl Shared {
+impl SharedSession {
     pub(crate) fn new(
         engine: Arc<Engine>,
         database: Oid,
@@ -226,7 +226,7 @@ pub(crate) fn now_micros() -> i64 {
 
 /// The evaluation context of one statement.
 pub(crate) struct StatementContext {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedSession>,
     pub(crate) catalog: Arc<CatalogSnapshot>,
     pub(crate) values: Arc<Values>,
     pub(crate) bounds: Bounds,

@@ -11,20 +11,20 @@ use super::cancel::Bounds;
 use super::run::Runner;
 use crate::catalog::database::TEMPLATE0;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::engine::context::{DATABASE_OWNER, Shared};
+use crate::engine::context::{DATABASE_OWNER, SharedSession};
 use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::exec::ExecContext;
-use crate::exec::remote::{Colleagues, Fellows, Part};
+use crate::exec::remote::{PlanFragment, SqlPeers, SqlTransport};
 use crate::settings::values::Settings;
 
 impl Engine {
     /// Registers the transport to the SQL layers of peer nodes.
-    pub fn meet(self: &Arc<Self>, others: Arc<dyn Colleagues>) {
+    pub fn set_peers(self: &Arc<Self>, others: Arc<dyn SqlTransport>) {
         let me = self.db.node().id();
         let engine = Arc::downgrade(self);
-        let all = Everybody { me, engine, others };
-        self.runtime.meet(Fellows {
+        let all = PeersAndSelf { me, engine, others };
+        self.runtime.set_peers(SqlPeers {
             me,
             others: Arc::new(all),
         });
@@ -35,15 +35,18 @@ impl Engine {
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.
     pub async fn answer(self: &Arc<Self>, question: Bytes) -> Result<Bytes, SqlError> {
-        let context = |part: &Part| self.context_of(part);
+        let context = |part: &PlanFragment| self.context_of(part);
         self.cursors.answer(&question, context, &**self).await
     }
 
     /// The execution context of a plan fragment: default settings and an empty catalog. Anything that depends
     /// on either runs on the gateway.
-    fn context_of(self: &Arc<Self>, part: &Part) -> Result<(ExecContext, Bounds), SqlError> {
+    fn context_of(
+        self: &Arc<Self>,
+        part: &PlanFragment,
+    ) -> Result<(ExecContext, Bounds), SqlError> {
         let settings = Settings::new(&[])?;
-        let shared = Shared::new(
+        let shared = SharedSession::new(
             Arc::clone(self),
             TEMPLATE0,
             DATABASE_OWNER.to_owned(),
@@ -72,13 +75,13 @@ impl Engine {
 }
 
 /// Routes requests to a peer or to this node.
-struct Everybody {
+struct PeersAndSelf {
     me: NodeId,
     engine: Weak<Engine>,
-    others: Arc<dyn Colleagues>,
+    others: Arc<dyn SqlTransport>,
 }
 
-impl Colleagues for Everybody {
+impl SqlTransport for PeersAndSelf {
     fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         if node != self.me {
             return self.others.ask(node, question);

@@ -6,14 +6,14 @@ use std::time::Duration;
 use pontoon_kv::{LongWait, WaitObserver, keys};
 
 use crate::catalog::advisory::named;
-use crate::engine::context::Shared;
+use crate::engine::context::SharedSession;
 use crate::pg_catalog::lock_mode;
 
 /// Logs one session's lock waits. The reference is weak because the session owns its advisory locks.
-pub(crate) struct LockLog(Weak<Shared>);
+pub(crate) struct LockLog(Weak<SharedSession>);
 
 impl LockLog {
-    pub(crate) fn of(shared: &Arc<Shared>) -> Arc<dyn WaitObserver> {
+    pub(crate) fn of(shared: &Arc<SharedSession>) -> Arc<dyn WaitObserver> {
         Arc::new(Self(Arc::downgrade(shared)))
     }
 }
@@ -52,7 +52,7 @@ impl WaitObserver for LockLog {
 }
 
 /// Describes the object that a lock key refers to.
-fn object(shared: &Shared, key: &[u8]) -> String {
+fn object(shared: &SharedSession, key: &[u8]) -> String {
     if let Some((lock, database)) = named(key) {
         let (class, object, numbers) = (lock.class, lock.object, lock.numbers);
         return format!("advisory lock [{},{class},{object},{numbers}]", database.0);

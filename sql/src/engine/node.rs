@@ -91,7 +91,7 @@ impl Engine {
             threads,
             removal: Arc::new(Notify::new()),
         });
-        engine.runtime.belong_to(engine.db.clone());
+        engine.runtime.set_store(engine.db.clone());
         let txn = engine.begin_reading().await?;
         engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
         let wake = Arc::clone(&engine.removal);

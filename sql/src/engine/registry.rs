@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::statistics::summed;
 use super::termination::Cause;
-use crate::engine::context::Shared;
+use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
@@ -27,23 +27,23 @@ use crate::types::statistics::StatementStatistics;
 /// Timeout for a peer's response.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// Polling interval while waiting for a terminated session to exit.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The sessions of a node, by database and serial number.
 #[derive(Default)]
 pub(crate) struct OpenSessions {
     next: AtomicU64,
-    by_database: Mutex<BTreeMap<(Oid, u64), Weak<Shared>>>,
+    by_database: Mutex<BTreeMap<(Oid, u64), Weak<SharedSession>>>,
 }
 
 /// Keeps a session registered until dropped.
-pub(crate) struct Listing {
+pub(crate) struct Registration {
     engine: Arc<Engine>,
     key: (Oid, u64),
 }
 
-impl Listing {
-    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
+impl Registration {
+    pub(crate) fn of(shared: &Arc<SharedSession>) -> Self {
         let engine = Arc::clone(&shared.engine);
         let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
         let key = (shared.catalog.database, number);
@@ -56,7 +56,7 @@ impl Listing {
     }
 }
 
-impl Drop for Listing {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.engine.sessions.by_database.lock().remove(&self.key);
     }
@@ -80,7 +80,7 @@ impl LocalSessions for Engine {
         let all: Vec<_> = self.sessions.by_database.lock().values().cloned().collect();
         let all = all.iter().filter_map(Weak::upgrade);
         let wanted = all.filter(|shared| asked.pid.is_none_or(|pid| pid == shared.pid));
-        let backend = |shared: Arc<Shared>| {
+        let backend = |shared: Arc<SharedSession>| {
             let backend = shared.backend()?;
             match asked.signal {
                 Some(Signal::Cancel) => shared.cancel.cancel(),
@@ -115,20 +115,20 @@ impl Engine {
     /// [`LocalSessions::count`] of all nodes that answer.
     pub(crate) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
         let here = self.count(asked);
-        let Some(fellows) = self.runtime.fellows() else {
+        let Some(sql_peers) = self.runtime.sql_peers() else {
             return here;
         };
         let others = self
             .other_nodes()
             .into_iter()
             .filter(|(_, is_alive)| *is_alive);
-        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, asked.ask(&fellows, node)));
+        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, asked.ask(&sql_peers, node)));
         let counts = join_all(asks).await.into_iter().flatten().flatten();
         here + counts.sum::<usize>()
     }
 }
 
-impl Shared {
+impl SharedSession {
     /// Ends the session, and with it its statement.
     fn terminate(&self, cause: Cause) {
         self.termination.request(cause);
@@ -168,8 +168,8 @@ impl Shared {
     pub(crate) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
         let mut found = self.engine.backends(asked);
         let is_found = asked.pid.is_some() && !found.is_empty();
-        if let Some(fellows) = self.engine.runtime.fellows().filter(|_| !is_found) {
-            let ask = |node| asked.ask(&fellows, node);
+        if let Some(sql_peers) = self.engine.runtime.sql_peers().filter(|_| !is_found) {
+            let ask = |node| asked.ask(&sql_peers, node);
             found.extend(self.ask_others("its sessions are left out", ask).await);
         }
         found.sort_by_key(|backend| backend.pid);
@@ -179,8 +179,8 @@ impl Shared {
     /// [`LocalSessions::statistics`], summed over all nodes that answer.
     pub(crate) async fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
         let mut found = self.engine.statistics(asked);
-        if let Some(fellows) = self.engine.runtime.fellows() {
-            let ask = |node| asked.ask(&fellows, node);
+        if let Some(sql_peers) = self.engine.runtime.sql_peers() {
+            let ask = |node| asked.ask(&sql_peers, node);
             found.extend(self.ask_others("its statements are left out", ask).await);
         }
         summed(found.into_iter())
@@ -206,7 +206,7 @@ impl Shared {
                 ));
                 return false;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         true
     }

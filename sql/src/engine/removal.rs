@@ -26,7 +26,7 @@ const REMOVAL_BYTES: usize = 4 << 20;
 /// a test suite drops thousands of tables.
 const FORGET_EVERY: Duration = Duration::from_secs(3_600);
 /// Interval at which the job checks free disk space and retries failed work.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Smaller storage does not justify the two extra ranges that discarding needs.
 const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
             Ok(()) => {}
         }
         drop(engine);
-        has_work |= timeout(LOOK_EVERY, wake.notified()).await.is_ok();
+        has_work |= timeout(POLL_INTERVAL, wake.notified()).await.is_ok();
     }
 }
 
@@ -160,7 +160,7 @@ impl Engine {
     async fn replace_mark(&self, mark: &Mark, by: &'static [u8]) -> Result<(), SqlError> {
         // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
-        self.db.unwant_splits_if(&mark.span(), is_at_a_row).await?;
+        self.db.unpin_splits_if(&mark.span(), is_at_a_row).await?;
         let txn = self.db.begin(TxnOptions::default()).await?;
         if txn.get(&mark.key).await?.as_ref() == Some(&mark.value) {
             txn.delete(mark.key.clone())?;
@@ -261,7 +261,7 @@ impl Engine {
             }
         }
         for bound in bounds.difference(&needed) {
-            self.db.unwant_splits(&Span::point(bound)).await?;
+            self.db.unpin_splits(&Span::point(bound)).await?;
         }
         let txn = self.db.begin(TxnOptions::default()).await?;
         for mark in expired {

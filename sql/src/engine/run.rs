@@ -11,7 +11,7 @@ use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rows::RowKind;
-use crate::engine::context::{Shared, StatementContext};
+use crate::engine::context::{SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
 use crate::error::SqlError;
 use crate::exec::{self, ExecContext, Executable};
@@ -24,7 +24,7 @@ use crate::types::{Datum, Oid, arrow};
 /// The session and transaction state of one statement. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Runner {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedSession>,
     pub(crate) txn: Txn,
     pub(crate) values: Arc<Values>,
     pub(crate) bounds: Bounds,
@@ -85,7 +85,7 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         statement: &Statement,
         params: &[Oid],
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundExecutable, SqlError> {
         self.bind_as_of(catalog, statement, None, params)
     }
 
@@ -96,7 +96,7 @@ impl Runner {
         statement: &Statement,
         as_of: Option<&sqlparser::ast::Expr>,
         params: &[Oid],
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundExecutable, SqlError> {
         let eval = self.eval(catalog);
         let cx = BindContext {
             catalog,
@@ -113,11 +113,11 @@ impl Runner {
         }
         let row = |oid: Oid| RowKind::Table.key(catalog.database, oid);
         let named = binder.named.take();
-        Ok(Bound {
+        Ok(BoundExecutable {
             is_long: binder.is_long.get(),
             params: binder.parameter_types()?,
             statement: Arc::new(bound.into()),
-            rests_on: named.map(|named| named.into_iter().map(row).collect()),
+            dependencies: named.map(|named| named.into_iter().map(row).collect()),
         })
     }
 
@@ -188,12 +188,12 @@ impl Runner {
 
 /// A query or a write that was bound.
 #[derive(Clone)]
-pub(crate) struct Bound {
+pub(crate) struct BoundExecutable {
     pub(crate) statement: Arc<Executable>,
     /// Types of its parameters.
     pub(crate) params: Vec<Oid>,
     /// The catalog keys it depends on; `None` for the whole catalog.
-    pub(crate) rests_on: Option<Arc<[Key]>>,
+    pub(crate) dependencies: Option<Arc<[Key]>>,
     /// It contains a potentially slow function call.
     pub(crate) is_long: bool,
 }

@@ -21,7 +21,7 @@ use crate::types::registry::EvalContext;
 
 use super::integrity::{Deferred, Events};
 use super::memory::QueryMemory;
-use super::remote::{Account, Fellows, Number};
+use super::remote::{FragmentId, FragmentStats, SqlPeers};
 use super::spill::SpillFiles;
 use super::vector::batch_size::BATCH_ROWS;
 use super::vector::cache::ColumnCache;
@@ -46,7 +46,7 @@ pub struct ExecContext {
     /// Maximum size of a broadcast join input, in bytes.
     pub broadcast_max: usize,
     /// Collects fragment statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<Account>>,
+    pub account: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
     /// Events to check at the end of the statement; `None` if there are no such checks.
@@ -130,7 +130,7 @@ pub struct Runtime {
     sizes: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
     columns: ColumnCache,
-    fellows: OnceLock<Fellows>,
+    sql_peers: OnceLock<SqlPeers>,
     store: OnceLock<Db>,
     /// Random incarnation id. With the `parts` counter it identifies plan fragments.
     life: u64,
@@ -163,7 +163,7 @@ impl Runtime {
             sizes: RwLock::default(),
             memory_max,
             columns,
-            fellows: OnceLock::new(),
+            sql_peers: OnceLock::new(),
             store: OnceLock::new(),
             life: rand::random(),
             parts: AtomicU64::new(0),
@@ -190,18 +190,18 @@ impl Runtime {
     }
 
     /// Registers the peers; set once.
-    pub fn meet(&self, fellows: Fellows) {
+    pub fn set_peers(&self, sql_peers: SqlPeers) {
         // They do not change.
-        let _ = self.fellows.set(fellows);
+        let _ = self.sql_peers.set(sql_peers);
     }
 
     /// The other nodes, where there are any.
-    pub fn fellows(&self) -> Option<Fellows> {
-        self.fellows.get().cloned()
+    pub fn sql_peers(&self) -> Option<SqlPeers> {
+        self.sql_peers.get().cloned()
     }
 
     /// Registers the store that backs the cluster views; set once.
-    pub fn belong_to(&self, store: Db) {
+    pub fn set_store(&self, store: Db) {
         // It does not change.
         let _ = self.store.set(store);
     }
@@ -212,7 +212,7 @@ impl Runtime {
     }
 
     /// Allocates an id for a remote plan fragment.
-    pub fn next_part(&self) -> Number {
+    pub fn next_part(&self) -> FragmentId {
         (self.life, self.parts.fetch_add(1, Ordering::Relaxed))
     }
 

@@ -18,9 +18,9 @@ use crate::types::registry::registry;
 use crate::types::{Datum, io};
 
 use super::context::ExecContext;
-use super::explain_dist::{self, Told};
+use super::explain_dist::{self, DistReport};
 use super::prepared::Executable;
-use super::remote::Account;
+use super::remote::FragmentStats;
 use super::rows::Executor;
 use super::vector::places::place;
 
@@ -55,7 +55,7 @@ pub async fn explain(
     settings: Option<String>,
 ) -> Result<Vec<String>, SqlError> {
     if options.dist {
-        cx.account = Some(Account::new(!options.analyze));
+        cx.account = Some(FragmentStats::new(!options.analyze));
         cx.txn.count_asked();
     }
     let mut out = Printer {
@@ -98,7 +98,7 @@ pub async fn explain(
         if !options.analyze {
             place(&Executor::new(cx.clone()), &plan)?;
         }
-        lines.extend(explain_dist::lines(&Told::of(&cx, account, alone)));
+        lines.extend(explain_dist::lines(&DistReport::of(&cx, account, alone)));
     }
     Ok(lines)
 }
@@ -387,7 +387,7 @@ impl Printer<'_> {
                 return;
             }
             Op::CteRef { cte, .. } => self.line(depth, format!("CTE Scan on {cte}"), rows),
-            Op::Inlet(number) => self.line(depth, format!("Rows Given {number}"), rows),
+            Op::ExchangeInput(number) => self.line(depth, format!("Rows Given {number}"), rows),
         }
         for child in children(plan) {
             self.plan(child, depth + 1);

@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::{Asked, NodeId};
+use pontoon_kv::{NodeId, RequestStats};
 
 use super::context::ExecContext;
-use super::remote::{Account, Measured, SpreadAccount};
+use super::remote::{FragmentStats, Measured, SpreadAccount};
 
 /// Maximum range ids listed per fragment.
 const RANGES_MAX: usize = 8;
@@ -18,39 +18,43 @@ const RANGES_MAX: usize = 8;
 const LINES_MAX: usize = 40;
 
 /// The data for the DIST section.
-pub(super) struct Told {
+pub(super) struct DistReport {
     /// This node, where it is one of several.
     me: Option<NodeId>,
     /// The statement was executed.
     analyzed: bool,
-    spreads: Vec<Spread>,
-    asked: Vec<Asked>,
+    spreads: Vec<DistOperator>,
+    asked: Vec<RequestStats>,
     /// Why the statement is not distributed.
     alone: Option<&'static str>,
 }
 
 /// A distributed scan or aggregate.
-struct Spread {
+struct DistOperator {
     what: String,
     me: NodeId,
     here: Vec<u64>,
     read_here: u64,
-    parts: Vec<Part>,
+    parts: Vec<DistFragment>,
 }
 
-struct Part {
+struct DistFragment {
     node: NodeId,
     ranges: Vec<u64>,
     measured: Measured,
 }
 
-impl Told {
+impl DistReport {
     /// Collects the fragment statistics and the ranges that the transaction sent requests to.
-    pub(super) fn of(cx: &ExecContext, account: &Account, alone: Option<&'static str>) -> Self {
+    pub(super) fn of(
+        cx: &ExecContext,
+        account: &FragmentStats,
+        alone: Option<&'static str>,
+    ) -> Self {
         Self {
-            me: cx.runtime.fellows().map(|fellows| fellows.me),
+            me: cx.runtime.sql_peers().map(|sql_peers| sql_peers.me),
             analyzed: !account.planned,
-            spreads: account.spreads().iter().map(Spread::of).collect(),
+            spreads: account.spreads().iter().map(DistOperator::of).collect(),
             asked: cx.txn.take_asked(),
             alone,
         }
@@ -59,7 +63,7 @@ impl Told {
 
 /// Why a statement that is about to run cannot be distributed, if so.
 pub(super) fn alone(cx: &ExecContext) -> Option<&'static str> {
-    if cx.runtime.fellows().is_none() {
+    if cx.runtime.sql_peers().is_none() {
         Some("there is no other node")
     } else if !cx.distribute {
         Some("pontoon.distribute is off")
@@ -70,9 +74,9 @@ pub(super) fn alone(cx: &ExecContext) -> Option<&'static str> {
     }
 }
 
-impl Spread {
+impl DistOperator {
     fn of(spread: &Arc<SpreadAccount>) -> Self {
-        let parts = spread.parts().into_iter().map(|part| Part {
+        let parts = spread.parts().into_iter().map(|part| DistFragment {
             node: part.node,
             ranges: part.ranges.clone(),
             measured: part.measured(),
@@ -88,7 +92,7 @@ impl Spread {
 }
 
 /// Formats the DIST section.
-pub(super) fn lines(told: &Told) -> Vec<String> {
+pub(super) fn lines(told: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
     for spread in &told.spreads {
         lines.push(format!("  {}", spread.what));
@@ -113,7 +117,7 @@ pub(super) fn lines(told: &Told) -> Vec<String> {
     lines
 }
 
-fn part_line(part: &Part, analyzed: bool) -> String {
+fn part_line(part: &DistFragment, analyzed: bool) -> String {
     let Measured {
         pages,
         rows: received,
@@ -170,12 +174,12 @@ fn part_line(part: &Part, analyzed: bool) -> String {
 }
 
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
-fn asked_lines(told: &Told) -> Vec<String> {
-    let own = |asked: &Asked| {
+fn asked_lines(told: &DistReport) -> Vec<String> {
+    let own = |asked: &RequestStats| {
         let mut spreads = told.spreads.iter();
         spreads.any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
     };
-    let asked: Vec<&Asked> = told.asked.iter().filter(|asked| !own(asked)).collect();
+    let asked: Vec<&RequestStats> = told.asked.iter().filter(|asked| !own(asked)).collect();
     if asked.is_empty() {
         return Vec::new();
     }
@@ -234,15 +238,15 @@ fn ms(time: Duration) -> String {
 mod tests {
     use super::*;
 
-    fn part(node: u64, ranges: &[u64], measured: Measured) -> Part {
-        Part {
+    fn part(node: u64, ranges: &[u64], measured: Measured) -> DistFragment {
+        DistFragment {
             node: NodeId(node),
             ranges: ranges.to_vec(),
             measured,
         }
     }
 
-    fn told(analyzed: bool) -> Told {
+    fn told(analyzed: bool) -> DistReport {
         let came = Measured {
             pages: 2,
             rows: 4_000,
@@ -266,7 +270,7 @@ mod tests {
             ..Measured::default()
         };
         let many: Vec<u64> = (20..31).collect();
-        let spread = Spread {
+        let spread = DistOperator {
             what: "Scan of t".to_owned(),
             me: NodeId(1),
             here: vec![7],
@@ -278,14 +282,14 @@ mod tests {
                 part(3, &[9], Measured::default()),
             ],
         };
-        let asked = |range, leader: u64, rows| Asked {
+        let asked = |range, leader: u64, rows| RequestStats {
             range,
             leader: Some(NodeId(leader)),
             requests: 1 + rows,
             rows_received: rows,
             bytes_received: rows * 40,
         };
-        Told {
+        DistReport {
             me: Some(NodeId(1)),
             analyzed,
             spreads: vec![spread],
@@ -342,7 +346,7 @@ mod tests {
         ];
         assert_eq!(lines(&told), expected);
         told.spreads.clear();
-        told.asked = vec![Asked::default(); LINES_MAX + 2];
+        told.asked = vec![RequestStats::default(); LINES_MAX + 2];
         assert_eq!(
             lines(&told).last().map(String::as_str),
             Some("    and 2 more ranges")

@@ -39,12 +39,12 @@ pub fn out_of_memory(detail: impl Into<String>) -> SqlError {
 #[derive(Debug)]
 pub struct QueryMemory {
     bytes_max: usize,
-    held: Mutex<Held>,
+    held: Mutex<Reservations>,
 }
 
 /// Current reservations.
 #[derive(Debug, Default)]
-struct Held {
+struct Reservations {
     /// Bytes by operator id. An operator can have several reservations.
     operators: HashMap<usize, usize>,
     /// Number of operators that can spill.
@@ -55,7 +55,7 @@ struct Held {
     fixed: usize,
 }
 
-impl Held {
+impl Reservations {
     fn add(&mut self, operator: &MemoryConsumer, bytes: usize) {
         *self.operators.entry(operator.id()).or_default() += bytes;
         if operator.can_spill() {
@@ -76,7 +76,7 @@ impl QueryMemory {
     }
 
     /// An operator's limit given the other reservations, ignoring the guaranteed minimum.
-    fn limit(&self, held: &Held, operator: &MemoryConsumer, own: usize) -> usize {
+    fn limit(&self, held: &Reservations, operator: &MemoryConsumer, own: usize) -> usize {
         if operator.can_spill() {
             let others = held.fixed.max(self.bytes_max / 4);
             self.bytes_max.saturating_sub(others) / held.spilling.max(1)

@@ -21,7 +21,7 @@ pub mod spill;
 pub mod vector;
 pub mod write;
 
-use pontoon_kv::RowWanted;
+use pontoon_kv::PrefetchRow;
 
 use crate::bind::tree::BoundStatement;
 use crate::result::Outcome;
@@ -65,7 +65,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
 }
 
 /// The rows that a statement will read by key and possibly lock; `None` if unknown before execution.
-pub fn rows_ahead(executable: &Executable, cx: &ExecContext) -> Option<Vec<RowWanted>> {
+pub fn rows_ahead(executable: &Executable, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
     let point = executable.point().filter(|_| cx.fast_path)?;
     point.rows_ahead(cx)
 }

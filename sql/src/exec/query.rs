@@ -57,7 +57,7 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
             Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE,
             Access::Part(_) => true,
         },
-        Op::Inlet(_) => true,
+        Op::ExchangeInput(_) => true,
         // Only the row engine takes locks.
         Op::Lock { .. } => false,
         // The first rows of a scan: the row engine stops when it has them.

@@ -18,7 +18,7 @@ use futures::stream::try_unfold;
 use parking_lot::RwLock;
 use pontoon_kv::shell::{Scratch, ScratchFile};
 use pontoon_kv::storage::MemoryScratch;
-use pontoon_kv::{Db, RoomStats};
+use pontoon_kv::{Db, DiskStats};
 
 use crate::error::{SqlError, SqlState};
 
@@ -28,7 +28,7 @@ const WRITE_BYTES: usize = 1 << 20;
 const READ_BYTES: usize = 256 << 10;
 
 /// Callback that reports free disk space.
-type Room = dyn Fn() -> RoomStats + Send + Sync;
+type Room = dyn Fn() -> DiskStats + Send + Sync;
 
 /// Creates spill files. Cheap to clone.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ impl SpillFiles {
 
     /// Files in memory, for tests.
     pub fn in_memory() -> Self {
-        let (scratch, room) = (Arc::new(MemoryScratch), Box::new(RoomStats::default));
+        let (scratch, room) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
         Self::new(scratch, room, u64::MAX)
     }
 
@@ -264,10 +264,10 @@ mod tests {
     #[test]
     fn files_are_limited_in_sum_and_leave_room_for_commits() {
         let with = |free, bytes_max| {
-            let room = move || RoomStats {
+            let room = move || DiskStats {
                 free_bytes: Some(free),
                 floor_bytes: 1_000,
-                ..RoomStats::default()
+                ..DiskStats::default()
             };
             SpillFiles::new(Arc::new(MemoryScratch), Box::new(room), bytes_max)
         };

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use pontoon_kv::cluster::{
-    Alteration, Constraint, Move, NodeState, NodeStatus, Overview, RangeReport,
+    ChangeKind, Constraint, Move, NodeState, NodeStatus, Overview, RangeReport,
 };
 use pontoon_kv::keys;
 use pontoon_kv::placement::unmet;
@@ -245,8 +245,8 @@ fn altered(begun: &Move, range: Option<&RangeReport>, text: impl Fn(&[u8]) -> St
         place.map_or_else(String::new, |place| format!(" on {}", place.node))
     };
     match &begun.what {
-        Alteration::Add(node) => format!("{node} gets a replica"),
-        Alteration::Voters(voters) => {
+        ChangeKind::Add(node) => format!("{node} gets a replica"),
+        ChangeKind::Voters(voters) => {
             let each = voters
                 .iter()
                 .map(|replica| format!("{}{}", replica.0, at(replica)));
@@ -255,10 +255,10 @@ fn altered(begun: &Move, range: Option<&RangeReport>, text: impl Fn(&[u8]) -> St
                 each.collect::<Vec<_>>().join(", ")
             )
         }
-        Alteration::Remove(replica) => format!("replica {}{} leaves", replica.0, at(replica)),
-        Alteration::Lead(replica) => format!("replica {}{} is to lead", replica.0, at(replica)),
-        Alteration::Absorb(other) => format!("range {other} becomes a part of it"),
-        Alteration::Split(key) => format!("a range is to begin with {}", text(key)),
+        ChangeKind::Remove(replica) => format!("replica {}{} leaves", replica.0, at(replica)),
+        ChangeKind::Lead(replica) => format!("replica {}{} is to lead", replica.0, at(replica)),
+        ChangeKind::Merge(other) => format!("range {other} becomes a part of it"),
+        ChangeKind::Split(key) => format!("a range is to begin with {}", text(key)),
     }
 }
 
@@ -329,7 +329,7 @@ pub(super) mod tests {
         };
         let moved = Move {
             range: 1,
-            what: Alteration::Voters([ReplicaId(11), ReplicaId(13)].into()),
+            what: ChangeKind::Voters([ReplicaId(11), ReplicaId(13)].into()),
             why: "its replicas are ready".to_owned(),
         };
         Overview {

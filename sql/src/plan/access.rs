@@ -27,7 +27,7 @@ pub const UNKNOWN_ROWS: f64 = 1_000.0;
 const COMBINATIONS_MAX: usize = 4_096;
 
 /// The constraint that a condition puts on one column.
-enum Bound {
+enum ColumnConstraint {
     Term(KeyTerm),
     Low(Expr, bool),
     High(Expr, bool),
@@ -64,7 +64,10 @@ pub fn strip(expr: &Expr) -> &Expr {
     }
 }
 
-fn recognise(condition: &Expr, local: &BTreeMap<ColId, usize>) -> Option<(usize, Bound)> {
+fn recognise(
+    condition: &Expr,
+    local: &BTreeMap<ColId, usize>,
+) -> Option<(usize, ColumnConstraint)> {
     let column = |e: &Expr| match strip(e) {
         Expr::Column(id, ty) => local.get(id).map(|p| (*p, ty.oid)),
         _ => None,
@@ -102,11 +105,11 @@ fn recognise(condition: &Expr, local: &BTreeMap<ColId, usize>) -> Option<(usize,
             }
             let value = value.clone();
             let bound = match comparison {
-                Comparison::Eq => Bound::Term(KeyTerm::Equal(value)),
-                Comparison::Lt => Bound::High(value, false),
-                Comparison::Le => Bound::High(value, true),
-                Comparison::Gt => Bound::Low(value, false),
-                Comparison::Ge => Bound::Low(value, true),
+                Comparison::Eq => ColumnConstraint::Term(KeyTerm::Equal(value)),
+                Comparison::Lt => ColumnConstraint::High(value, false),
+                Comparison::Le => ColumnConstraint::High(value, true),
+                Comparison::Gt => ColumnConstraint::Low(value, false),
+                Comparison::Ge => ColumnConstraint::Low(value, true),
                 Comparison::Ne => return None,
             };
             Some((position, bound))
@@ -132,14 +135,14 @@ fn recognise(condition: &Expr, local: &BTreeMap<ColId, usize>) -> Option<(usize,
                 Expr::Array { items, .. } => KeyTerm::AnyOf(items.clone()),
                 other => KeyTerm::AnyElement(other.clone()),
             };
-            Some((position, Bound::Term(term)))
+            Some((position, ColumnConstraint::Term(term)))
         }
         Expr::IsNull {
             arg,
             negated: false,
         } => {
             let (position, _) = column(arg)?;
-            Some((position, Bound::Term(KeyTerm::IsNull)))
+            Some((position, ColumnConstraint::Term(KeyTerm::IsNull)))
         }
         _ => None,
     }
@@ -153,7 +156,7 @@ pub fn choose(
     conditions: &mut Vec<Expr>,
     total: f64,
 ) -> (Access, f64) {
-    let bounds: Vec<Option<(usize, Bound)>> =
+    let bounds: Vec<Option<(usize, ColumnConstraint)>> =
         conditions.iter().map(|c| recognise(c, local)).collect();
     let mut best: Option<(f64, f64, Candidate)> = None;
     let primary = std::iter::once(None);
@@ -209,7 +212,7 @@ struct Candidate {
 fn candidate(
     table: &TableDesc,
     index: Option<&Arc<IndexDesc>>,
-    bounds: &[Option<(usize, Bound)>],
+    bounds: &[Option<(usize, ColumnConstraint)>],
     total: f64,
 ) -> Option<Candidate> {
     let columns: Vec<usize> = match index {
@@ -220,7 +223,7 @@ fn candidate(
     let (mut rows, mut alternatives, mut nulls) = (total, 1.0, false);
     for column in &columns {
         let term = bounds.iter().enumerate().find_map(|(i, b)| match b {
-            Some((p, Bound::Term(term))) if p == column => Some((i, term)),
+            Some((p, ColumnConstraint::Term(term))) if p == column => Some((i, term)),
             _ => None,
         });
         if let Some((i, term)) = term {
@@ -247,11 +250,11 @@ fn candidate(
         let mut found = KeyRange::default();
         for (i, bound) in bounds.iter().enumerate() {
             match bound {
-                Some((p, Bound::Low(e, inclusive))) if p == column => {
+                Some((p, ColumnConstraint::Low(e, inclusive))) if p == column => {
                     found.low.push((e.clone(), *inclusive));
                     consumed.insert(i);
                 }
-                Some((p, Bound::High(e, inclusive))) if p == column => {
+                Some((p, ColumnConstraint::High(e, inclusive))) if p == column => {
                     found.high.push((e.clone(), *inclusive));
                     consumed.insert(i);
                 }

@@ -51,6 +51,6 @@ fn is_empty(op: &Op, left: bool, right: bool) -> bool {
         | Op::Function { .. }
         | Op::With { .. }
         | Op::CteRef { .. }
-        | Op::Inlet(_) => false,
+        | Op::ExchangeInput(_) => false,
     }
 }

@@ -206,7 +206,7 @@ pub enum Op {
         positions: Vec<usize>,
     },
     /// An exchange input of a plan fragment, by index.
-    Inlet(usize),
+    ExchangeInput(usize),
 }
 
 /// A scan of a stored table.

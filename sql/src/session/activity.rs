@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::explain::explain_options;
 use super::state::Session;
 use crate::engine::STATEMENT_LOG;
-use crate::engine::context::{Shared, now_micros};
+use crate::engine::context::{SharedSession, now_micros};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::SchemaChange;
 use crate::parse::{Parsed, Statement};
@@ -26,7 +26,7 @@ fn beginning(text: &str, bytes: usize) -> &str {
     text.get(..end).unwrap_or_default()
 }
 
-impl Shared {
+impl SharedSession {
     /// The session's `pg_stat_activity` entry; `None` for an internal session.
     pub(crate) fn backend(&self) -> Option<Backend> {
         let (client, started) = self.connection?;

@@ -48,7 +48,7 @@ impl Session {
         let checked = async move {
             let (txn, catalog) = self.begin_work().await?;
             // The statements that queued the events already registered the catalog dependencies.
-            txn.rest_on(&[]);
+            txn.depend_on(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));
             runner

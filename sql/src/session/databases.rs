@@ -14,7 +14,7 @@ use super::state::Session;
 use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::template_name;
-use crate::engine::context::{DATABASE_OWNER, Shared, now_micros};
+use crate::engine::context::{DATABASE_OWNER, SharedSession, now_micros};
 use crate::engine::node::{Engine, SessionStart};
 use crate::engine::termination::Cause;
 use crate::error::{SqlError, SqlState};
@@ -30,7 +30,7 @@ const COUNT_EVERY: Duration = Duration::from_millis(20);
 /// partitioned node still accept sessions.
 const KNOWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
 
-impl Shared {
+impl SharedSession {
     /// The catalog that a transaction of this session sees.
     pub(super) async fn load_catalog(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
         let catalog = self.catalog.load(txn).await?;
@@ -58,7 +58,7 @@ impl Engine {
         }
         let database = self.connectable(&start.database).await?;
         let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
-        let mut shared = Shared::new(
+        let mut shared = SharedSession::new(
             Arc::clone(self),
             database.oid,
             start.user,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::ahead::Next;
 use super::prepared::{Prepared, inner_with_parameters, is_bindable};
 use super::state::{Session, Work};
 use crate::bind::tree::OutputColumn;
@@ -11,6 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
 use crate::result::{Format, Outcome, StatementDescription, WireValue};
+use crate::session::prefetch::Next;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
@@ -118,7 +118,7 @@ impl Session {
         let (runner, catalog) = self.catalog_now().await?;
         let types = Self::declared(types);
         let prepared = Prepared::bindable(Arc::clone(&parsed), &types, &runner, &catalog)?;
-        if !(prepared.is_long() && place::is_home()) {
+        if !(prepared.is_long() && place::is_on_session_thread()) {
             return Ok(prepared);
         }
         // Rebind on the long-statement pool, where its constants are folded.
@@ -288,7 +288,7 @@ impl Session {
         self.show_active(&parsed.text, self.statement_time);
         self.note_start(&parsed);
         if parsed.as_of.is_some() {
-            Box::pin(self.heed_past(&parsed, &params, &prepared.params)).await?;
+            Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;
         }
         let work = Work::Prepared(prepared);
         if is_bindable(&parsed.statement) {

@@ -2,19 +2,19 @@
 //! prepared statements and portals. [`api`] defines the types they exchange.
 
 mod activity;
-mod ahead;
 mod constraints;
 mod copy;
 mod cursor;
 mod databases;
 mod explain;
 mod extended;
-mod log;
 mod maintenance;
 mod operator;
 mod past;
+mod prefetch;
 mod prepared;
 mod ranges;
+mod replay;
 mod state;
 mod statement;
 mod temporary;

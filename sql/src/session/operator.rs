@@ -8,7 +8,7 @@ use pontoon_kv::Span;
 
 use super::state::Session;
 use crate::catalog::database::POSTGRES_DATABASE;
-use crate::engine::context::{DATABASE_OWNER, Shared};
+use crate::engine::context::{DATABASE_OWNER, SharedSession};
 use crate::engine::node::Engine;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
@@ -70,7 +70,7 @@ impl Engine {
         let database = self.catalogs.latest_databases().named("postgres");
         let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);
         let (user, settings) = (DATABASE_OWNER.to_owned(), Settings::new(&[])?);
-        Ok(Session::new(Shared::new(
+        Ok(Session::new(SharedSession::new(
             Arc::clone(self),
             database,
             user,

@@ -126,7 +126,7 @@ impl Session {
 
     /// Applies a statement's AS OF clause to the block it begins or to its implicit transaction. `types` are
     /// the types of `params`.
-    pub(super) async fn heed_past(
+    pub(super) async fn apply_as_of(
         &mut self,
         parsed: &Parsed,
         params: &[Datum],

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::engine::run::{Bound, Runner, output_of};
+use crate::engine::run::{BoundExecutable, Runner, output_of};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::StatementClass;
 use crate::parse::{Parsed, Statement};
@@ -16,7 +16,7 @@ use crate::types::Oid;
 struct Cached {
     versions: (u64, u64),
     search_path: Arc<[String]>,
-    bound: Bound,
+    bound: BoundExecutable,
 }
 
 /// A prepared statement.
@@ -110,7 +110,7 @@ impl Prepared {
         &self,
         runner: &Runner,
         catalog: &Arc<CatalogSnapshot>,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundExecutable, SqlError> {
         let mut cache = self.cache.lock();
         if let Some(cached) = cache.as_ref()
             && cached.versions == catalog.versions()

@@ -83,7 +83,7 @@ async fn reshape(
     let gone = match what {
         SplitPoints::Split(query) => {
             for point in points(runner, catalog, target, query).boxed().await? {
-                db.want_split(&point).boxed().await?;
+                db.pin_split(&point).boxed().await?;
             }
             return Ok(stay);
         }
@@ -91,11 +91,11 @@ async fn reshape(
             let points = points(runner, catalog, target, query).boxed().await?;
             for point in &points {
                 let (start, end) = (point.clone(), [&**point, &[0]].concat().into());
-                db.unwant_splits(&Span { start, end }).boxed().await?;
+                db.unpin_splits(&Span { start, end }).boxed().await?;
             }
             points.into_iter().collect()
         }
-        SplitPoints::UnsplitAll => db.unwant_splits(&target.span()).boxed().await?,
+        SplitPoints::UnsplitAll => db.unpin_splits(&target.span()).boxed().await?,
     };
     for point in gone {
         if let Err(error) = db.merge_at(&point).boxed().await {

@@ -15,10 +15,8 @@ use datafusion::common::HashMap;
 use futures::FutureExt;
 use pontoon_kv::Timestamp;
 
-use super::ahead::Next;
 use super::cursor::Cursor;
 use super::extended::Portal;
-use super::log::is_conflict;
 use super::prepared::Prepared;
 use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
@@ -26,10 +24,10 @@ use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
 use crate::engine::cancel::{Bounds, CancelHandle};
-use crate::engine::context::{Shared, now_micros};
+use crate::engine::context::{SharedSession, now_micros};
 use crate::engine::lock_log::LockLog;
-use crate::engine::registry::Listing;
-use crate::engine::run::{Bound, BoundedRows, Runner};
+use crate::engine::registry::Registration;
+use crate::engine::run::{BoundExecutable, BoundedRows, Runner};
 use crate::engine::termination::Termination;
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -37,6 +35,8 @@ use crate::parse::statement::{SchemaChange, StatementClass};
 use crate::parse::{self, Parsed, Statement};
 use crate::place;
 use crate::result::{Outcome, SideMessage, TransactionStatus};
+use crate::session::prefetch::Next;
+use crate::session::replay::is_conflict;
 use crate::settings::values::Values;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
@@ -69,7 +69,7 @@ impl Work<'_> {
         &self,
         runner: &Runner,
         catalog: &Arc<CatalogSnapshot>,
-    ) -> Result<Bound, SqlError> {
+    ) -> Result<BoundExecutable, SqlError> {
         match self {
             Self::Fresh(statement) => runner.bind(catalog, statement, &[]),
             Self::Prepared(prepared) => prepared.bound(runner, catalog),
@@ -79,7 +79,7 @@ impl Work<'_> {
 
 /// A session.
 pub struct Session {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedSession>,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
     pub(crate) portals: HashMap<String, Portal>,
@@ -100,14 +100,14 @@ pub struct Session {
     pub(super) counted: Option<(i64, Arc<str>)>,
     /// Pipelined statements, starting with the next to run; empty if no others follow that one.
     pub(super) ahead: VecDeque<Next>,
-    _listing: Listing,
+    _listing: Registration,
 }
 
 impl Session {
-    pub(crate) fn new(shared: Shared) -> Self {
+    pub(crate) fn new(shared: SharedSession) -> Self {
         let shared = Arc::new(shared);
         Self {
-            _listing: Listing::of(&shared),
+            _listing: Registration::of(&shared),
             shared,
             transaction: None,
             statements: HashMap::new(),
@@ -149,7 +149,7 @@ impl Session {
                 .is_none_or(|t| !t.block && t.statements == 0);
         let work = Work::Fresh(&statement.statement);
         let past = match statement.as_of {
-            Some(_) => Box::pin(self.heed_past(statement, &[], &[])).await,
+            Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
             None => Ok(()),
         };
         let result = match past {
@@ -444,14 +444,14 @@ impl Session {
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let mut bound = work.bound(&runner, &catalog)?;
-        if bound.is_long && place::is_home() {
+        if bound.is_long && place::is_on_session_thread() {
             place::leave().await;
             // Rebind on the long-statement pool, where its constants are folded.
             bound = work.bound(&runner, &catalog)?;
         }
-        let Bound {
+        let BoundExecutable {
             statement: bound,
-            rests_on,
+            dependencies,
             ..
         } = bound;
         let writes = bound.written().is_some();
@@ -471,12 +471,12 @@ impl Session {
         if writes {
             self.shared.catalog.hold(&runner.txn);
         }
-        if let Some(rows) = &rests_on {
-            runner.txn.rest_on(rows);
+        if let Some(rows) = &dependencies {
+            runner.txn.depend_on(rows);
         }
         let context = runner.context(&catalog, Arc::clone(&params));
         if self.shared.engine.db.has_others()
-            && let Some(asked) = self.ask_ahead(&bound, &context, &runner)
+            && let Some(asked) = self.prefetch(&bound, &context, &runner)
         {
             bounds.run(asked.map(Ok).boxed()).await?;
         }
@@ -559,7 +559,7 @@ impl Session {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_work().await?;
             // This lookup adds no catalog dependencies to the transaction.
-            txn.rest_on(&[]);
+            txn.depend_on(&[]);
             return Ok((self.runner(txn), catalog));
         }
         let shared = Arc::clone(&self.shared);

@@ -361,7 +361,7 @@ impl Session {
                 self.statements.clear();
                 self.shared.settings.lock().reset_all();
                 self.shared.forget_sequences();
-                self.shared.advisory.give_back_all().boxed().await;
+                self.shared.advisory.unlock_all().boxed().await;
                 done("DISCARD ALL")
             }
             DiscardWhat::Plans => done("DISCARD PLANS"),

@@ -7,7 +7,6 @@ use futures::FutureExt;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 
 use super::cursor::Cursor;
-use super::log::Log;
 use super::state::Session;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::advisory;
@@ -15,6 +14,7 @@ use crate::engine::context::now_micros;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::DeferredMark;
 use crate::parse::statement::{Isolation, TransactionModes};
+use crate::session::replay::ReplayLog;
 use crate::settings::values::{SavedSettings, isolation_name};
 
 /// A named savepoint.
@@ -57,7 +57,7 @@ pub(crate) struct Transaction {
     /// Statements that have run in it.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
-    pub(super) log: Option<Log>,
+    pub(super) log: Option<ReplayLog>,
     /// Savepoints that were set in it.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -140,7 +140,7 @@ impl Session {
                 snapshot: None,
                 time: now_micros(),
                 statements: 0,
-                log: (!values.read_only).then(Log::default),
+                log: (!values.read_only).then(ReplayLog::default),
                 savepoints_set: 0,
                 savepoints: Vec::new(),
                 settings: settings.save(),
@@ -277,7 +277,7 @@ impl Session {
     async fn release_advisory(&mut self) {
         let locks = self.shared.advisory.end_transaction();
         if !locks.is_empty() {
-            advisory::give_back(locks).boxed().await;
+            advisory::unlock(locks).boxed().await;
         }
     }
 
@@ -302,7 +302,7 @@ impl Session {
         if !locks.is_empty() {
             match tokio::runtime::Handle::try_current() {
                 Ok(runtime) => {
-                    runtime.spawn(advisory::give_back(locks));
+                    runtime.spawn(advisory::unlock(locks));
                 }
                 Err(_) => drop(locks),
             }
@@ -339,7 +339,7 @@ impl Session {
             Some(false) => {
                 tx.read_only = false;
                 if !begun {
-                    tx.log = Some(Log::default());
+                    tx.log = Some(ReplayLog::default());
                 }
             }
             None => {}
@@ -457,7 +457,7 @@ impl Session {
             return Err(not_in_block("SAVEPOINT"));
         }
         let (txn, _) = self.begin_work().await?;
-        txn.rest_on(&[]);
+        txn.depend_on(&[]);
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.in_transaction();
         let deferred = self.shared.deferred.mark();
@@ -551,7 +551,7 @@ impl Session {
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
             self.cursors.retain(|_, cursor| !cursor.follows(number));
         }
-        advisory::give_back(locks).boxed().await;
+        advisory::unlock(locks).boxed().await;
         Ok(())
     }
 

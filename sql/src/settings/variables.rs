@@ -1,4 +1,4 @@
-//! Configuration variables: validation, canonical form and display of values. Stateless; [`super::settings`]
+//! Configuration variables: validation, canonical form and display of values. Stateless; [`super::values`]
 //! holds the values of a session.
 //!
 //! A value whose PostgreSQL behaviour Pontoon does not implement is rejected with `0A000`

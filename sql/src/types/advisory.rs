@@ -26,12 +26,12 @@ pub enum AdvisoryCall {
         waits: bool,
     },
     /// Releases a session-level lock.
-    GiveBack {
+    Unlock {
         /// The lock.
         lock: AdvisoryLock,
         /// The mode in which it was acquired.
         shared: bool,
     },
     /// Releases all session-level locks.
-    GiveBackAll,
+    UnlockAll,
 }

@@ -5,7 +5,7 @@ use super::datum::Datum;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
 use crate::interrupt::caught;
-use crate::room::{self, Room};
+use crate::room::{self, Reservation};
 
 /// Calls a scalar function on values. A long call is cancelled with its statement, and memory is reserved for
 /// the result.
@@ -39,7 +39,7 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
 }
 
 /// Reserves memory for a result as large as the arguments, which is built and then copied into a datum.
-fn room_for_result(function: &Function, args: &[Datum]) -> Result<Option<Room>, SqlError> {
+fn room_for_result(function: &Function, args: &[Datum]) -> Result<Option<Reservation>, SqlError> {
     let result = registry().type_info(function.result);
     if result.is_some_and(|ty| ty.len > 0) {
         return Ok(None);

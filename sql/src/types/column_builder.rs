@@ -9,7 +9,7 @@ use arrow::array::{ArrayRef, GenericByteBuilder};
 use arrow::datatypes::{BinaryType, ByteArrayType, Utf8Type};
 
 use crate::error::{SqlError, SqlState};
-use crate::room::{self, Room};
+use crate::room::{self, Reservation};
 
 /// Bytes of a column: Arrow addresses them with 31 bits.
 const COLUMN_BYTES_MAX: usize = i32::MAX as usize;
@@ -24,7 +24,7 @@ pub(crate) type BytesBuilder = ColumnBuilder<BinaryType>;
 /// A column builder that reserves memory before its buffer doubles.
 pub(crate) struct ColumnBuilder<T: ByteArrayType> {
     values: GenericByteBuilder<T>,
-    room: Option<Room>,
+    room: Option<Reservation>,
 }
 
 impl<T: ByteArrayType> ColumnBuilder<T> {

@@ -17,7 +17,7 @@ const FEW: usize = 8;
 
 /// Caches the element set of an array expression. A clone starts empty.
 #[derive(Debug, Default)]
-pub struct Elements(Mutex<Option<Arc<Known>>>);
+pub struct Elements(Mutex<Option<Arc<ElementSet>>>);
 
 impl Clone for Elements {
     fn clone(&self) -> Self {
@@ -27,7 +27,7 @@ impl Clone for Elements {
 
 /// The elements of one array, as sort keys.
 #[derive(Debug)]
-pub struct Known {
+pub struct ElementSet {
     /// The source array; `None` if the expression is constant.
     array: Option<Arc<ArrayValue>>,
     ty: Oid,
@@ -44,12 +44,12 @@ impl Elements {
         &self,
         ty: Oid,
         items: impl FnOnce() -> Option<Vec<&'a Datum>>,
-    ) -> Result<Option<Arc<Known>>, SqlError> {
+    ) -> Result<Option<Arc<ElementSet>>, SqlError> {
         let mut kept = self.0.lock();
         if kept.is_none()
             && let Some(items) = items()
         {
-            *kept = Some(Arc::new(Known::new(None, ty, items.into_iter())?));
+            *kept = Some(Arc::new(ElementSet::new(None, ty, items.into_iter())?));
         }
         Ok(kept.clone())
     }
@@ -62,19 +62,19 @@ impl Elements {
         &self,
         ty: Oid,
         array: &Arc<ArrayValue>,
-    ) -> Result<Option<Arc<Known>>, SqlError> {
+    ) -> Result<Option<Arc<ElementSet>>, SqlError> {
         if array.items.len() <= FEW {
             return Ok(None);
         }
         let mut kept = self.0.lock();
         // The cache keeps its array alive, so the address cannot be reused.
-        let is_same = |known: &Arc<Known>| {
+        let is_same = |known: &Arc<ElementSet>| {
             let held = known.array.as_ref();
             held.is_some_and(|held| Arc::ptr_eq(held, array))
         };
         if !kept.as_ref().is_some_and(is_same) {
             let held = Some(Arc::clone(array));
-            *kept = Some(Arc::new(Known::new(held, ty, array.items.iter())?));
+            *kept = Some(Arc::new(ElementSet::new(held, ty, array.items.iter())?));
         }
         Ok(kept.clone())
     }
@@ -91,7 +91,7 @@ pub fn are_many(elements: usize) -> bool {
     elements > FEW
 }
 
-impl Known {
+impl ElementSet {
     fn new<'a>(
         array: Option<Arc<ArrayValue>>,
         ty: Oid,

@@ -38,13 +38,13 @@ mod regclass;
 pub mod registry;
 mod representation;
 pub(crate) mod search;
+pub mod serialize;
 pub mod sort_key;
 pub mod statistics;
 pub mod stored;
 #[cfg(test)]
 pub(crate) mod testing;
 mod text;
-pub mod travel;
 pub mod typmod;
 mod vector;
 pub mod wire;

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use bytes::{Buf, BufMut, Bytes};
 use pontoon_kv::Error;
-use pontoon_kv::cluster::{Metadata, WatchEvent, Watched, WatchedKind};
+use pontoon_kv::cluster::{Metadata, WatchEvent, WatchResponse, WatchedKind};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
@@ -47,12 +47,12 @@ pub(crate) struct Event {
     pub(crate) old: String,
 }
 
-impl TryFrom<Watched> for Response {
+impl TryFrom<WatchResponse> for Response {
     type Error = Error;
 
     /// # Errors
     /// [`Error::Storage`] when a row is damaged.
-    fn try_from(watched: Watched) -> Result<Self, Error> {
+    fn try_from(watched: WatchResponse) -> Result<Self, Error> {
         let events = watched.events.iter().map(Event::try_from);
         Ok(Self {
             revision: watched.revision.0,

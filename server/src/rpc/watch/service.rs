@@ -14,7 +14,7 @@ use tonic::{Status, body::Body, codegen::http, server::Grpc};
 use super::message::{MessageCodec, Request, Response};
 use crate::certs::Credentials;
 use crate::rpc::handshake::gone;
-use crate::rpc::server::{Front, wait_for};
+use crate::rpc::server::{RpcListener, wait_for};
 use crate::rpc::socket::{Caller, Proof};
 
 /// The service and its one method.
@@ -22,15 +22,15 @@ pub(in crate::rpc) const PATH: &str = "/pontoon.Watch/Watch";
 /// The maximum request size.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The interval of empty responses, which advance the revision when nothing changes.
-const EVERY: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves watches.
 #[derive(Clone)]
-pub(in crate::rpc) struct Service(pub(in crate::rpc) Arc<Front>);
+pub(in crate::rpc) struct Service(pub(in crate::rpc) Arc<RpcListener>);
 
 /// The state of a watch between pages.
 struct Page {
-    front: Arc<Front>,
+    front: Arc<RpcListener>,
     caller: Option<Caller>,
     topics: Vec<Topic>,
     since: Timestamp,
@@ -77,7 +77,7 @@ impl Service {
 }
 
 /// Authorizes a watch: a secure cluster requires the certificate of one of its current nodes.
-fn check_proof(front: &Front, caller: Option<Caller>) -> Result<(), Status> {
+fn check_proof(front: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
     if let Credentials::Insecure = front.network.identity().credentials() {
         return Ok(());
     }
@@ -85,7 +85,7 @@ fn check_proof(front: &Front, caller: Option<Caller>) -> Result<(), Status> {
         Proof::Node(name) if name.cluster != front.network.identity().cluster() => Err(
             Status::permission_denied("the certificate of the caller is one of another cluster"),
         ),
-        Proof::Node(name) if front.network.book().is_gone(name.node) => Err(gone(name.node)),
+        Proof::Node(name) if front.network.view_cache().is_gone(name.node) => Err(gone(name.node)),
         Proof::Node(_) => Ok(()),
         Proof::Nothing | Proof::Plain => Err(Status::unauthenticated(
             "the caller shows no certificate of this cluster",
@@ -115,7 +115,7 @@ impl Page {
         // The caller may have been decommissioned since the last page.
         check_proof(&self.front, self.caller)?;
         let handler = &self.front.handler;
-        let watched = handler.watch(self.topics.clone(), self.since, EVERY);
+        let watched = handler.watch(self.topics.clone(), self.since, INTERVAL);
         let watched = watched.await.and_then(Response::try_from);
         watched.map_err(|error| match error {
             Error::Unavailable { .. } => Status::unavailable(error.to_string()),

@@ -26,13 +26,13 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
 #[test]
 fn constants_are_computed_no_longer_than_their_statement_may_run() {
     let sql = "select lpad('x', 3000000)";
-    assert_eq!(bound(sql, Place::Away), (false, false));
+    assert_eq!(bound(sql, Place::Pool), (false, false));
     let over = Bounds {
         cancel: CancelHandle::default(),
         deadline: None,
     };
     over.cancel.cancel();
-    let left = over.watch(|| bound(sql, Place::Away));
+    let left = over.watch(|| bound(sql, Place::Pool));
     assert_eq!(left, (true, true), "the call ends the statement");
 }
 
@@ -44,10 +44,10 @@ fn long_constants_are_not_computed_at_home() {
         "select 'aab' ~ '(a*)*b'",
         "select power(2::numeric, 10)",
     ] {
-        assert_eq!(bound(sql, Place::Home), (true, true), "{sql}");
-        assert_eq!(bound(sql, Place::Away), (false, false), "{sql}");
+        assert_eq!(bound(sql, Place::SessionThread), (true, true), "{sql}");
+        assert_eq!(bound(sql, Place::Pool), (false, false), "{sql}");
     }
-    for place in [Place::Home, Place::Away] {
+    for place in [Place::SessionThread, Place::Pool] {
         let short = "select 1 + 1, power(2::float8, 10), upper('a')";
         assert_eq!(bound(short, place), (false, false));
         assert_eq!(bound("select id + 1 from t", place), (false, true));

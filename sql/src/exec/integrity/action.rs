@@ -10,7 +10,7 @@ use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::eval::eval;
 use crate::exec::context::BoundCheck;
-use crate::exec::write::{ByPosition, Change, check_row, position_columns};
+use crate::exec::write::{ByPosition, RowChange, check_row, position_columns};
 use crate::parse::statement::ReferentialAction;
 use crate::types::Datum;
 
@@ -68,7 +68,7 @@ impl ChildChange {
         link: &Link<'_>,
         old: Vec<Datum>,
         parent: &Event,
-    ) -> Result<Change, SqlError> {
+    ) -> Result<RowChange, SqlError> {
         let mut new = (!self.set.is_empty()).then(|| old.clone());
         if let Some(row) = &mut new {
             for (n, (position, expr)) in self.set.iter().enumerate() {
@@ -80,7 +80,7 @@ impl ChildChange {
             }
             check_row(link.child, &self.checks, row, link.cx)?;
         }
-        Ok(Change {
+        Ok(RowChange {
             old: Some(old),
             new,
         })

@@ -10,7 +10,7 @@ use super::parents;
 use crate::catalog::desc::{IndexKind, TableDesc};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
-use crate::exec::write::{Change, values_at};
+use crate::exec::write::{RowChange, values_at};
 use crate::room;
 use crate::table::key;
 use crate::types::{Datum, Oid, are_identical};
@@ -73,8 +73,8 @@ pub(super) fn identity(table: &TableDesc, positions: &[usize], values: &[Datum])
 fn touching<'a>(
     table: &'a TableDesc,
     positions: &'a [usize],
-    changes: &'a [Change],
-) -> impl Iterator<Item = &'a Change> {
+    changes: &'a [RowChange],
+) -> impl Iterator<Item = &'a RowChange> {
     let of = |row: &[Datum]| identity(table, positions, &values_at(row, positions));
     changes
         .iter()
@@ -98,7 +98,7 @@ impl Events {
     pub(crate) async fn note(
         &self,
         table: &TableDesc,
-        changes: &[Change],
+        changes: &[RowChange],
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
         self.note_parents(table, changes, cx)?;
@@ -136,7 +136,7 @@ impl Events {
     fn note_parents(
         &self,
         table: &TableDesc,
-        changes: &[Change],
+        changes: &[RowChange],
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
         let references = cx.catalog.references_to(table);
@@ -164,7 +164,7 @@ impl Events {
         Ok(())
     }
 
-    fn note_unique_keys(&self, table: &TableDesc, changes: &[Change]) -> Result<(), SqlError> {
+    fn note_unique_keys(&self, table: &TableDesc, changes: &[RowChange]) -> Result<(), SqlError> {
         for index in table.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
             let subject = Subject {
                 cause: match index.kind {

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pontoon_kv::{AheadLock, Key, RowWanted, Value};
+use pontoon_kv::{Key, PrefetchLock, PrefetchRow, Value};
 
 use crate::bind::tree::{Column, Expr, Returning};
 use crate::error::{SqlError, SqlState};
 use crate::eval::{NoRow, eval, holds};
 use crate::exec::context::ExecContext;
 use crate::exec::rows::{Env, Slots};
-use crate::exec::write::{Change, Returned, apply, check_row, insert_all, outcome, rows_together};
+use crate::exec::write::{
+    Returned, RowChange, apply, check_row, insert_all, outcome, rows_together,
+};
 use crate::plan::access::{Keys, resolve};
 use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::table::key;
@@ -20,9 +22,9 @@ use crate::types::Datum;
 use super::{PointPlan, PointRead};
 
 /// The few rows of a point read.
-struct Few(Option<Vec<Vec<Datum>>>);
+struct PointRows(Option<Vec<Vec<Datum>>>);
 
-impl RowSource for Few {
+impl RowSource for PointRows {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
         let rows = self.0.take().filter(|r| !r.is_empty()).map(RowBatch::Rows);
         std::future::ready(Ok(rows)).boxed()
@@ -68,7 +70,7 @@ pub async fn run(plan: &PointPlan, cx: &ExecContext) -> Result<Option<Outcome>, 
             .await?;
             Ok(Some(Outcome::Rows {
                 columns: Arc::clone(output),
-                source: Box::new(Few(Some(out))),
+                source: Box::new(PointRows(Some(out))),
                 tag: RowsTag::Counted("SELECT"),
             }))
         }
@@ -99,7 +101,7 @@ pub async fn run(plan: &PointPlan, cx: &ExecContext) -> Result<Option<Outcome>, 
                 if let Some(returning) = returning {
                     returned.rows.push(evaluated(&returning.exprs, env, cx)?);
                 }
-                changes.push(Change {
+                changes.push(RowChange {
                     old: Some(read.full(row)),
                     new: None,
                 });
@@ -131,7 +133,7 @@ async fn update(
             }
         }
         check_row(&read.table, &checks, &new, cx)?;
-        changes.push(Change {
+        changes.push(RowChange {
             old: Some(old),
             new: Some(new),
         });
@@ -172,23 +174,23 @@ fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datu
 
 impl PointPlan {
     /// The rows to prefetch and possibly lock; `None` if the exact set of locked rows is unknown.
-    pub fn rows_ahead(&self, cx: &ExecContext) -> Option<Vec<RowWanted>> {
+    pub fn rows_ahead(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
         let (read, lock) = match self {
-            Self::Select { read, .. } => (read, AheadLock::None),
+            Self::Select { read, .. } => (read, PrefetchLock::None),
             Self::Update { read, .. } if !read.table.children.is_empty() => {
-                (read, AheadLock::NoKeyUpdate)
+                (read, PrefetchLock::NoKeyUpdate)
             }
-            Self::Update { read, .. } | Self::Delete { read, .. } => (read, AheadLock::Update),
+            Self::Update { read, .. } | Self::Delete { read, .. } => (read, PrefetchLock::Update),
             Self::Insert { .. } => return None,
         };
-        if lock != AheadLock::None && !read.filter.is_empty() {
+        if lock != PrefetchLock::None && !read.filter.is_empty() {
             return None;
         }
         let mut keys = read.keys(cx).ok()?;
         keys.sort_unstable();
         let through = read.access.index.as_ref();
         let through = through.map(|_| key::row_key_of_entry(read.table.storage, &[]));
-        let wanted = |key| RowWanted {
+        let wanted = |key| PrefetchRow {
             key,
             through: through.clone(),
             lock,

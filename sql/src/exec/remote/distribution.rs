@@ -13,19 +13,19 @@ use crate::exec::rows::Executor;
 use crate::exec::vector::lower::{lower, with_columns};
 use crate::plan::node::Plan;
 
-use super::Fellows;
-use super::account::SpreadAccount;
-pub use super::draft::Wanted;
-use super::draft::{Base, Branch, Draft, Known};
-use super::part::Inlet;
-use super::spread::{Led, Spread};
+use super::SqlPeers;
+pub use super::draft::RequestedResult;
+use super::draft::{Base, Branch, Broadcasts, Draft};
+use super::spread::{DistributedScan, LeaderSpans};
 use super::wire::encode_batches;
-use super::work::Work;
+use crate::exec::remote::fragment::ExchangeInput;
+use crate::exec::remote::operators::FragmentOperators;
+use crate::exec::remote::stats::SpreadAccount;
 
 /// How a plan runs in parallel across nodes.
 pub enum Distribution {
     /// Each node processes the ranges it leads.
-    Spread(Spread),
+    Spread(DistributedScan),
     /// Each node processes a partition of a shuffle.
     Shuffled(Shuffled),
 }
@@ -33,36 +33,37 @@ pub enum Distribution {
 /// A shuffle of table rows or partial aggregates, and the operators that consume each partition.
 pub struct Shuffled {
     /// The operators run on each partition.
-    pub work: Arc<Work>,
+    pub work: Arc<FragmentOperators>,
     /// The scans that feed the shuffle.
-    pub sides: Vec<Spread>,
+    pub sides: Vec<DistributedScan>,
     /// The node of each partition.
     pub partitions: Vec<NodeId>,
     /// The other nodes.
-    pub fellows: Fellows,
+    pub sql_peers: SqlPeers,
     pub(super) read_at: Timestamp,
     /// The broadcast inputs of every consumer.
-    pub(super) inlets: Vec<Inlet>,
+    pub(super) exchange_inputs: Vec<ExchangeInput>,
     pub(super) account: Option<Arc<SpreadAccount>>,
 }
 
 /// The spans that a draft's scans read, grouped by leader.
-enum Ground {
-    Scan(Led),
-    Shuffled(Vec<Led>),
+enum SpansByLeader {
+    Scan(LeaderSpans),
+    Shuffled(Vec<LeaderSpans>),
 }
 
-impl Ground {
+impl SpansByLeader {
     /// Resolves a draft's spans; `None` unless another node leads some of them.
     fn of(executor: &Executor, draft: &Draft<'_>, me: NodeId) -> Result<Option<Self>, SqlError> {
         let led = |draft: &Draft<'_>| match draft.base {
-            Base::Scan(scan) => Led::by(executor, scan, me),
+            Base::Scan(scan) => LeaderSpans::by(executor, scan, me),
             Base::Shuffled(_) => Ok(None),
         };
         let ground = match &draft.base {
             Base::Scan(_) => led(draft)?.map(Self::Scan),
             Base::Shuffled(sides) => {
-                let all: Vec<Option<Led>> = sides.iter().map(led).collect::<Result<_, _>>()?;
+                let all: Vec<Option<LeaderSpans>> =
+                    sides.iter().map(led).collect::<Result<_, _>>()?;
                 all.into_iter().collect::<Option<_>>().map(Self::Shuffled)
             }
         };
@@ -74,7 +75,7 @@ impl Ground {
             Self::Scan(led) => std::slice::from_ref(led),
             Self::Shuffled(all) => all.as_slice(),
         };
-        led.iter().flat_map(Led::others)
+        led.iter().flat_map(LeaderSpans::others)
     }
 }
 
@@ -83,22 +84,22 @@ impl Ground {
 pub async fn distribution(
     executor: &Arc<Executor>,
     plan: &Plan,
-    wanted: Wanted,
+    wanted: RequestedResult,
 ) -> Result<Option<Distribution>, SqlError> {
     let mut known = nothing_known(executor);
     loop {
-        let Some((fellows, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
+        let Some((sql_peers, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
             return Ok(None);
         };
         if run_needs(executor, &draft, &mut known).await? {
-            return distributed(executor, fellows, draft, ground, &known).map(Some);
+            return distributed(executor, sql_peers, draft, ground, &known).map(Some);
         }
     }
 }
 
-fn nothing_known(executor: &Executor) -> Known {
+fn nothing_known(executor: &Executor) -> Broadcasts {
     let cx = &executor.cx;
-    Known::new(cx.txn.notes_reads(), cx.broadcast_max)
+    Broadcasts::new(cx.txn.notes_reads(), cx.broadcast_max)
 }
 
 /// A dry run of distribution, for EXPLAIN: records the fragments in the statistics and returns the plans of
@@ -106,17 +107,19 @@ fn nothing_known(executor: &Executor) -> Known {
 pub fn placed<'p>(
     executor: &Executor,
     plan: &'p Plan,
-    wanted: Wanted,
+    wanted: RequestedResult,
 ) -> Result<Option<Vec<&'p Plan>>, SqlError> {
     let known = nothing_known(executor);
-    let Some((fellows, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
+    let Some((sql_peers, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
         return Ok(None);
     };
     let needs = draft.all_needs().into_iter().map(|need| need.plan);
     let needs = needs.collect();
     // Assigning a fragment records it in the statistics.
-    match distributed(executor, fellows, draft, ground, &known)? {
-        Distribution::Spread(spread) if matches!(wanted, Wanted::Scan) => drop(spread.in_order()),
+    match distributed(executor, sql_peers, draft, ground, &known)? {
+        Distribution::Spread(spread) if matches!(wanted, RequestedResult::Scan) => {
+            drop(spread.in_order())
+        }
         Distribution::Spread(spread) => drop(spread.away()),
         Distribution::Shuffled(shuffled) => {
             for side in &shuffled.sides {
@@ -136,28 +139,28 @@ pub fn placed<'p>(
 fn drafted<'p>(
     executor: &Executor,
     plan: &'p Plan,
-    wanted: &Wanted,
-    known: &Known,
-) -> Result<Option<(Fellows, Draft<'p>, Ground)>, SqlError> {
+    wanted: &RequestedResult,
+    known: &Broadcasts,
+) -> Result<Option<(SqlPeers, Draft<'p>, SpansByLeader)>, SqlError> {
     let cx = &executor.cx;
     // Only the gateway sees the transaction's writes, including schema changes. A fragment is never
     // distributed again.
-    let may = cx.distribute && !cx.txn.has_writes() && executor.inlets.is_empty();
-    let Some(fellows) = cx.runtime.fellows().filter(|_| may) else {
+    let may = cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
+    let Some(sql_peers) = cx.runtime.sql_peers().filter(|_| may) else {
         return Ok(None);
     };
     let Some(draft) = Draft::of(plan, wanted.clone(), &cx.params, known) else {
         return Ok(None);
     };
-    let ground = Ground::of(executor, &draft, fellows.me)?;
-    Ok(ground.map(|ground| (fellows, draft, ground)))
+    let ground = SpansByLeader::of(executor, &draft, sql_peers.me)?;
+    Ok(ground.map(|ground| (sql_peers, draft, ground)))
 }
 
 /// Executes the broadcast inputs. Returns false if one is too large, and records that in `known`.
 async fn run_needs(
     executor: &Arc<Executor>,
     draft: &Draft<'_>,
-    known: &mut Known,
+    known: &mut Broadcasts,
 ) -> Result<bool, SqlError> {
     for need in draft.all_needs() {
         if known.rows(&need).is_some() {
@@ -195,29 +198,29 @@ async fn small(executor: &Arc<Executor>, plan: &Plan) -> Result<Option<Bytes>, S
 
 fn distributed(
     executor: &Executor,
-    fellows: Fellows,
+    sql_peers: SqlPeers,
     draft: Draft<'_>,
-    ground: Ground,
-    known: &Known,
+    ground: SpansByLeader,
+    known: &Broadcasts,
 ) -> Result<Distribution, SqlError> {
     // Inputs are missing only in a dry run.
-    let given = |needs: &[Branch<'_>]| -> Vec<Inlet> {
+    let given = |needs: &[Branch<'_>]| -> Vec<ExchangeInput> {
         let rows = needs.iter().map(|need| known.rows(need).cloned());
-        rows.map(|rows| Inlet::Rows(rows.unwrap_or_default()))
+        rows.map(|rows| ExchangeInput::Rows(rows.unwrap_or_default()))
             .collect()
     };
-    let partitions: BTreeSet<NodeId> = ground.others().chain([fellows.me]).collect();
+    let partitions: BTreeSet<NodeId> = ground.others().chain([sql_peers.me]).collect();
     let Draft { work, base, needs } = draft;
-    let inlets = given(&needs);
+    let exchange_inputs = given(&needs);
     Ok(match (base, ground) {
-        (Base::Shuffled(sides), Ground::Shuffled(led)) => {
+        (Base::Shuffled(sides), SpansByLeader::Shuffled(led)) => {
             let partitions: Vec<NodeId> = partitions.into_iter().collect();
-            let side = |mut side: Draft<'_>, led: Led| {
+            let side = |mut side: Draft<'_>, led: LeaderSpans| {
                 if let Some(shuffle) = &mut side.work.shuffle {
                     shuffle.partitions = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
                 }
-                let inlets = given(&side.needs);
-                Spread::new(executor, fellows.clone(), side.work, led, inlets)
+                let exchange_inputs = given(&side.needs);
+                DistributedScan::new(executor, sql_peers.clone(), side.work, led, exchange_inputs)
             };
             let sides = sides
                 .into_iter()
@@ -227,20 +230,24 @@ fn distributed(
             let account = executor.cx.account.as_ref();
             let read = Arc::default();
             let account =
-                account.map(|account| account.open(work.title(), fellows.me, Vec::new(), &read));
+                account.map(|account| account.open(work.title(), sql_peers.me, Vec::new(), &read));
             Distribution::Shuffled(Shuffled {
                 work: Arc::new(work),
                 sides,
                 partitions,
-                fellows,
+                sql_peers,
                 read_at: executor.cx.txn.read_timestamp(),
-                inlets,
+                exchange_inputs,
                 account,
             })
         }
-        (Base::Scan(_), Ground::Scan(led)) => {
-            Distribution::Spread(Spread::new(executor, fellows, work, led, inlets)?)
-        }
+        (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Spread(DistributedScan::new(
+            executor,
+            sql_peers,
+            work,
+            led,
+            exchange_inputs,
+        )?),
         _ => return Err(SqlError::internal("a draft has another ground")),
     })
 }

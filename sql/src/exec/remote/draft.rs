@@ -18,7 +18,7 @@
 //! Partial aggregates with many groups are shuffled by grouping key, and each node finalizes a share. That
 //! choice is made at run time, from the size of the partial results.
 //!
-//! The size of a join side is estimated from the plan and verified when it runs ([`Known`]).
+//! The size of a join side is estimated from the plan and verified when it runs ([`Broadcasts`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,7 +32,9 @@ use crate::plan::node::{Access, JoinKey, JoinType, Op, Plan, TableScan};
 use crate::types::Datum;
 
 use super::portable::make_portable;
-use super::work::{Groups, Half, Joined, Keys, Rows, Shuffle, Source, Step, Top, Work};
+use crate::exec::remote::operators::{
+    AggregateStage, FragmentOperators, Groups, Joined, Keys, Shuffle, Source, Step, TableRows, Top,
+};
 
 /// Assumed minimum size of a value, in bytes.
 const VALUE_BYTES: f64 = 8.0;
@@ -46,7 +48,7 @@ const TOP_MAX: u64 = 100_000;
 /// The distributable portion of a plan.
 pub(super) struct Draft<'p> {
     /// The operators of each fragment.
-    pub(super) work: Work,
+    pub(super) work: FragmentOperators,
     /// The source of their rows.
     pub(super) base: Base<'p>,
     /// Plans to broadcast. They are the last exchange inputs, in this order.
@@ -79,7 +81,7 @@ pub(super) enum Base<'p> {
 
 /// The result requested from a distributed plan.
 #[derive(Clone)]
-pub enum Wanted {
+pub enum RequestedResult {
     /// The rows of a scan, in key order.
     Scan,
     /// The rows of a join.
@@ -91,7 +93,7 @@ pub enum Wanted {
 }
 
 /// The broadcast limit and the results of broadcast candidates executed so far.
-pub(super) struct Known {
+pub(super) struct Broadcasts {
     /// The transaction validates its reads.
     validates: bool,
     /// Maximum size of a broadcast input, in bytes.
@@ -108,7 +110,7 @@ enum Side {
     Large,
 }
 
-impl Known {
+impl Broadcasts {
     /// Starts with no executed sides. `validates` is whether the transaction validates its reads; `max` is
     /// the broadcast limit in bytes.
     pub(super) fn new(validates: bool, max: usize) -> Self {
@@ -152,15 +154,15 @@ impl<'p> Draft<'p> {
     /// The draft of a plan, if it is distributable.
     pub(super) fn of(
         plan: &'p Plan,
-        wanted: Wanted,
+        wanted: RequestedResult,
         params: &[Datum],
-        known: &Known,
+        known: &Broadcasts,
     ) -> Option<Self> {
         let is_it = match &wanted {
-            Wanted::Scan => matches!(plan.op, Op::Scan(_)),
-            Wanted::Joined => matches!(plan.op, Op::Join { .. }),
-            Wanted::Groups => matches!(plan.op, Op::Aggregate { .. }),
-            Wanted::First(_) => gives_rows(plan),
+            RequestedResult::Scan => matches!(plan.op, Op::Scan(_)),
+            RequestedResult::Joined => matches!(plan.op, Op::Join { .. }),
+            RequestedResult::Groups => matches!(plan.op, Op::Aggregate { .. }),
+            RequestedResult::First(_) => gives_rows(plan),
         };
         let top = Branch {
             place: Vec::new(),
@@ -168,13 +170,13 @@ impl<'p> Draft<'p> {
         };
         let draft = is_it.then(|| Self::drawn(&top, params, known)).flatten()?;
         match wanted {
-            Wanted::First(top) => draft.first(top, params),
-            Wanted::Groups if known.is_guessed_large(plan) => Some(draft.merged(known)),
+            RequestedResult::First(top) => draft.first(top, params),
+            RequestedResult::Groups if known.is_guessed_large(plan) => Some(draft.merged(known)),
             _ => Some(draft),
         }
     }
 
-    fn drawn(at: &Branch<'p>, params: &[Datum], known: &Known) -> Option<Self> {
+    fn drawn(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
         if at.place.len() > DEPTH_MAX {
             return None;
         }
@@ -182,7 +184,7 @@ impl<'p> Draft<'p> {
         match &plan.op {
             Op::Scan(scan) => {
                 let mut filter = scan.filter.clone();
-                let rows = make_portable(&mut filter, params).then(|| Rows {
+                let rows = make_portable(&mut filter, params).then(|| TableRows {
                     table: Arc::clone(&scan.table),
                     columns: plan.columns.clone(),
                     positions: scan.positions.clone(),
@@ -196,7 +198,7 @@ impl<'p> Draft<'p> {
                     of_all: matches!(scan.access, Access::Full),
                 })?;
                 Some(Self {
-                    work: Work::with(Source::Table(rows)),
+                    work: FragmentOperators::with(Source::Table(rows)),
                     base: Base::Scan(scan),
                     needs: Vec::new(),
                 })
@@ -229,7 +231,7 @@ impl<'p> Draft<'p> {
                 let draft = portable.then(|| Self::drawn(&at.below(0, input), params, known));
                 let mut draft = draft.flatten().filter(|draft| draft.gives_rows())?;
                 draft.work.groups = Some(Groups {
-                    half: Half::First,
+                    half: AggregateStage::First,
                     keys,
                     calls,
                     columns: plan.columns.clone(),
@@ -260,7 +262,7 @@ impl<'p> Draft<'p> {
 
     /// Adds a distributed final stage to a grouped aggregate. Partial results are shuffled across nodes
     /// unless they fit the broadcast limit.
-    fn merged(mut self, known: &Known) -> Self {
+    fn merged(mut self, known: &Broadcasts) -> Self {
         let keys = self
             .work
             .groups
@@ -271,7 +273,7 @@ impl<'p> Draft<'p> {
         }
         let mut work = self.work.clone();
         if let Some(groups) = &mut work.groups {
-            groups.half = Half::Second;
+            groups.half = AggregateStage::Second;
         }
         self.work.shuffle = Some(Shuffle {
             keys: Keys::First(keys),
@@ -297,7 +299,7 @@ impl<'p> Draft<'p> {
         can.then_some(self)
     }
 
-    fn join(at: &Branch<'p>, params: &[Datum], known: &Known) -> Option<Self> {
+    fn join(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
         let plan = at.plan;
         let Op::Join {
             kind,
@@ -315,11 +317,11 @@ impl<'p> Draft<'p> {
         if !keys.iter_mut().all(sides) || !make_portable(&mut residual, params) {
             return None;
         }
-        let joined = |given: &Plan, inlet, is_left| Joined {
+        let joined = |given: &Plan, exchange_input, is_left| Joined {
             kind: *kind,
             keys: keys.clone(),
             residual: residual.clone(),
-            inlet,
+            exchange_input,
             given: given.columns.clone(),
             rows: given.rows,
             is_left,
@@ -337,9 +339,9 @@ impl<'p> Draft<'p> {
                 continue;
             }
             if let Some(mut draft) = Self::drawn(spread, params, known) {
-                let inlet = draft.inlets();
+                let exchange_input = draft.exchange_inputs();
                 draft.needs.push(given.clone());
-                let step = joined(given.plan, inlet, gives_left);
+                let step = joined(given.plan, exchange_input, gives_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
             has_local_side = true;
@@ -353,7 +355,7 @@ impl<'p> Draft<'p> {
             Self::drawn(&of_right, params, known)?
                 .shuffled(known, &keys, |key| key.right.clone())?,
         ];
-        let work = Work::with(Source::Inlet(left.columns.clone(), left.rows));
+        let work = FragmentOperators::with(Source::ExchangeInput(left.columns.clone(), left.rows));
         let draft = Self {
             work,
             base: Base::Shuffled(sides),
@@ -363,7 +365,7 @@ impl<'p> Draft<'p> {
     }
 
     /// The index of the next exchange input.
-    fn inlets(&self) -> usize {
+    fn exchange_inputs(&self) -> usize {
         let shuffled = match &self.base {
             Base::Scan(_) => 0,
             Base::Shuffled(sides) => sides.len(),
@@ -373,7 +375,7 @@ impl<'p> Draft<'p> {
 
     /// Whether its rows come from a scan and may be shuffled. Reads through an index return to the gateway
     /// with the rows, for validation, but shuffled rows bypass the gateway.
-    fn may_be_shuffled(&self, known: &Known) -> bool {
+    fn may_be_shuffled(&self, known: &Broadcasts) -> bool {
         match &self.base {
             Base::Scan(scan) => !(known.validates && scan.through_index()),
             Base::Shuffled(_) => false,
@@ -383,7 +385,7 @@ impl<'p> Draft<'p> {
     /// Shuffles the draft's output by the join keys.
     fn shuffled(
         mut self,
-        known: &Known,
+        known: &Broadcasts,
         keys: &[JoinKey],
         side: impl Fn(&JoinKey) -> Expr,
     ) -> Option<Self> {

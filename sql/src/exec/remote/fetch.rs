@@ -20,13 +20,13 @@ use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
 use crate::exec::vector::leaf::OwnExec;
 
-use super::Fellows;
-use super::account::PartAccount;
+use super::SqlPeers;
 use super::lease::Renewal;
-use super::part::Part;
-use super::serve::{Number, Question};
-use super::spread::Spread;
+use super::serve::{FragmentId, PeerRequest};
+use super::spread::DistributedScan;
 use super::wire::{Page, Reply, UNFINISHED, decode, decode_batches, encode};
+use crate::exec::remote::fragment::PlanFragment;
+use crate::exec::remote::stats::PartAccount;
 
 /// Fragments opened ahead of the reader, so that nodes work in parallel.
 const AHEAD: usize = 4;
@@ -39,11 +39,11 @@ pub(super) type Batches = BoxStream<'static, DfResult<RecordBatch>>;
 
 /// A remote fragment.
 #[derive(Clone)]
-pub struct Away {
+pub struct RemoteFragment {
     /// The node it is assigned to.
     pub node: NodeId,
     /// The fragment.
-    pub part: Part,
+    pub part: PlanFragment,
     /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
     pub instead: Option<Arc<dyn ExecutionPlan>>,
     /// Statistics for EXPLAIN (DIST).
@@ -55,13 +55,13 @@ pub enum Placed {
     /// Local.
     Here(Arc<dyn ExecutionPlan>),
     /// Remote.
-    Away(Away),
+    Away(RemoteFragment),
 }
 
 /// State shared by an operator's streams.
 #[derive(Clone)]
 pub(super) struct Reading {
-    pub(super) fellows: Fellows,
+    pub(super) sql_peers: SqlPeers,
     pub(super) runtime: Arc<Runtime>,
     /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
     pub(super) txn: Option<Txn>,
@@ -72,10 +72,10 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    fn new(executor: &Executor, spread: &Spread, schema: SchemaRef) -> Self {
+    fn new(executor: &Executor, spread: &DistributedScan, schema: SchemaRef) -> Self {
         let work = &spread.work;
         Self {
-            fellows: spread.fellows.clone(),
+            sql_peers: spread.sql_peers.clone(),
             runtime: Arc::clone(&executor.cx.runtime),
             txn: Some(executor.cx.txn.clone()),
             read: Arc::clone(&spread.read),
@@ -103,9 +103,9 @@ impl Reading {
 /// An operator that gathers the rows of `here` and of all remote fragments, in any order.
 pub fn gather(
     executor: &Executor,
-    spread: &Spread,
+    spread: &DistributedScan,
     here: Arc<dyn ExecutionPlan>,
-    away: Vec<Away>,
+    away: Vec<RemoteFragment>,
 ) -> Arc<dyn ExecutionPlan> {
     let schema = here.schema();
     let reading = Reading::new(executor, spread, Arc::clone(&schema));
@@ -126,7 +126,7 @@ pub fn gather(
 /// An operator that concatenates the rows of fragments in order.
 pub fn in_order(
     executor: &Executor,
-    spread: &Spread,
+    spread: &DistributedScan,
     schema: SchemaRef,
     parts: Vec<Placed>,
 ) -> Arc<dyn ExecutionPlan> {
@@ -160,7 +160,7 @@ fn execute(reading: &Reading, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, 
 }
 
 /// Streams a fragment's rows, opening it at the first poll.
-pub(super) fn open_later(reading: &Reading, away: &Away) -> Batches {
+pub(super) fn open_later(reading: &Reading, away: &RemoteFragment) -> Batches {
     let (reading, away) = (reading.clone(), away.clone());
     let opened = async move {
         match open(&reading, &away).await {
@@ -172,19 +172,19 @@ pub(super) fn open_later(reading: &Reading, away: &Away) -> Batches {
 }
 
 /// Opens a fragment on its node, or locally if that node refuses or does not respond.
-async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
+async fn open(reading: &Reading, away: &RemoteFragment) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
         node: away.node,
         number: reading.runtime.next_part(),
         partition: None,
-        fellows: reading.fellows.clone(),
+        sql_peers: reading.sql_peers.clone(),
         open: true,
         account: away.account.clone(),
     };
     if let Some(account) = &away.account {
         account.begin();
     }
-    let question = Question::Open(cursor.number, away.part.clone());
+    let question = PeerRequest::Open(cursor.number, away.part.clone());
     let mut first = cursor.page(&question).await?;
     if let Err(reason) = &first {
         if let Some(account) = &away.account {
@@ -194,7 +194,7 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
         if let Some(instead) = &away.instead {
             return execute(reading, instead);
         }
-        cursor.node = reading.fellows.me;
+        cursor.node = reading.sql_peers.me;
         first = cursor.page(&question).await?;
     }
     let first = match first {
@@ -208,7 +208,7 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
     pages.take(first)?;
     if pages.cursor.open {
         let part = (pages.cursor.node, pages.cursor.number);
-        pages.renewal = Some(Renewal::start(reading.fellows.clone(), vec![part]));
+        pages.renewal = Some(Renewal::start(reading.sql_peers.clone(), vec![part]));
     }
     Ok(pages.batches())
 }
@@ -216,10 +216,10 @@ async fn open(reading: &Reading, away: &Away) -> Result<Batches, SqlError> {
 /// A cursor over a remote fragment. Dropping it early closes the fragment.
 pub(super) struct Cursor {
     pub(super) node: NodeId,
-    pub(super) number: Number,
+    pub(super) number: FragmentId,
     /// The partition to read, if the output is shuffled.
     pub(super) partition: Option<u32>,
-    pub(super) fellows: Fellows,
+    pub(super) sql_peers: SqlPeers,
     pub(super) open: bool,
     pub(super) account: Option<Arc<PartAccount>>,
 }
@@ -227,8 +227,11 @@ pub(super) struct Cursor {
 impl Cursor {
     /// Requests a page and returns it with the response size. The inner error is a refusal or a transport
     /// failure.
-    async fn page(&self, question: &Question) -> Result<Result<(Page, usize), String>, SqlError> {
-        match ask(&self.fellows, self.node, question).await? {
+    async fn page(
+        &self,
+        question: &PeerRequest,
+    ) -> Result<Result<(Page, usize), String>, SqlError> {
+        match ask(&self.sql_peers, self.node, question).await? {
             Ok((Reply::Page(page), bytes)) => Ok(Ok((page, bytes))),
             Ok((Reply::Refused(reason), _)) | Err(reason) => Ok(Err(reason)),
             Ok((Reply::Failed(failure), _)) => Err(failure.into()),
@@ -252,11 +255,11 @@ pub fn is_lost(error: &SqlError) -> bool {
 
 /// Sends a request and returns the response with its size. The inner error is a transport failure.
 pub(super) async fn ask(
-    fellows: &Fellows,
+    sql_peers: &SqlPeers,
     node: NodeId,
-    question: &Question,
+    question: &PeerRequest,
 ) -> Result<Result<(Reply, usize), String>, SqlError> {
-    match fellows.others.ask(node, encode(question)?).await {
+    match sql_peers.others.ask(node, encode(question)?).await {
         Ok(reply) => Ok(Ok((decode(&reply)?, reply.len()))),
         Err(reason) => Ok(Err(reason)),
     }
@@ -265,18 +268,18 @@ pub(super) async fn ask(
 impl Drop for Cursor {
     fn drop(&mut self) {
         let question = match self.partition {
-            None => Question::Close(self.number),
-            Some(partition) => Question::Leave(self.number, partition),
+            None => PeerRequest::Close(self.number),
+            Some(partition) => PeerRequest::Leave(self.number, partition),
         };
         if self.open
             && let Ok(question) = encode(&question)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let (fellows, node) = (self.fellows.clone(), self.node);
+            let (sql_peers, node) = (self.sql_peers.clone(), self.node);
             runtime.spawn(async move {
                 // If no request arrives, the fragment's lease expires.
                 for _ in 0..GIVEN_UP_MAX {
-                    if fellows.others.ask(node, question.clone()).await.is_ok() {
+                    if sql_peers.others.ask(node, question.clone()).await.is_ok() {
                         return;
                     }
                     tokio::time::sleep(GIVEN_UP_AGAIN).await;
@@ -340,8 +343,8 @@ impl Pages {
                 return Ok(None);
             }
             let question = match self.cursor.partition {
-                None => Question::Next(self.cursor.number),
-                Some(partition) => Question::Take(self.cursor.number, partition),
+                None => PeerRequest::Next(self.cursor.number),
+                Some(partition) => PeerRequest::Take(self.cursor.number, partition),
             };
             match self.cursor.page(&question).await? {
                 Ok(page) => self.take(page)?,

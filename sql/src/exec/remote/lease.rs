@@ -4,19 +4,19 @@ use futures::future::join_all;
 use pontoon_kv::NodeId;
 use tokio::task::JoinHandle;
 
-use super::Fellows;
-use super::serve::{KEPT_EVERY, Number, Question};
+use super::SqlPeers;
+use super::serve::{FragmentId, KEPT_EVERY, PeerRequest};
 use super::wire::encode;
 
 /// Renews leases until dropped, because a fragment's readers may be slow or busy with other fragments.
 pub(super) struct Renewal(JoinHandle<()>);
 
 impl Renewal {
-    pub(super) fn start(fellows: Fellows, parts: Vec<(NodeId, Number)>) -> Self {
+    pub(super) fn start(sql_peers: SqlPeers, parts: Vec<(NodeId, FragmentId)>) -> Self {
         Self(tokio::spawn(async move {
-            let renew = |(node, number): &(NodeId, Number)| {
-                let question = encode(&Question::Keep(*number)).ok()?;
-                Some(fellows.others.ask(*node, question))
+            let renew = |(node, number): &(NodeId, FragmentId)| {
+                let question = encode(&PeerRequest::Keep(*number)).ok()?;
+                Some(sql_peers.others.ask(*node, question))
             };
             loop {
                 tokio::time::sleep(KEPT_EVERY).await;

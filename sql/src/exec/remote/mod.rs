@@ -11,23 +11,23 @@
 //! Join        rows <-- gather <-- join per partition <-- shuffle of both sides by join key
 //! ```
 //!
-//! A fragment ([`Part`]) consists of a table, key spans and operators. The remote node runs it in a separate
+//! A fragment ([`PlanFragment`]) consists of a table, key spans and operators. The remote node runs it in a separate
 //! transaction at the gateway transaction's read timestamp. Its reads use normal routing, so placement
 //! affects only speed: ranges may move, and the gateway runs a fragment whose node does not respond. The
 //! gateway records the reads for validation.
 //!
-//! An [`Account`] collects fragment statistics for EXPLAIN (DIST).
+//! An [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST).
 //!
 //! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
 //! gateway.
 
-mod account;
 mod distribution;
 mod draft;
+mod exchange_input;
 mod fetch;
-mod inlet;
+mod fragment;
 mod lease;
-mod part;
+mod operators;
 mod partitioner;
 mod portable;
 mod produce;
@@ -35,19 +35,19 @@ mod serve;
 mod sessions;
 mod shuffle;
 mod spread;
+mod stats;
 mod wire;
-mod work;
 
-pub use account::{Account, Measured, PartAccount, SpreadAccount};
-pub use distribution::{Distribution, Shuffled, Wanted, distribution, placed};
-pub use fetch::{Away, Placed, gather, in_order, is_lost};
-pub use inlet::inlet;
-pub use part::{Inlet, Part};
-pub use serve::{Cursors, Number};
+pub use distribution::{Distribution, RequestedResult, Shuffled, distribution, placed};
+pub use exchange_input::exchange_input;
+pub use fetch::{Placed, RemoteFragment, gather, in_order, is_lost};
+pub use fragment::{ExchangeInput, PlanFragment};
+pub use operators::{AggregateStage, Top};
+pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 pub use shuffle::shuffle;
-pub use spread::{Placement, Spread};
-pub use work::{Half, Top};
+pub use spread::{DistributedScan, Placement};
+pub use stats::{FragmentStats, Measured, PartAccount, SpreadAccount};
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ use futures::future::BoxFuture;
 use pontoon_kv::NodeId;
 
 /// The transport between the SQL layers of nodes.
-pub trait Colleagues: Send + Sync + 'static {
+pub trait SqlTransport: Send + Sync + 'static {
     /// Sends a request to a node's [`crate::engine::Engine::answer`]. The error describes why there is no
     /// response. Dropping the future abandons the request.
     fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
@@ -64,9 +64,9 @@ pub trait Colleagues: Send + Sync + 'static {
 
 /// This node's id and its transport to peers.
 #[derive(Clone)]
-pub struct Fellows {
+pub struct SqlPeers {
     /// This node.
     pub me: NodeId,
     /// The transport to all nodes, including this one.
-    pub others: Arc<dyn Colleagues>,
+    pub others: Arc<dyn SqlTransport>,
 }

@@ -21,7 +21,7 @@ use crate::exec::vector::expr::VectorExpr;
 
 use super::produce::{PAGE_BYTES, Piece, bytes_of};
 use super::wire::{Failure, Finished, Page, encode_batches};
-use super::work::{Keys, Shuffle};
+use crate::exec::remote::operators::{Keys, Shuffle};
 
 /// Sends rows to partitions.
 pub(super) struct Partitioner<'a> {

@@ -13,10 +13,10 @@ use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::error::from_datafusion;
 
-use super::part::Part;
 use super::partitioner::Partitioner;
 use super::wire::{Failure, Finished, Page, encode_batches};
-use super::work::Shuffle;
+use crate::exec::remote::fragment::PlanFragment;
+use crate::exec::remote::operators::Shuffle;
 
 /// Bytes of rows after which a page is sent.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
@@ -36,7 +36,7 @@ pub(super) struct Progress {
 
 /// Runs a fragment one page ahead of its readers. `to` has a sender per partition, or one without a shuffle.
 pub(super) async fn produce(
-    part: Part,
+    part: PlanFragment,
     cx: ExecContext,
     to: Vec<mpsc::Sender<Piece>>,
     progress: Arc<Progress>,
@@ -51,7 +51,7 @@ pub(super) async fn produce(
 
 /// Executes a fragment and streams its batches.
 async fn batches_of(
-    part: &Part,
+    part: &PlanFragment,
     cx: &ExecContext,
     read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
@@ -61,14 +61,18 @@ async fn batches_of(
 }
 
 /// Runs a fragment and sends its pages on demand.
-async fn to_one(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) {
+async fn to_one(part: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<Piece>) {
     if let Err(error) = pages(part, cx, to).await {
         // The receiver may be gone.
         let _ = to.send(Err(error.into())).await;
     }
 }
 
-async fn pages(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) -> Result<(), SqlError> {
+async fn pages(
+    part: &PlanFragment,
+    cx: ExecContext,
+    to: &mpsc::Sender<Piece>,
+) -> Result<(), SqlError> {
     let read = Arc::new(AtomicUsize::new(0));
     let mut stream = batches_of(part, &cx, &read).await?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
@@ -101,7 +105,7 @@ async fn pages(part: &Part, cx: ExecContext, to: &mpsc::Sender<Piece>) -> Result
 
 /// Runs a fragment and shuffles its rows.
 async fn to_partitions(
-    part: &Part,
+    part: &PlanFragment,
     shuffle: &Shuffle,
     cx: ExecContext,
     to: Vec<mpsc::Sender<Piece>>,

@@ -21,10 +21,10 @@ use crate::exec::context::ExecContext;
 use crate::interrupt::{Bounds, CancelHandle};
 use crate::threads::LongThreads;
 
-use super::part::Part;
 use super::produce::{Piece, Progress, produce};
 use super::sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 use super::wire::{Page, Reply, decode, encode};
+use crate::exec::remote::fragment::PlanFragment;
 
 /// Maximum concurrent fragments per node. Further ones are refused and run on their gateway.
 const CURSORS_MAX: usize = 1_024;
@@ -35,23 +35,23 @@ pub(super) const KEPT_EVERY: Duration = Duration::from_secs(15);
 
 /// A request from a peer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Question {
+pub(super) enum PeerRequest {
     /// Starts a fragment under this id and returns its first page. A shuffle producer is only registered.
-    Open(Number, Part),
+    Open(FragmentId, PlanFragment),
     /// Fetches the next page.
-    Next(Number),
+    Next(FragmentId),
     /// Closes the fragment.
-    Close(Number),
+    Close(FragmentId),
     /// Fetches the next page of a partition.
-    Take(Number, u32),
+    Take(FragmentId, u32),
     /// Closes a partition whose consumer needs no more rows.
-    Leave(Number, u32),
+    Leave(FragmentId, u32),
     /// Renews the lease.
-    Keep(Number),
+    Keep(FragmentId),
     /// Returns the final statistics and closes the fragment.
-    Finish(Number),
+    Finish(FragmentId),
     /// Starts the producer and returns whether its partial aggregate is small.
-    Few(Number),
+    Few(FragmentId),
     /// Counts or terminates the sessions of a database.
     Sessions(SessionsOf),
     /// Lists session activity, or signals a session.
@@ -61,7 +61,7 @@ pub(super) enum Question {
 }
 
 /// Cluster-wide id of a running fragment.
-pub type Number = (u64, u64);
+pub type FragmentId = (u64, u64);
 
 /// The fragments that this node runs for peers.
 pub struct Cursors {
@@ -71,10 +71,10 @@ pub struct Cursors {
 
 #[derive(Default)]
 struct Registry {
-    running: HashMap<Number, Running>,
+    running: HashMap<FragmentId, Running>,
     /// Recent fragments that were closed while not running. Requests are handled concurrently, so a `Close`
     /// can overtake its `Open`.
-    closed_early: VecDeque<Number>,
+    closed_early: VecDeque<FragmentId>,
 }
 
 /// Stops a fragment when dropped, even if requests still hold its cursor.
@@ -109,7 +109,7 @@ struct Cursor {
 /// Removes a fragment when dropped, unless it has more pages for a reader.
 struct Removal<'a> {
     registry: &'a Mutex<Registry>,
-    number: Option<Number>,
+    number: Option<FragmentId>,
 }
 
 impl Drop for Removal<'_> {
@@ -133,11 +133,11 @@ impl Cursors {
     pub(crate) async fn answer(
         &self,
         question: &[u8],
-        context: impl FnOnce(&Part) -> Result<(ExecContext, Bounds), SqlError>,
+        context: impl FnOnce(&PlanFragment) -> Result<(ExecContext, Bounds), SqlError>,
         sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(question)? {
-            Question::Open(number, part) => match context(&part) {
+            PeerRequest::Open(number, part) => match context(&part) {
                 Ok((cx, bounds)) => match self.open(number, part, cx, bounds) {
                     Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
                     Ok(_) => self.next(number, 0).await,
@@ -145,16 +145,16 @@ impl Cursors {
                 },
                 Err(error) => Reply::Failed(error.into()),
             },
-            Question::Sessions(asked) => Reply::Sessions(sessions.count(asked)),
-            Question::Backends(asked) => Reply::Backends(sessions.backends(asked)),
-            Question::Statistics(asked) => Reply::Statistics(sessions.statistics(asked)),
-            Question::Next(number) => self.next(number, 0).await,
-            Question::Take(number, partition) => self.next(number, partition).await,
-            Question::Close(number) => {
+            PeerRequest::Sessions(asked) => Reply::Sessions(sessions.count(asked)),
+            PeerRequest::Backends(asked) => Reply::Backends(sessions.backends(asked)),
+            PeerRequest::Statistics(asked) => Reply::Statistics(sessions.statistics(asked)),
+            PeerRequest::Next(number) => self.next(number, 0).await,
+            PeerRequest::Take(number, partition) => self.next(number, partition).await,
+            PeerRequest::Close(number) => {
                 self.registry.lock().close(number);
                 Reply::Page(Page::default())
             }
-            Question::Leave(number, partition) => {
+            PeerRequest::Leave(number, partition) => {
                 let cursor = self.find(number);
                 if let Some(outlet) = cursor.as_ref().and_then(|cursor| cursor.outlet(partition)) {
                     let mut outlet = outlet.lock().await;
@@ -163,17 +163,17 @@ impl Cursors {
                 }
                 Reply::Page(Page::default())
             }
-            Question::Keep(number) => {
+            PeerRequest::Keep(number) => {
                 if let Some(cursor) = self.find(number) {
                     cursor.renew();
                 }
                 Reply::Page(Page::default())
             }
-            Question::Few(number) => match self.find(number) {
+            PeerRequest::Few(number) => match self.find(number) {
                 Some(cursor) => cursor.few().await.map_or_else(given_up, Reply::Few),
                 None => given_up(),
             },
-            Question::Finish(number) => match self.registry.lock().running.remove(&number) {
+            PeerRequest::Finish(number) => match self.registry.lock().running.remove(&number) {
                 Some(running) => Reply::Finished(*running.cursor.progress.finished.lock()),
                 None => given_up(),
             },
@@ -181,15 +181,15 @@ impl Cursors {
         encode(&reply)
     }
 
-    fn find(&self, number: Number) -> Option<Arc<Cursor>> {
+    fn find(&self, number: FragmentId) -> Option<Arc<Cursor>> {
         let registry = self.registry.lock();
         Some(Arc::clone(&registry.running.get(&number)?.cursor))
     }
 
     fn open(
         &self,
-        number: Number,
-        part: Part,
+        number: FragmentId,
+        part: PlanFragment,
         cx: ExecContext,
         bounds: Bounds,
     ) -> Result<Arc<Cursor>, Reply> {
@@ -229,7 +229,7 @@ impl Cursors {
         Ok(cursor)
     }
 
-    async fn next(&self, number: Number, partition: u32) -> Reply {
+    async fn next(&self, number: FragmentId, partition: u32) -> Reply {
         let Some(cursor) = self.find(number) else {
             return given_up();
         };
@@ -253,7 +253,7 @@ fn given_up() -> Reply {
 }
 
 impl Registry {
-    fn close(&mut self, number: Number) {
+    fn close(&mut self, number: FragmentId) {
         if self.running.remove(&number).is_none() {
             self.closed_early.push_front(number);
             self.closed_early.truncate(CURSORS_MAX);

@@ -3,8 +3,8 @@
 use pontoon_kv::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::Fellows;
-use super::serve::Question;
+use super::SqlPeers;
+use super::serve::PeerRequest;
 use super::wire::{Reply, decode, encode};
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
@@ -31,11 +31,11 @@ impl StatisticsOf {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(
         self,
-        fellows: &Fellows,
+        sql_peers: &SqlPeers,
         node: NodeId,
     ) -> Option<Vec<StatementStatistics>> {
-        let question = encode(&Question::Statistics(self)).ok()?;
-        match decode(&fellows.others.ask(node, question).await.ok()?) {
+        let question = encode(&PeerRequest::Statistics(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
             Ok(Reply::Statistics(statistics)) => Some(statistics),
             _ => None,
         }
@@ -52,9 +52,9 @@ pub(crate) struct BackendsOf {
 
 impl BackendsOf {
     /// Sends the request; `None` without a valid response.
-    pub(crate) async fn ask(self, fellows: &Fellows, node: NodeId) -> Option<Vec<Backend>> {
-        let question = encode(&Question::Backends(self)).ok()?;
-        match decode(&fellows.others.ask(node, question).await.ok()?) {
+    pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
+        let question = encode(&PeerRequest::Backends(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
             Ok(Reply::Backends(backends)) => Some(backends),
             _ => None,
         }
@@ -71,9 +71,9 @@ pub(crate) struct SessionsOf {
 
 impl SessionsOf {
     /// Sends the request; `None` without a valid response.
-    pub(crate) async fn ask(self, fellows: &Fellows, node: NodeId) -> Option<usize> {
-        let question = encode(&Question::Sessions(self)).ok()?;
-        match decode(&fellows.others.ask(node, question).await.ok()?) {
+    pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
+        let question = encode(&PeerRequest::Sessions(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
             Ok(Reply::Sessions(count)) => Some(count),
             _ => None,
         }

@@ -22,16 +22,16 @@ use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
 use crate::exec::vector::leaf::OwnExec;
 
-use super::Fellows;
-use super::account::PartAccount;
+use super::SqlPeers;
 use super::distribution::Shuffled;
-use super::fetch::{Away, Batches, Reading, ask, lost, open_later};
+use super::fetch::{Batches, Reading, RemoteFragment, ask, lost, open_later};
 use super::lease::Renewal;
-use super::part::{Inlet, Part};
-use super::serve::{Number, Question};
-use super::spread::{Placement, Spread};
+use super::serve::{FragmentId, PeerRequest};
+use super::spread::{DistributedScan, Placement};
 use super::wire::{Reply, encode};
-use super::work::Half;
+use crate::exec::remote::fragment::{ExchangeInput, PlanFragment};
+use crate::exec::remote::operators::AggregateStage;
+use crate::exec::remote::stats::PartAccount;
 
 /// An operator that gathers the output of all consumers, in any order.
 pub fn shuffle(
@@ -57,9 +57,9 @@ pub fn shuffle(
 }
 
 /// An open producer.
-struct Begun {
+struct OpenProducer {
     node: NodeId,
-    number: Number,
+    number: FragmentId,
     account: Option<Arc<PartAccount>>,
     /// Which side it reads.
     side: usize,
@@ -67,8 +67,8 @@ struct Begun {
 
 /// The producers. Dropping this closes them.
 struct Sources {
-    begun: Vec<Begun>,
-    fellows: Fellows,
+    begun: Vec<OpenProducer>,
+    sql_peers: SqlPeers,
     renewal: Option<Renewal>,
 }
 
@@ -78,9 +78,9 @@ impl Drop for Sources {
             return;
         };
         for begun in &self.begun {
-            if let Ok(question) = encode(&Question::Close(begun.number)) {
+            if let Ok(question) = encode(&PeerRequest::Close(begun.number)) {
                 // If the request is lost, the fragment's lease expires.
-                runtime.spawn(self.fellows.others.ask(begun.node, question));
+                runtime.spawn(self.sql_peers.others.ask(begun.node, question));
             }
         }
     }
@@ -92,25 +92,25 @@ async fn open(
     runtime: &Arc<Runtime>,
     schema: &SchemaRef,
 ) -> Result<Batches, SqlError> {
-    let fellows = &shuffled.fellows;
+    let sql_peers = &shuffled.sql_peers;
     let mut sources = Sources {
         begun: Vec::new(),
-        fellows: fellows.clone(),
+        sql_peers: sql_peers.clone(),
         renewal: None,
     };
     let mut from = Vec::new();
     for (number, side) in shuffled.sides.iter().enumerate() {
         let parts = parts_of(side).into_iter();
-        let begun = parts.map(|placed| begin(fellows, runtime, placed, number));
+        let begun = parts.map(|placed| begin(sql_peers, runtime, placed, number));
         let begun = try_join_all(begun).await?;
         from.push(begun.iter().map(|b| (b.node, b.number)).collect::<Vec<_>>());
         sources.begun.extend(begun);
     }
     let kept: Vec<_> = from.iter().flatten().copied().collect();
-    sources.renewal = Some(Renewal::start(fellows.clone(), kept));
+    sources.renewal = Some(Renewal::start(sql_peers.clone(), kept));
 
     let reading = Reading {
-        fellows: fellows.clone(),
+        sql_peers: sql_peers.clone(),
         runtime: Arc::clone(runtime),
         txn: None,
         read: Arc::default(),
@@ -120,12 +120,17 @@ async fn open(
     let each = shuffled.partitions.iter().zip(0..);
     let each = each.map(|(node, partition)| (*node, partition..partition + 1));
     let mut partitions: Vec<(NodeId, Range<u32>)> = each.collect();
-    if shuffled.work.half() == Some(Half::Second) && few(fellows, &sources.begun).await? {
+    if shuffled.work.half() == Some(AggregateStage::Second)
+        && few(sql_peers, &sources.begun).await?
+    {
         let all = 0..u32::try_from(partitions.len()).unwrap_or(u32::MAX);
-        partitions = vec![(fellows.me, all)];
+        partitions = vec![(sql_peers.me, all)];
     }
     let parts = partitions.into_iter().map(|(node, partitions)| {
-        open_later(&reading, &away_of(shuffled, &from, node, partitions))
+        open_later(
+            &reading,
+            &remote_fragment(shuffled, &from, node, partitions),
+        )
     });
     let rows = stream::select_all(parts.collect::<Vec<_>>());
     let tables = shuffled.sides.iter().map(|side| Table {
@@ -148,9 +153,9 @@ async fn open(
 }
 
 /// Whether every producer's partial aggregate is small, so that one node should merge them all.
-async fn few(fellows: &Fellows, parts: &[Begun]) -> Result<bool, SqlError> {
+async fn few(sql_peers: &SqlPeers, parts: &[OpenProducer]) -> Result<bool, SqlError> {
     let asked = parts.iter().map(|part| async move {
-        match ask(fellows, part.node, &Question::Few(part.number)).await? {
+        match ask(sql_peers, part.node, &PeerRequest::Few(part.number)).await? {
             Ok((Reply::Few(few), _)) => Ok(few),
             Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(part.node, reason)),
             Ok(_) => Err(SqlError::internal("a part gives an odd answer")),
@@ -160,37 +165,39 @@ async fn few(fellows: &Fellows, parts: &[Begun]) -> Result<bool, SqlError> {
 }
 
 /// Builds the consumer fragment for `partitions`.
-fn away_of(
+fn remote_fragment(
     shuffled: &Shuffled,
-    from: &[Vec<(NodeId, Number)>],
+    from: &[Vec<(NodeId, FragmentId)>],
     node: NodeId,
     partitions: Range<u32>,
-) -> Away {
-    let given = from.iter().map(|from| Inlet::Shuffled {
+) -> RemoteFragment {
+    let given = from.iter().map(|from| ExchangeInput::Shuffled {
         from: from.clone(),
         partitions: partitions.clone(),
     });
     let account = shuffled.account.as_ref();
-    Away {
+    RemoteFragment {
         node,
-        part: Part {
+        part: PlanFragment {
             work: Arc::clone(&shuffled.work),
             read_at: shuffled.read_at,
             notes_reads: false,
             spans: Vec::new(),
-            inlets: given.chain(shuffled.inlets.iter().cloned()).collect(),
+            exchange_inputs: given
+                .chain(shuffled.exchange_inputs.iter().cloned())
+                .collect(),
         },
         instead: None,
         account: account.map(|account| account.part(node, Vec::new())),
     }
 }
 
-type Placed = (NodeId, Part, Option<Arc<PartAccount>>);
+type Placed = (NodeId, PlanFragment, Option<Arc<PartAccount>>);
 
 /// The producers of a side, including the local one.
-fn parts_of(side: &Spread) -> Vec<Placed> {
+fn parts_of(side: &DistributedScan) -> Vec<Placed> {
     let here = side.here();
-    let own = (!here.spans.is_empty()).then_some((side.fellows.me, here, None));
+    let own = (!here.spans.is_empty()).then_some((side.sql_peers.me, here, None));
     let away = side.away().into_iter();
     let away = away.map(|(node, Placement { part, account, .. })| (node, part, account));
     away.chain(own).collect()
@@ -198,23 +205,23 @@ fn parts_of(side: &Spread) -> Vec<Placed> {
 
 /// Opens a producer on its node, or locally if that node refuses or does not respond.
 async fn begin(
-    fellows: &Fellows,
+    sql_peers: &SqlPeers,
     runtime: &Runtime,
     (node, part, account): Placed,
     side: usize,
-) -> Result<Begun, SqlError> {
+) -> Result<OpenProducer, SqlError> {
     let number = runtime.next_part();
     if let Some(account) = &account {
         account.begin();
     }
-    let question = Question::Open(number, part);
-    let mut begun = Begun {
+    let question = PeerRequest::Open(number, part);
+    let mut begun = OpenProducer {
         node,
         number,
         account,
         side,
     };
-    let reason = match ask(fellows, node, &question).await? {
+    let reason = match ask(sql_peers, node, &question).await? {
         Ok((Reply::Page(_), _)) => return Ok(begun),
         Ok((Reply::Failed(failure), _)) => return Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => reason,
@@ -224,11 +231,11 @@ async fn begin(
     if let Some(account) = begun.account.take() {
         account.instead(&reason);
     }
-    begun.node = fellows.me;
-    match ask(fellows, fellows.me, &question).await? {
+    begun.node = sql_peers.me;
+    match ask(sql_peers, sql_peers.me, &question).await? {
         Ok((Reply::Page(_), _)) => Ok(begun),
         Ok((Reply::Failed(failure), _)) => Err(failure.into()),
-        Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(fellows.me, reason)),
+        Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(sql_peers.me, reason)),
         Ok(_) => Err(SqlError::internal("a part gives an odd answer")),
     }
 }
@@ -244,12 +251,12 @@ struct Table {
 
 /// Collects the producers' statistics and closes them.
 async fn finish(sources: &mut Sources, mut tables: Vec<Table>) -> Vec<Table> {
-    let fellows = sources.fellows.clone();
+    let sql_peers = sources.sql_peers.clone();
     for begun in std::mem::take(&mut sources.begun) {
         let Some(table) = tables.get_mut(begun.side) else {
             continue;
         };
-        match ask(&fellows, begun.node, &Question::Finish(begun.number)).await {
+        match ask(&sql_peers, begun.node, &PeerRequest::Finish(begun.number)).await {
             Ok(Ok((Reply::Finished(finished), _))) => {
                 let read = usize::try_from(finished.read).unwrap_or(usize::MAX);
                 table.read.fetch_add(read, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! [`Spread`]: assigns the fragments of a scan to the nodes that lead its ranges.
+//! [`DistributedScan`]: assigns the fragments of a scan to the nodes that lead its ranges.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -10,34 +10,34 @@ use crate::exec::rows::{Executor, keys_of};
 use crate::plan::access::Keys;
 use crate::plan::node::{Access, TableScan};
 
-use super::Fellows;
-use super::account::{PartAccount, SpreadAccount};
-use super::part::{Inlet, Part};
-use super::work::Work;
+use super::SqlPeers;
+use crate::exec::remote::fragment::{ExchangeInput, PlanFragment};
+use crate::exec::remote::operators::FragmentOperators;
+use crate::exec::remote::stats::{PartAccount, SpreadAccount};
 
 /// A scan with more spans is not distributed.
 const SPANS_MAX: usize = 4_096;
 
 /// The plan fragments that scan one table, and their nodes.
-pub struct Spread {
+pub struct DistributedScan {
     /// The operators of each fragment.
-    pub work: Arc<Work>,
+    pub work: Arc<FragmentOperators>,
     /// The other nodes.
-    pub fellows: Fellows,
+    pub sql_peers: SqlPeers,
     /// Rows read so far by all fragments.
     pub read: Arc<AtomicUsize>,
     pub(super) read_at: Timestamp,
     /// Each fragment returns its read set.
     notes_reads: bool,
     /// The broadcast inputs.
-    inlets: Vec<Inlet>,
+    exchange_inputs: Vec<ExchangeInput>,
     /// Runs of spans with the same leader, in the order of their keys.
     runs: Vec<Run>,
     account: Option<Arc<SpreadAccount>>,
 }
 
 /// A scan's spans, grouped by leader.
-pub(super) struct Led {
+pub(super) struct LeaderSpans {
     through_index: bool,
     spans: Vec<Span>,
     runs: Vec<Run>,
@@ -56,12 +56,12 @@ pub struct Placement {
     /// `None`: this node.
     pub node: Option<NodeId>,
     /// The fragment.
-    pub part: Part,
+    pub part: PlanFragment,
     /// Statistics for EXPLAIN (DIST).
     pub account: Option<Arc<PartAccount>>,
 }
 
-impl Led {
+impl LeaderSpans {
     /// Groups a scan's spans by leader; `None` unless it is a distributable forward scan of spans.
     pub(super) fn by(
         executor: &Executor,
@@ -120,14 +120,14 @@ fn spans_of(executor: &Executor, scan: &TableScan) -> Result<Option<Vec<Span>>, 
     })
 }
 
-impl Spread {
+impl DistributedScan {
     /// Distributes `work` over a scan's spans, and records them for validation and in the statistics.
     pub(super) fn new(
         executor: &Executor,
-        fellows: Fellows,
-        work: Work,
-        led: Led,
-        inlets: Vec<Inlet>,
+        sql_peers: SqlPeers,
+        work: FragmentOperators,
+        led: LeaderSpans,
+        exchange_inputs: Vec<ExchangeInput>,
     ) -> Result<Self, SqlError> {
         let cx = &executor.cx;
         let read_at = cx.txn.read_timestamp();
@@ -140,33 +140,33 @@ impl Spread {
         let account = cx.account.as_ref().map(|account| {
             let own = led.runs.iter().filter(|run| run.leader.is_none());
             let here = own.flat_map(|run| run.ranges.clone()).collect();
-            account.open(work.title(), fellows.me, here, &read)
+            account.open(work.title(), sql_peers.me, here, &read)
         });
         Ok(Self {
             work: Arc::new(work),
-            fellows,
+            sql_peers,
             read,
             read_at,
             notes_reads: led.through_index && cx.txn.notes_reads(),
-            inlets,
+            exchange_inputs,
             runs: led.runs,
             account,
         })
     }
 
     /// The local fragment, when row order does not matter.
-    pub fn here(&self) -> Part {
+    pub fn here(&self) -> PlanFragment {
         let own = self.runs.iter().filter(|run| run.leader.is_none());
         self.part(own.flat_map(|run| run.spans.clone()).collect())
     }
 
-    fn part(&self, spans: Vec<Span>) -> Part {
-        Part {
+    fn part(&self, spans: Vec<Span>) -> PlanFragment {
+        PlanFragment {
             work: Arc::clone(&self.work),
             read_at: self.read_at,
             notes_reads: self.notes_reads,
             spans,
-            inlets: self.inlets.clone(),
+            exchange_inputs: self.exchange_inputs.clone(),
         }
     }
 

@@ -15,7 +15,7 @@ use super::Values;
 use super::executor::Executor;
 
 /// Timeout for finding the coordinator, which may take a redirect from another node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -50,7 +50,7 @@ impl Executor {
 
     async fn overview(&self) -> Result<&Arc<Overview>, SqlError> {
         let asked = self.cluster.0.get_or_try_init(|| async {
-            let until = Instant::now() + PATIENCE;
+            let until = Instant::now() + TIMEOUT;
             loop {
                 if let Some(overview) = look(&self.cx.runtime).await? {
                     return Ok(Arc::new(overview));

@@ -18,7 +18,7 @@ use super::Values;
 use super::executor::Executor;
 
 /// A scan of a table as of a timestamp, in key order.
-struct Then {
+struct HistoricalScan {
     table: Arc<TableDesc>,
     layout: Layout,
     /// Length of the common key prefix.
@@ -28,7 +28,7 @@ struct Then {
     row: usize,
 }
 
-impl Then {
+impl HistoricalScan {
     /// `None` if the table did not exist at that time.
     async fn open(
         store: &Db,
@@ -145,8 +145,10 @@ impl Executor {
             ] => (*table, moment(*from)?, moment(*to)?),
             _ => return Err(SqlError::internal("arguments of another function")),
         };
-        let mut old = Then::open(store, (self.cx.catalog.database, table), from, eval).await?;
-        let mut new = Then::open(store, (self.cx.catalog.database, table), to, eval).await?;
+        let mut old =
+            HistoricalScan::open(store, (self.cx.catalog.database, table), from, eval).await?;
+        let mut new =
+            HistoricalScan::open(store, (self.cx.catalog.database, table), to, eval).await?;
         if old.is_none() && new.is_none() {
             let message = "pontoon_diff: there was no such table at either moment";
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
@@ -156,8 +158,8 @@ impl Executor {
             for side in [&mut old, &mut new].into_iter().flatten() {
                 side.fill().await?;
             }
-            let before = old.as_ref().and_then(Then::next);
-            let after = new.as_ref().and_then(Then::next);
+            let before = old.as_ref().and_then(HistoricalScan::next);
+            let after = new.as_ref().and_then(HistoricalScan::next);
             let order = match (before, after) {
                 (None, None) => return Ok(rows),
                 (Some(_), None) => Ordering::Less,
@@ -165,7 +167,7 @@ impl Executor {
                 (Some((before, _)), Some((after, _))) => before.cmp(after),
             };
             if order != Ordering::Equal || before.map(|row| row.1) != after.map(|row| row.1) {
-                let json = |side: &Option<Then>, counts: bool| match side {
+                let json = |side: &Option<HistoricalScan>, counts: bool| match side {
                     Some(side) if counts => side.json(eval),
                     _ => Ok(None),
                 };

@@ -13,7 +13,7 @@ use crate::error::{SqlError, SqlState};
 use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::reader::RowReader;
-use crate::exec::remote::Inlet;
+use crate::exec::remote::ExchangeInput;
 use crate::place;
 use crate::plan::access::{Keys, resolve};
 use crate::plan::node::{Access, Op, Plan, TableScan};
@@ -30,7 +30,7 @@ use super::subquery::SubPlan;
 pub(super) use super::subquery::Subqueries;
 
 /// Rows between two interrupt checks.
-const LOOK_ROWS: usize = 16;
+const CHECK_ROWS: usize = 16;
 
 /// The rows of a CTE, with a generation that changes at each evaluation.
 struct CteRows {
@@ -43,7 +43,7 @@ pub struct Executor {
     /// The execution context.
     pub cx: ExecContext,
     /// A fragment's exchange inputs.
-    pub inlets: Vec<Inlet>,
+    pub exchange_inputs: Vec<ExchangeInput>,
     /// Planned subqueries by id.
     pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
     ctes: Mutex<HashMap<u32, CteRows>>,
@@ -61,8 +61,8 @@ impl Executor {
     }
 
     /// An executor for a fragment with these exchange inputs.
-    pub fn for_part(cx: ExecContext, inlets: Vec<Inlet>) -> Arc<Self> {
-        Self::at_depth(cx, inlets, 0)
+    pub fn for_part(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Arc<Self> {
+        Self::at_depth(cx, exchange_inputs, 0)
     }
 
     /// An executor for a vectorized subquery of this one's plan.
@@ -70,10 +70,10 @@ impl Executor {
         Self::at_depth(self.cx.clone(), Vec::new(), self.depth + 1)
     }
 
-    fn at_depth(cx: ExecContext, inlets: Vec<Inlet>, depth: usize) -> Arc<Self> {
+    fn at_depth(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>, depth: usize) -> Arc<Self> {
         Arc::new(Self {
             cx,
-            inlets,
+            exchange_inputs,
             subplans: Mutex::default(),
             ctes: Mutex::default(),
             generations: AtomicU64::new(0),
@@ -135,7 +135,7 @@ impl Executor {
     /// Checks for an interrupt every few rows, because one row may take milliseconds.
     #[inline]
     pub(super) fn look(&self, row: usize) -> Result<(), SqlError> {
-        if row % LOOK_ROWS == LOOK_ROWS - 1 {
+        if row % CHECK_ROWS == CHECK_ROWS - 1 {
             self.cx.eval.check_cancelled()?;
         }
         Ok(())
@@ -308,7 +308,7 @@ impl Executor {
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
                 room::rows(rows.iter().map(|row| columns_at(row, positions)))
             }
-            Op::Inlet(_) => Err(SqlError::internal(
+            Op::ExchangeInput(_) => Err(SqlError::internal(
                 "what a part is given is not read by rows",
             )),
         }

@@ -15,7 +15,7 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 
 /// The right side of a join and its hash table.
-struct Partners<'a> {
+struct BuildSide<'a> {
     rows: &'a [Values],
     /// Positions by key; `None` without keys: every row.
     by_key: Option<HashMap<Vec<u8>, Vec<u32>>>,
@@ -91,7 +91,7 @@ impl Executor {
             }
             Some(by_key)
         };
-        let partners = Partners {
+        let partners = BuildSide {
             rows: &right_rows,
             by_key,
         };

@@ -14,8 +14,8 @@ mod executor;
 mod join;
 mod lock;
 mod order;
+mod row_filter;
 mod sets;
-mod sieve;
 mod subquery;
 mod watch;
 mod window;
@@ -25,7 +25,7 @@ pub use deep::Deep;
 pub use env::{Env, Slots};
 pub use executor::{Executor, keys_of};
 pub use order::{group_key, sort_rows};
-pub use sieve::Sieve;
+pub use row_filter::RowFilter;
 
 /// One row of values.
 pub type Values = Vec<crate::types::Datum>;

@@ -11,7 +11,7 @@ use crate::types::Datum;
 use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
-use super::sieve::{Sieve, row_key};
+use crate::exec::rows::row_filter::{RowFilter, row_key};
 
 fn is_use_of(plan: &Plan, cte: u32) -> bool {
     match &plan.op {
@@ -140,7 +140,7 @@ impl Executor {
         let mut rows = self.run(left, outer, None).await?;
         self.hold(rows.len(), left.columns.len())?;
         let others = self.run(right, outer, None).await?;
-        let mut sieve = Sieve::of(op, all, &left.columns);
+        let mut sieve = RowFilter::of(op, all, &left.columns);
         match op {
             SetOp::Union => rows.extend(others),
             SetOp::Intersect | SetOp::Except => sieve.count_right(&others)?,
@@ -185,7 +185,7 @@ impl Executor {
         outer: Option<&Env<'_>>,
         enough: usize,
     ) -> Result<Vec<Values>, SqlError> {
-        let mut seen = Sieve::distinct(&first.columns);
+        let mut seen = RowFilter::distinct(&first.columns);
         let mut working = self.run(first, outer, None).await?;
         if !all {
             working = seen.sift(working)?;

@@ -53,12 +53,12 @@ pub(super) struct SubPlan {
     ctes: Vec<u32>,
     /// Whether the same enclosing values give the same result.
     remembers: bool,
-    results: Mutex<Remembered>,
+    results: Mutex<SubqueryCache>,
 }
 
 /// Cached results by outer column values, valid for one generation of the CTEs.
 #[derive(Default)]
-struct Remembered {
+struct SubqueryCache {
     generations: Vec<Option<u64>>,
     rows: HashMap<Vec<u8>, Arc<SubqueryRows>>,
 }
@@ -99,7 +99,7 @@ impl SubPlan {
     }
 }
 
-impl Remembered {
+impl SubqueryCache {
     /// Clears the cache if a CTE's generation has changed.
     fn renew(&mut self, generations: &[Option<u64>]) {
         if self.generations != generations {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Metadata, Topic, WatchEvent, Watched, WatchedKind};
+use pontoon_kv::cluster::{Metadata, Topic, WatchEvent, WatchResponse, WatchedKind};
 use pontoon_kv::{Db, Error, Timestamp};
 
 use crate::error::{SqlError, SqlState};
@@ -78,7 +78,7 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
     }
 }
 
-fn rows(watched: &Watched, what: &str) -> Result<Vec<Values>, SqlError> {
+fn rows(watched: &WatchResponse, what: &str) -> Result<Vec<Values>, SqlError> {
     let mark = |kind: &str| {
         let mut row = vec![
             revision(watched.revision),

@@ -14,7 +14,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, Physic
 use crate::bind::tree::AggCall;
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
-use crate::exec::remote::{self, Distribution, Half, Wanted};
+use crate::exec::remote::{self, AggregateStage, Distribution, RequestedResult};
 use crate::exec::rows::Executor;
 use crate::plan::node::{Op, Plan};
 use crate::types::Oid;
@@ -22,7 +22,9 @@ use crate::types::registry::FunctionBody;
 
 use super::expr::{Form, VectorExpr};
 use super::leaf::schema_of;
-use super::lower::{Lowered, all_away, bridge_one, lower, physical, plain_key, ready, unexpected};
+use super::lower::{
+    Lowered, bridge_one, lower, physical, plain_key, ready, remote_fragments, unexpected,
+};
 use super::sums::{self, Exact};
 
 /// DataFusion's aggregate for a call, and the form of its argument.
@@ -97,7 +99,8 @@ pub(super) async fn aggregate(executor: &Arc<Executor>, plan: &Plan) -> Result<L
         return Err(unexpected());
     };
     if let Some(natives) = natives(plan)
-        && let Some(distribution) = remote::distribution(executor, plan, Wanted::Groups).await?
+        && let Some(distribution) =
+            remote::distribution(executor, plan, RequestedResult::Groups).await?
     {
         return in_halves(executor, plan, natives, distribution).await;
     }
@@ -124,14 +127,14 @@ pub(super) fn has_halves(plan: &Plan) -> bool {
 pub async fn half_of(
     executor: &Arc<Executor>,
     plan: &Plan,
-    half: Half,
+    half: AggregateStage,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let natives = natives(plan).ok_or_else(unexpected)?;
     let (grouped, first) = halved(executor, plan, natives).await?;
     match half {
-        Half::First => Ok(first),
-        Half::Second => {
-            let firsts = remote::inlet(executor, 0, first.schema());
+        AggregateStage::First => Ok(first),
+        AggregateStage::Second => {
+            let firsts = remote::exchange_input(executor, 0, first.schema());
             grouped.exec(AggregateMode::Final, firsts)
         }
     }
@@ -150,10 +153,12 @@ async fn in_halves(
             let here = spread.here();
             let own = here.work.plan(&here.spans, &spread.read);
             let (grouped, half) = halved(&here.executor(cx), &own, natives).await?;
-            let away = all_away(executor, &spread).await?;
+            let away = remote_fragments(executor, &spread).await?;
             (grouped, remote::gather(executor, &spread, half, away))
         }
-        Distribution::Shuffled(shuffled) if shuffled.work.half() == Some(Half::Second) => {
+        Distribution::Shuffled(shuffled)
+            if shuffled.work.half() == Some(AggregateStage::Second) =>
+        {
             return Ok(Lowered {
                 exec: remote::shuffle(executor, shuffled, schema_of(&plan.columns)),
                 columns: plan.columns.clone(),

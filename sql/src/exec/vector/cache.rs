@@ -28,11 +28,11 @@ pub struct ColumnCache {
     budget: usize,
     chunk_rows: usize,
     rows_min: usize,
-    held: Mutex<Held>,
+    held: Mutex<CachedChunk>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct CachedChunk {
     tables: HashMap<u32, Table>,
     memory: usize,
     /// LRU clock, advanced by each lookup.
@@ -165,7 +165,7 @@ impl ColumnCache {
     }
 }
 
-impl Held {
+impl CachedChunk {
     fn remove_span(&mut self, storage: u32, span: &Span) {
         let Some(table) = self.tables.get_mut(&storage) else {
             return;

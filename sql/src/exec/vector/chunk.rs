@@ -81,7 +81,7 @@ pub struct Chunk {
 
 /// An insert, update or delete relative to a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Change {
+pub struct ChunkChange {
     /// The chunk row that it precedes or replaces.
     pub row: usize,
     /// Whether it replaces.
@@ -158,14 +158,14 @@ impl Chunk {
 
     /// Locates the sorted `keys` among the rows. `present` reports which keys still have a row; those are
     /// numbered in order.
-    pub fn changes(&self, keys: &[Key], present: impl Fn(usize) -> bool) -> Vec<Change> {
+    pub fn changes(&self, keys: &[Key], present: impl Fn(usize) -> bool) -> Vec<ChunkChange> {
         let mut next_new = 0;
         let place = |(n, key): (usize, &Key)| {
             let row = self.keys.below(key);
             let replaces = row < self.len() && self.keys.at(row) == &key[..];
             let new = present(n).then_some(next_new);
             next_new += usize::from(new.is_some());
-            Change { row, replaces, new }
+            ChunkChange { row, replaces, new }
         };
         keys.iter().enumerate().map(place).collect()
     }
@@ -176,7 +176,7 @@ impl Chunk {
         &self,
         positions: &[usize],
         (from, to): (usize, usize),
-        changes: &[Change],
+        changes: &[ChunkChange],
         new: &[ArrayRef],
     ) -> Result<(Vec<ArrayRef>, usize), SqlError> {
         let (columns, first) = self.batch(positions, from);

@@ -21,7 +21,7 @@ use crate::table::{Layout, columns};
 
 use super::batch_size::BATCH_ROWS;
 use super::cache::Found;
-use super::chunk::{Change, Chunk, ChunkBuilder};
+use super::chunk::{Chunk, ChunkBuilder, ChunkChange};
 
 /// A chunk is reread when more than `1 / STALE_SHARE` of its rows have changed.
 const STALE_SHARE: usize = 8;
@@ -286,7 +286,7 @@ impl ColumnReader {
         &mut self,
         chunk: &Chunk,
         rows: std::ops::Range<usize>,
-        mut changes: &[Change],
+        mut changes: &[ChunkChange],
         new: &[ArrayRef],
     ) -> Result<(), SqlError> {
         let mut from = rows.start;

@@ -26,7 +26,7 @@ use crate::types::registry::{Comparison, Function, FunctionBody};
 use crate::types::{Datum, Oid, sort_key};
 
 /// Rows between two interrupt checks in row-wise evaluation; a row may take milliseconds.
-const LOOK_ROWS: usize = 16;
+const CHECK_ROWS: usize = 16;
 
 /// Results of uncorrelated subqueries, by id.
 pub type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
@@ -228,7 +228,7 @@ impl Evaluator {
         let (cx, params) = (self.cx.eval.as_ref(), &self.cx.params);
         let mut values = Vec::with_capacity(batch.num_rows());
         for row in 0..batch.num_rows() {
-            if row % LOOK_ROWS == LOOK_ROWS - 1 {
+            if row % CHECK_ROWS == CHECK_ROWS - 1 {
                 cx.check_cancelled()?;
             }
             values.push(eval(
@@ -260,7 +260,7 @@ impl Evaluator {
         let mut values = Vec::with_capacity(batch.num_rows());
         let mut row_args: Vec<Datum> = Vec::with_capacity(args.len());
         for row in 0..batch.num_rows() {
-            if row % LOOK_ROWS == LOOK_ROWS - 1 {
+            if row % CHECK_ROWS == CHECK_ROWS - 1 {
                 self.cx.eval.check_cancelled()?;
             }
             row_args.clear();

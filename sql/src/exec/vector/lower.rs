@@ -17,7 +17,9 @@ use crate::bind::walk::is_volatile_rel;
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
 use crate::exec::query::{is_large, order_of};
-use crate::exec::remote::{self, Away, Distribution, Placed, Placement, Spread, Top, Wanted};
+use crate::exec::remote::{
+    self, DistributedScan, Distribution, Placed, Placement, RemoteFragment, RequestedResult, Top,
+};
 use crate::exec::rows::{Env, Executor, Slots};
 use crate::parse::depth::{with_ample_stack, with_stack};
 use crate::plan::free;
@@ -79,7 +81,8 @@ fn operator<'a>(
         }
         match &plan.op {
             Op::Scan(s) => {
-                let exec = match remote::distribution(executor, plan, Wanted::Scan).await? {
+                let exec = match remote::distribution(executor, plan, RequestedResult::Scan).await?
+                {
                     Some(Distribution::Spread(spread)) => in_parts(executor, plan, &spread).await?,
                     _ => scan(&executor.cx, s, &plan.columns, None)?,
                 };
@@ -131,13 +134,15 @@ fn operator<'a>(
                 };
                 Ok(by_rows(executor, copy, vec![input], true))
             }
-            Op::Join { .. } => match remote::distribution(executor, plan, Wanted::Joined).await? {
-                Some(distribution) => Ok(Lowered {
-                    exec: side_by_side(executor, plan, distribution).await?,
-                    columns: plan.columns.clone(),
-                }),
-                None => join(executor, plan).await,
-            },
+            Op::Join { .. } => {
+                match remote::distribution(executor, plan, RequestedResult::Joined).await? {
+                    Some(distribution) => Ok(Lowered {
+                        exec: side_by_side(executor, plan, distribution).await?,
+                        columns: plan.columns.clone(),
+                    }),
+                    None => join(executor, plan).await,
+                }
+            }
             Op::Aggregate { .. } => aggregate(executor, plan).await,
             Op::Distinct { input, on } => {
                 let below = lower(executor, input).await?;
@@ -243,8 +248,8 @@ fn operator<'a>(
                 }
                 lower(executor, body).await
             }
-            Op::Inlet(number) => Ok(Lowered {
-                exec: remote::inlet(executor, *number, schema_of(&plan.columns)),
+            Op::ExchangeInput(number) => Ok(Lowered {
+                exec: remote::exchange_input(executor, *number, schema_of(&plan.columns)),
                 columns: plan.columns.clone(),
             }),
             Op::Unit
@@ -271,7 +276,7 @@ async fn first_in_parts(
         return Ok(None);
     };
     let (sorts, keys) = (!keys.is_empty(), keys.to_vec());
-    let wanted = Wanted::First(Top { keys, most });
+    let wanted = RequestedResult::First(Top { keys, most });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
         Some(Distribution::Spread(spread)) if !sorts => in_parts(executor, plan, &spread).await?,
@@ -290,7 +295,7 @@ async fn side_by_side(
     match distribution {
         Distribution::Spread(spread) => {
             let here = spread.here().lowered(&executor.cx, &spread.read).await?;
-            let away = all_away(executor, &spread).await?;
+            let away = remote_fragments(executor, &spread).await?;
             Ok(remote::gather(executor, &spread, here, away))
         }
         Distribution::Shuffled(shuffled) => Ok(remote::shuffle(
@@ -302,27 +307,27 @@ async fn side_by_side(
 }
 
 /// The remote fragments.
-pub(super) async fn all_away(
+pub(super) async fn remote_fragments(
     executor: &Arc<Executor>,
-    spread: &Spread,
-) -> Result<Vec<Away>, SqlError> {
+    spread: &DistributedScan,
+) -> Result<Vec<RemoteFragment>, SqlError> {
     let mut away = Vec::new();
     for (node, placement) in spread.away() {
-        away.push(away_of(executor, spread, node, placement).await?);
+        away.push(remote_fragment(executor, spread, node, placement).await?);
     }
     Ok(away)
 }
 
 /// A remote fragment with its local fallback.
-async fn away_of(
+async fn remote_fragment(
     executor: &Arc<Executor>,
-    spread: &Spread,
+    spread: &DistributedScan,
     node: NodeId,
     placement: Placement,
-) -> Result<Away, SqlError> {
+) -> Result<RemoteFragment, SqlError> {
     let Placement { part, account, .. } = placement;
     let instead = part.lowered(&executor.cx, &spread.read).await?;
-    Ok(Away {
+    Ok(RemoteFragment {
         node,
         part,
         instead: Some(instead),
@@ -334,7 +339,7 @@ async fn away_of(
 async fn in_parts(
     executor: &Arc<Executor>,
     plan: &Plan,
-    spread: &Spread,
+    spread: &DistributedScan,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let mut placed = Vec::new();
     for placement in spread.in_order() {
@@ -343,7 +348,7 @@ async fn in_parts(
                 let part = placement.part;
                 Placed::Here(part.lowered(&executor.cx, &spread.read).await?)
             }
-            Some(node) => Placed::Away(away_of(executor, spread, node, placement).await?),
+            Some(node) => Placed::Away(remote_fragment(executor, spread, node, placement).await?),
         });
     }
     let schema = schema_of(&plan.columns);

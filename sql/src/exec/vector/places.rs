@@ -6,7 +6,7 @@
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::exec::query::is_large;
-use crate::exec::remote::{Top, Wanted, placed};
+use crate::exec::remote::{RequestedResult, Top, placed};
 use crate::exec::rows::Executor;
 use crate::plan::node::{Op, Plan};
 use crate::plan::prune::children;
@@ -20,9 +20,9 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
         return Ok(());
     }
     match &plan.op {
-        Op::Scan(_) => place_as(executor, plan, Wanted::Scan, None),
+        Op::Scan(_) => place_as(executor, plan, RequestedResult::Scan, None),
         Op::Aggregate { input, .. } if has_halves(plan) => {
-            place_as(executor, plan, Wanted::Groups, Some(input))
+            place_as(executor, plan, RequestedResult::Groups, Some(input))
         }
         // The gateway reads only as many rows as it needs.
         Op::Limit {
@@ -42,7 +42,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
             };
             match most(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
                 Some(most) => {
-                    let wanted = Wanted::First(Top { keys, most });
+                    let wanted = RequestedResult::First(Top { keys, most });
                     place_as(executor, rows, wanted, Some(rows))
                 }
                 None => place(executor, rows),
@@ -53,7 +53,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
             left,
             ..
         } => place(executor, left),
-        Op::Join { .. } => match placed(executor, plan, Wanted::Joined)? {
+        Op::Join { .. } => match placed(executor, plan, RequestedResult::Joined)? {
             Some(needs) => place_all(executor, needs),
             None => place_all(executor, children(plan)),
         },
@@ -74,7 +74,7 @@ fn place_all(executor: &Executor, plans: Vec<&Plan>) -> Result<(), SqlError> {
 fn place_as(
     executor: &Executor,
     plan: &Plan,
-    wanted: Wanted,
+    wanted: RequestedResult,
     below: Option<&Plan>,
 ) -> Result<(), SqlError> {
     match placed(executor, plan, wanted)? {

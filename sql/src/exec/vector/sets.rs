@@ -1,7 +1,7 @@
 //! DISTINCT and the set operations, batch by batch.
 //!
 //! DataFusion removes duplicates if the bytes of all columns compare as in PostgreSQL. Other cases use a
-//! [`Sieve`], so memory grows only with the number of distinct rows.
+//! [`RowFilter`], so memory grows only with the number of distinct rows.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use futures::stream::try_unfold;
 use crate::bind::tree::{Column, Expr, SetOp};
 use crate::error::SqlError;
 use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
-use crate::exec::rows::{Executor, Sieve, Slots, Values};
+use crate::exec::rows::{Executor, RowFilter, Slots, Values};
 use crate::place;
 use crate::types::OWN_BLANKS;
 
@@ -36,7 +36,7 @@ pub(super) fn set_operation(
         SetOp::Union if all => Ok(append(columns, vec![left, right])),
         SetOp::Union => distinct_rows(executor, append(columns, vec![left, right])),
         SetOp::Intersect | SetOp::Except => {
-            let sieve = Sieve::of(op, all, columns);
+            let sieve = RowFilter::of(op, all, columns);
             let positions = (0..columns.len()).collect();
             let left = append(columns, vec![left]);
             Ok(sift(executor, sieve, positions, left, Some(right)))
@@ -75,7 +75,7 @@ pub(super) fn distinct_on(
         .iter()
         .filter_map(|&at| below.columns.get(at).cloned())
         .collect();
-    sift(executor, Sieve::distinct(&keys), positions, below, None)
+    sift(executor, RowFilter::distinct(&keys), positions, below, None)
 }
 
 /// The rows of all `inputs`, one after the other, as `columns`.
@@ -106,7 +106,7 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
 /// The rows of `left` that `sieve` keeps by their values at `positions`, once it has counted `right`.
 fn sift(
     executor: &Arc<Executor>,
-    sieve: Sieve,
+    sieve: RowFilter,
     positions: Vec<usize>,
     left: Lowered,
     right: Option<Lowered>,
@@ -139,7 +139,7 @@ fn sift(
 
 struct Sifting {
     executor: Arc<Executor>,
-    sieve: Sieve,
+    sieve: RowFilter,
     positions: Vec<usize>,
     /// Each side is dropped when exhausted, which frees its operators' memory.
     left: Option<SendableRecordBatchStream>,

@@ -34,12 +34,12 @@ pub async fn stream(
         Err(error) if is_lost(&error) => return alone(executor, plan, wanted, &error).await,
         started => started?,
     };
-    if executor.cx.runtime.fellows().is_none() || !executor.cx.distribute {
+    if executor.cx.runtime.sql_peers().is_none() || !executor.cx.distribute {
         return Ok(Box::new(batches));
     }
     Ok(match batches.next().await {
         Err(error) if is_lost(&error) => return alone(executor, plan, wanted, &error).await,
-        first => Box::new(Begun {
+        first => Box::new(StartedStream {
             first: Some(first),
             rest: batches,
         }),
@@ -61,12 +61,12 @@ async fn alone(
 }
 
 /// A stream with its first batch prefetched.
-struct Begun {
+struct StartedStream {
     first: Option<Result<Option<RowBatch>, SqlError>>,
     rest: Batches,
 }
 
-impl RowSource for Begun {
+impl RowSource for StartedStream {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
         match self.first.take() {
             Some(first) => async move { first }.boxed(),

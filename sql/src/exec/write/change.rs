@@ -27,7 +27,7 @@ pub fn rows_together(table: &TableDesc) -> usize {
 
 /// A row before and after a write, by descriptor position. With neither set it is a no-op.
 #[derive(Debug, Default)]
-pub struct Change {
+pub struct RowChange {
     /// The old row; `None` for an insert.
     pub old: Option<Vec<Datum>>,
     /// The new row; `None` for a delete.
@@ -79,7 +79,11 @@ struct KeyChanges<'a> {
 }
 
 impl<'a> KeyChanges<'a> {
-    fn of(table: &'a TableDesc, changes: &'a [Change], cx: &ExecContext) -> Result<Self, SqlError> {
+    fn of(
+        table: &'a TableDesc,
+        changes: &'a [RowChange],
+        cx: &ExecContext,
+    ) -> Result<Self, SqlError> {
         let layout = cx.layout(table)?;
         let added_max = changes.len() * (1 + table.indexes.len());
         let _room = room::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
@@ -158,7 +162,7 @@ impl<'a> KeyChanges<'a> {
 /// later.
 pub async fn apply(
     table: &Arc<TableDesc>,
-    changes: &[Change],
+    changes: &[RowChange],
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let KeyChanges {

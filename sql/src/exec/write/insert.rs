@@ -17,7 +17,7 @@ use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{Change, apply, lock};
+use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
 use super::number::RowIds;
 use super::pieces::Pieces;
@@ -70,7 +70,7 @@ async fn changes_of(
     insert: &BoundInsert,
     sources: Vec<Vec<Datum>>,
     cx: &ExecContext,
-) -> Result<Vec<Change>, SqlError> {
+) -> Result<Vec<RowChange>, SqlError> {
     let table = &insert.table;
     let checks = cx.runtime.checks(table, cx)?;
     let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
@@ -90,7 +90,7 @@ async fn changes_of(
     }
     match &insert.on_conflict {
         None => {
-            let change = |new| Change {
+            let change = |new| RowChange {
                 old: None,
                 new: Some(new),
             };
@@ -114,7 +114,7 @@ async fn changes_of(
 /// Evaluates RETURNING on the written rows.
 fn return_inserted(
     insert: &BoundInsert,
-    changes: &[Change],
+    changes: &[RowChange],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     let Some(returning) = &insert.returning else {
@@ -248,7 +248,7 @@ impl<'a> Arbiter<'a> {
         })
     }
 
-    async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<Change>, SqlError> {
+    async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
         let table = &self.insert.table;
         // Effects of earlier rows on arbiter keys.
         let mut written: HashMap<Key, Written> = HashMap::new();
@@ -266,7 +266,7 @@ impl<'a> Arbiter<'a> {
                 .find_map(|(k, index)| self.row_under(k, *index));
             if !own && existing.is_none() {
                 written.extend(keys.into_iter().map(|(k, _)| (k, Written::Taken)));
-                changes.push(Change {
+                changes.push(RowChange {
                     old: None,
                     new: Some(row),
                 });
@@ -303,7 +303,7 @@ impl<'a> Arbiter<'a> {
                 written.extend(freed.into_iter().map(|(k, _)| (k, Written::Freed)));
                 let taken = self.keys_of(&new)?;
                 written.extend(taken.into_iter().map(|(k, _)| (k, Written::Taken)));
-                changes.push(Change {
+                changes.push(RowChange {
                     old: Some(old),
                     new: Some(new),
                 });

@@ -1,4 +1,4 @@
-//! Writes: turns a statement's source rows into [`change::Change`]s and applies them in batches of thousands
+//! Writes: turns a statement's source rows into [`change::CatalogChange`]s and applies them in batches of thousands
 //! ([`pieces`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
 //! statement that must be retried leaves no writes behind.
 
@@ -11,7 +11,7 @@ mod returning;
 mod storage;
 mod update;
 
-pub use change::{Change, apply, lock, lock_wait, rows_together};
+pub use change::{RowChange, apply, lock, lock_wait, rows_together};
 pub(crate) use change::{duplicate, values_at, values_text};
 pub(crate) use constraint::{ByPosition, position_columns};
 pub use constraint::{bind_checks, check_row};

@@ -21,7 +21,7 @@ use crate::result::{RowBatch, RowSource};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{Change, apply, lock, rows_together};
+use super::change::{RowChange, apply, lock, rows_together};
 
 /// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
 const PIECE_ROWS: usize = 16_384;
@@ -127,7 +127,7 @@ impl<'a> Pieces<'a> {
     pub(super) async fn apply(
         &mut self,
         table: &Arc<TableDesc>,
-        changes: &[Change],
+        changes: &[RowChange],
     ) -> Result<(), SqlError> {
         let applied = if self.is_stale {
             let rows = changes

@@ -12,7 +12,7 @@ use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{Change, apply, rows_together, values_at, values_text};
+use super::change::{RowChange, apply, rows_together, values_at, values_text};
 use super::constraint::check_row;
 use super::number::RowIds;
 
@@ -36,7 +36,7 @@ pub async fn insert_rows(
         }
         ids.give(&mut row)?;
         check_row(table, &checks, &row, cx)?;
-        changes.push(Change {
+        changes.push(RowChange {
             old: None,
             new: Some(row),
         });

@@ -17,7 +17,7 @@ use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::Change;
+use super::change::RowChange;
 use super::constraint::check_row;
 use super::pieces::{Pieces, reads_once};
 use super::returning::{Returned, outcome};
@@ -101,7 +101,7 @@ fn changes_of(
     checks: &[BoundCheck],
     seen: &mut Seen,
     cx: &ExecContext,
-) -> Result<(Vec<Change>, Vec<Vec<Datum>>), SqlError> {
+) -> Result<(Vec<RowChange>, Vec<Vec<Datum>>), SqlError> {
     let table: &Arc<TableDesc> = &update.table;
     let (mut changes, mut kept) = (Vec::with_capacity(sources.len()), Vec::new());
     let mut steps = Steps::default();
@@ -119,7 +119,7 @@ fn changes_of(
             }
         }
         check_row(table, checks, &new, cx)?;
-        changes.push(Change {
+        changes.push(RowChange {
             old: Some(old),
             new: Some(new),
         });
@@ -133,7 +133,7 @@ fn changes_of(
 /// Evaluates RETURNING on the changed rows and appends the results.
 fn return_updated(
     update: &BoundUpdate,
-    changes: &[Change],
+    changes: &[RowChange],
     kept: &[Vec<Datum>],
     slots: &Slots,
     cx: &ExecContext,
@@ -186,7 +186,7 @@ pub async fn delete(
                 let env = Env::new(&slots, &source, None);
                 returned.rows.push(evaluated(&returning.exprs, &env, &cx)?);
             }
-            changes.push(Change {
+            changes.push(RowChange {
                 old: Some(old),
                 new: None,
             });

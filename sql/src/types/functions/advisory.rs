@@ -64,20 +64,20 @@ takes! {
     try_take_shared_in_transaction true true false;
 }
 
-fn give_back(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unlock(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let (lock, shared) = (lock(a)?, false);
-    let call = AdvisoryCall::GiveBack { lock, shared };
+    let call = AdvisoryCall::Unlock { lock, shared };
     cx.advisory(call).map(Datum::Bool)
 }
 
-fn give_back_shared(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unlock_shared(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let (lock, shared) = (lock(a)?, true);
-    let call = AdvisoryCall::GiveBack { lock, shared };
+    let call = AdvisoryCall::Unlock { lock, shared };
     cx.advisory(call).map(Datum::Bool)
 }
 
-fn give_back_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
-    cx.advisory(AdvisoryCall::GiveBackAll)?;
+fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+    cx.advisory(AdvisoryCall::UnlockAll)?;
     Ok(Datum::void())
 }
 
@@ -110,9 +110,9 @@ pub(super) const SCALARS: &[Scalar] = &[
         "pg_try_advisory_xact_lock_shared_int4",
         try_take_shared_in_transaction,
     ),
-    ("pg_advisory_unlock_int8", give_back),
-    ("pg_advisory_unlock_int4", give_back),
-    ("pg_advisory_unlock_shared_int8", give_back_shared),
-    ("pg_advisory_unlock_shared_int4", give_back_shared),
-    ("pg_advisory_unlock_all", give_back_all),
+    ("pg_advisory_unlock_int8", unlock),
+    ("pg_advisory_unlock_int4", unlock),
+    ("pg_advisory_unlock_shared_int8", unlock_shared),
+    ("pg_advisory_unlock_shared_int4", unlock_shared),
+    ("pg_advisory_unlock_all", unlock_all),
 ];

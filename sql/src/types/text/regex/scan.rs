@@ -13,7 +13,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt;
 
 /// Steps (characters read and states visited) between cancellation checks.
-const STEPS_PER_LOOK: u32 = 1 << 14;
+const STEPS_PER_CHECK: u32 = 1 << 14;
 
 /// Cancellation checks after which a search with back references fails; a few seconds.
 const LOOKS_MAX: u32 = 1 << 16;
@@ -147,7 +147,7 @@ impl<'a> Scanner<'a> {
         let mut mask = if conditional { context.mask(at) } else { 0 };
         loop {
             marks.visits += 1;
-            if marks.visits >= STEPS_PER_LOOK {
+            if marks.visits >= STEPS_PER_CHECK {
                 marks.visits = 0;
                 self.looks += 1;
                 look(self.looks, self.tries)?;

@@ -1,0 +1,139 @@
+//! [`CompressedLocks`]: compressed row locks, at a few bytes per row.
+//!
+//! A statement that changes millions of rows locks them all. Uncontended rows are locked in batches
+//! (*crowds*) that store only a hash per key. A request for such a row converts it into a regular lock with a
+//! wait queue ([`CompressedLocks::meet`]). A hash collision, one pair of keys in four billion, causes only an
+//! unnecessary wait.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::concurrency::LockStrength;
+use crate::concurrency::locks::Owner;
+use crate::timestamp::Timestamp;
+
+/// Minimum number of rows in a compressed batch.
+pub(crate) const RUN_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
+
+/// Rows of one transaction that were locked at once.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct LockRun {
+    strength: LockStrength,
+    first: Bytes,
+    last: Bytes,
+    /// Hashes of the keys, sorted.
+    hashes: Vec<u32>,
+}
+
+fn hash(key: &[u8]) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    (hasher.finish() >> 32) as u32
+}
+
+impl LockRun {
+    fn has(&self, key: &Bytes) -> bool {
+        self.first <= *key && *key <= self.last && self.hashes.binary_search(&hash(key)).is_ok()
+    }
+}
+
+/// The compressed locks of one transaction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct OwnerRuns {
+    owner: Owner,
+    key_runs: Vec<LockRun>,
+    /// Rows that have been converted to regular locks.
+    met: Vec<Bytes>,
+}
+
+impl OwnerRuns {
+    fn strength(&self, key: &Bytes) -> Option<LockStrength> {
+        let having = self.key_runs.iter().filter(|key_run| key_run.has(key));
+        having.map(|key_run| key_run.strength).max()
+    }
+}
+
+/// The compressed locks of a range.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct CompressedLocks(BTreeMap<Timestamp, OwnerRuns>);
+
+impl CompressedLocks {
+    /// Whether there are no compressed locks.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The owning transactions.
+    pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
+        self.0.values().map(|own| own.owner)
+    }
+
+    /// The strength of a transaction's compressed lock on a row.
+    pub(super) fn held_by(&self, txn: Timestamp, key: &Bytes) -> Option<LockStrength> {
+        self.0.get(&txn)?.strength(key)
+    }
+
+    /// Length of the prefix of `keys` that no transaction other than `txn` holds.
+    pub(super) fn free(&self, txn: Timestamp, keys: &[Bytes]) -> usize {
+        let others = || self.0.iter().filter(|(other, _)| **other != txn);
+        if others().next().is_none() {
+            return keys.len();
+        }
+        let taken = |key: &Bytes| others().any(|(_, own)| own.strength(key).is_some());
+        keys.iter().take_while(|key| !taken(key)).count()
+    }
+
+    /// Adds a batch of sorted `keys`, unless the transaction already holds them all.
+    pub(super) fn add(&mut self, owner: Owner, strength: LockStrength, keys: &[Bytes]) {
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
+            return;
+        };
+        let own = self.0.entry(owner.txn).or_insert_with(|| OwnerRuns {
+            owner,
+            key_runs: Vec::new(),
+            met: Vec::new(),
+        });
+        if keys.iter().all(|key| own.strength(key) >= Some(strength)) {
+            return;
+        }
+        let mut hashes: Vec<u32> = keys.iter().map(|key| hash(key)).collect();
+        hashes.sort_unstable();
+        own.key_runs.push(LockRun {
+            strength,
+            first: Bytes::copy_from_slice(first),
+            last: Bytes::copy_from_slice(last),
+            hashes,
+        });
+    }
+
+    /// Returns the holders of a row and records its conversion to a regular lock.
+    pub(super) fn meet(&mut self, key: &Bytes) -> Vec<(Owner, LockStrength)> {
+        let mut holders = Vec::new();
+        for own in self.0.values_mut() {
+            if let Some(strength) = own.strength(key) {
+                own.met.push(key.clone());
+                holders.push((own.owner, strength));
+            }
+        }
+        holders
+    }
+
+    /// Removes a transaction's batches; returns the rows that were converted to regular locks.
+    pub(super) fn remove(&mut self, txn: Timestamp) -> Vec<Bytes> {
+        self.0.remove(&txn).map_or_else(Vec::new, |own| own.met)
+    }
+
+    /// The batches that may contain rows at or above `key`.
+    pub(super) fn from(&self, key: &[u8]) -> Self {
+        let mut found = self.clone();
+        for own in found.0.values_mut() {
+            own.key_runs.retain(|key_run| &key_run.last[..] >= key);
+            own.met.retain(|met| &met[..] >= key);
+        }
+        found.0.retain(|_, own| !own.key_runs.is_empty());
+        found
+    }
+}

@@ -1,0 +1,186 @@
+//! Colocates small neighbouring ranges so that they can be merged ([`super::merge`]).
+//!
+//! One replica moves at a time, by the same steps as an operator's move, and only when there is no
+//! other work. The pass is stateless: each round picks the pair that differs in the fewest nodes,
+//! then the smallest. Each step reduces that difference and rebalancing skips the pair, so it stays
+//! chosen unless another pair gets closer.
+//!
+//! Invariant: a move does not change whether a pair can be colocated. All nodes of both ranges
+//! accept replicas, so any may replace any other.
+
+use std::collections::BTreeSet;
+
+use pontoon_raft::{NodeId, ReplicaId};
+
+use crate::cluster::{ChangeKind, RangeReport};
+use crate::placement::hypothetical::{member, moved, stays, without};
+use crate::placement::merge::{Pair, bytes, nodes};
+use crate::placement::operator;
+use crate::placement::plan::{Plan, PlannerInput, shared};
+
+const WHY: &str = "two small ranges are to be on the same nodes, to become one";
+
+/// The colocation of a range with its neighbour.
+pub(super) struct Colocation {
+    /// The range that moves.
+    range: u64,
+    /// Its neighbour.
+    other: u64,
+    /// The next replica move: source and target.
+    way: (NodeId, NodeId),
+}
+
+impl Colocation {
+    /// Whether `range` is one of the pair, which rebalancing skips.
+    pub(super) fn is_of(&self, range: &RangeReport) -> bool {
+        [self.range, self.other].contains(&range.descriptor.range)
+    }
+
+    /// Whether `range` is the moving range and already has a learner.
+    pub(super) fn is_under_way(&self, range: &RangeReport) -> bool {
+        self.range == range.descriptor.range && !range.membership.learners().is_empty()
+    }
+
+    /// The next step for the moving range.
+    pub(super) fn step(
+        &self,
+        plan: &Plan<'_>,
+        range: &RangeReport,
+    ) -> Option<(ChangeKind, &'static str)> {
+        operator::toward(plan, range, self.way).map(|what| (what, WHY))
+    }
+
+    /// The moving range, if neither range needs repair.
+    pub(super) fn ready<'r>(&self, rest: &[&'r RangeReport]) -> Option<&'r RangeReport> {
+        let find = |number| rest.iter().find(|range| range.descriptor.range == number);
+        find(self.other)?;
+        find(self.range).copied()
+    }
+}
+
+/// The pair that is closest to being colocated, among those that can be.
+pub(super) fn next(
+    plan: &Plan<'_>,
+    planner_input: &PlannerInput,
+    pairs: &[Pair<'_>],
+) -> Option<Colocation> {
+    let mut apart: Vec<_> = pairs
+        .iter()
+        .filter(|(left, right)| left.bytes > 0 && right.bytes > 0)
+        .map(|pair| (distance(pair), bytes(pair), pair))
+        .filter(|(distance, ..)| *distance > 0)
+        .collect();
+    apart.sort_by_key(|(distance, bytes, (left, _))| (*distance, *bytes, left.descriptor.range));
+    let mut found = apart
+        .into_iter()
+        .filter_map(|(.., pair)| approach(plan, planner_input, *pair));
+    found.next()
+}
+
+/// How many nodes hold only one of the two.
+fn distance((left, right): &Pair<'_>) -> usize {
+    nodes(left).symmetric_difference(&nodes(right)).count()
+}
+
+fn approach(
+    plan: &Plan<'_>,
+    planner_input: &PlannerInput,
+    (left, right): Pair<'_>,
+) -> Option<Colocation> {
+    let numbers = [left, right].map(|range| range.descriptor.range);
+    let all: BTreeSet<NodeId> = nodes(left).union(&nodes(right)).copied().collect();
+    let takes = |node: &NodeId| plan.spots.get(node).is_some_and(|spot| spot.takes);
+    let alike = votes(left) == votes(right);
+    if !alike || !all.iter().all(takes) || numbers.iter().any(|of| planner_input.held.contains(of))
+    {
+        return None;
+    }
+    let (moves, other) = direction(plan, (left, right))?;
+    let way = way(plan, moves, other)?;
+    let quiet = |range: &RangeReport| {
+        range.settled && !planner_input.changing.contains(&range.descriptor.range)
+    };
+    // A range in mid-change cannot be judged; a later round checks it.
+    (!quiet(moves) || !quiet(other) || lasts(plan, (moves, other), way)).then_some(Colocation {
+        range: moves.descriptor.range,
+        other: other.descriptor.range,
+        way,
+    })
+}
+
+/// How many voters a range has, or is about to have.
+fn votes(range: &RangeReport) -> usize {
+    range.membership.configs.last().map_or(0, BTreeSet::len)
+}
+
+/// Orders the pair with the moving range first: the one that has started to move, else the one with
+/// less locality diversity, so that the merged range keeps the better placement, else the smaller
+/// one.
+fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
+    let key = |range: &RangeReport| {
+        let (near, number) = (nearness(plan, range), range.descriptor.range);
+        (usize::MAX - near, range.bytes, number)
+    };
+    let comes = |range: &RangeReport, other: &RangeReport| {
+        let learners = range.membership.learners();
+        let node = |learner| range.membership.members.get(learner);
+        let mut places = learners.iter().filter_map(node);
+        learners.len() == 1 && places.all(|place| nodes(other).contains(&place.node))
+    };
+    let is_complete = |range: &RangeReport| range.membership.learners().is_empty();
+    match (is_complete(left), is_complete(right)) {
+        (true, true) if key(left) <= key(right) => Some((left, right)),
+        (true, true) => Some((right, left)),
+        (false, true) => comes(left, right).then_some((left, right)),
+        (true, false) => comes(right, left).then_some((right, left)),
+        (false, false) => None,
+    }
+}
+
+/// The shared locality tiers, summed over all pairs of voters.
+fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
+    let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
+    let spots: Vec<_> = voters
+        .iter()
+        .filter_map(|of| plan.spot(range, *of))
+        .collect();
+    let pairs = spots.iter().enumerate().flat_map(|(n, one)| {
+        let others = spots.iter().skip(n + 1);
+        others.map(move |other| shared(one.status, other.status))
+    });
+    pairs.sum()
+}
+
+/// The next replica move. The source is the node with the most replicas; the target is the node of
+/// an existing learner, else one that matches the leader preference, else the one with the fewest
+/// replicas.
+fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(NodeId, NodeId)> {
+    let (here, there) = (nodes(moves), nodes(other));
+    let count = |node: &NodeId| plan.spots.get(node).map_or(0, |spot| spot.replicas);
+    let rule = plan.rule(moves);
+    let prefers = |node: &NodeId| {
+        let spot = plan.spots.get(node);
+        spot.is_some_and(|spot| rule.is_none_or(|rule| rule.prefers(&spot.status.row)))
+    };
+    let from = here.difference(&there).copied();
+    let from = from.max_by_key(|node| (count(node), *node))?;
+    let learners = moves.membership.learners();
+    let comes = learners
+        .iter()
+        .filter_map(|of| moves.membership.members.get(of));
+    let to = comes.map(|place| place.node).next().or_else(|| {
+        let to = there.difference(&here).copied();
+        to.min_by_key(|node| (!prefers(node), count(node), *node))
+    })?;
+    Some((from, to))
+}
+
+/// Whether both ranges need no repair, before and after the move.
+fn lasts(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
+    let before = without(moves, member(moves, to));
+    let Some(old) = member(&before, from) else {
+        return false;
+    };
+    let after = moved(&before, old, to);
+    stays(plan, before) && stays(plan, after) && stays(plan, other.clone())
+}

@@ -1,0 +1,47 @@
+//! Follow-the-workload: moves a range's leader to the node that sends most of its requests.
+//!
+//! Each request costs a network round trip unless the sending node leads the range, and serving it
+//! locally costs that node no more than forwarding it. Moving such a leader away would not relieve
+//! the node, so rebalancing leaves it in place.
+//!
+//! Invariant: placement converges. A node gains leadership with two thirds of the requests, and
+//! keeps it while it sends at least half.
+
+use crate::cluster::{ChangeKind, RangeReport};
+use crate::placement::hypothetical::voter;
+use crate::placement::plan::Plan;
+use crate::range::SYSTEM_RANGE;
+
+/// The count of recent requests needed to move a leader; it corresponds to 35 per second.
+const MOVED_FOR: u64 = 500;
+/// The count needed to keep it there, which holds for half a minute after the last request.
+const STAYS_FOR: u64 = 100;
+
+const WHY: &str = "most of what it is asked comes from there";
+
+/// Whether a range is led by its main request source.
+pub(super) fn is_led_at_source(range: &RangeReport) -> bool {
+    range.user.is_some_and(|user| {
+        user.node == range.leader.place.node
+            && user.requests >= STAYS_FOR
+            && user.requests >= user.of / 2
+    })
+}
+
+impl Plan<'_> {
+    /// Transfers leadership to the range's main request source, if that node has an eligible voter.
+    pub(super) fn follow_workload(
+        &self,
+        range: &RangeReport,
+    ) -> Option<(ChangeKind, &'static str)> {
+        let user = range.user?;
+        let most = user.requests >= MOVED_FOR && user.requests / 2 >= user.of / 3;
+        if !most || range.descriptor.range == SYSTEM_RANGE {
+            return None;
+        }
+        let to = voter(range, user.node)?;
+        let complete = range.membership.learners().is_empty();
+        let successors = self.successors(range, &self.equals(range));
+        (complete && successors.contains(&to)).then_some((ChangeKind::Lead(to), WHY))
+    }
+}

@@ -1,0 +1,90 @@
+//! Hypothetical range states, with which the planner checks that it would not undo a move.
+
+use pontoon_raft::{NodeId, Peer, Place, ReplicaId};
+
+use crate::cluster::{ChangeKind, RangeReport};
+use crate::placement::plan::Plan;
+
+/// The placeholder id of a hypothetical replica.
+const NEW: ReplicaId = ReplicaId(u64::MAX);
+
+/// The replica of a range on a node.
+pub(super) fn member(range: &RangeReport, node: NodeId) -> Option<ReplicaId> {
+    let mut members = range.membership.members.iter();
+    let found = members.find(|(_, place)| place.node == node);
+    found.map(|(replica, _)| *replica)
+}
+
+/// [`member`], if it votes.
+pub(super) fn voter(range: &RangeReport, node: NodeId) -> Option<ReplicaId> {
+    let voters = range.membership.voters();
+    member(range, node).filter(|replica| voters.contains(replica))
+}
+
+/// A copy of the range without the member.
+pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeReport {
+    let mut range = range.clone();
+    if let Some(replica) = replica {
+        range.membership.members.remove(&replica);
+        range.behind.retain(|(member, _)| *member != replica);
+        for config in &mut range.membership.configs {
+            config.remove(&replica);
+        }
+    }
+    range
+}
+
+/// A copy of the range with a new voter on `node`, which holds no replica, and that voter's id.
+pub(super) fn joined(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
+    let mut range = range.clone();
+    range.membership.members.insert(NEW, place(node));
+    range.behind.push((NEW, Some(0)));
+    for config in &mut range.membership.configs {
+        config.insert(NEW);
+    }
+    (range, NEW)
+}
+
+/// A copy of the range with `old` replaced by a voter on `to`. If `old` led, another member leads.
+pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeReport {
+    let (after, new) = joined(&without(range, member(range, to)), to);
+    let mut after = without(&after, Some(old));
+    if after.leader.replica == old {
+        let others = after.membership.members.iter();
+        let mut others = others.filter(|(replica, _)| **replica != new);
+        if let Some((replica, place)) = others.next() {
+            after.leader = peer(*replica, *place);
+        }
+    }
+    after
+}
+
+/// Whether the planner would keep the range's members, ignoring leadership transfers.
+pub(super) fn stays(plan: &Plan<'_>, range: RangeReport) -> bool {
+    let mut range = range;
+    // Up to two transfers: to an eligible node, then to a preferred one.
+    for _ in 0..2 {
+        match plan.repair_members(&range) {
+            None => return true,
+            Some((ChangeKind::Lead(to), _)) => {
+                let Some(place) = range.membership.members.get(&to) else {
+                    return false;
+                };
+                range.leader = peer(to, *place);
+            }
+            Some(_) => return false,
+        }
+    }
+    plan.repair_members(&range).is_none()
+}
+
+pub(super) fn place(node: NodeId) -> Place {
+    Place {
+        node,
+        ..Place::default()
+    }
+}
+
+pub(super) fn peer(replica: ReplicaId, place: Place) -> Peer {
+    Peer { replica, place }
+}

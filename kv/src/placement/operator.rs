@@ -1,0 +1,196 @@
+//! Validates operator requests for single ranges, and plans the steps of a requested move.
+//!
+//! Invariant: a request is rejected if the planner would undo it for a reason other than balance,
+//! which is checked by planning on the hypothetical result. Rebalancing skips the range while it is
+//! pinned ([`PlannerInput::held`]), and compensates with other ranges.
+
+use std::collections::BTreeSet;
+
+use pontoon_raft::NodeId;
+
+use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
+use crate::placement::hypothetical::{member, moved, peer, place, voter, without};
+use crate::placement::merge;
+use crate::placement::plan::{PlacementConfig, Plan, PlannerInput, has_caught_up};
+use crate::range::SYSTEM_RANGE;
+
+const WHY: &str = "an operator wants it";
+
+/// The reason to reject an operator's request; `None` if it is valid.
+pub fn objection(
+    planner_input: &PlannerInput,
+    placement_config: &PlacementConfig,
+    range: &RangeReport,
+    what: &OperatorAction,
+) -> Option<String> {
+    let plan = Plan::new(planner_input, placement_config);
+    match *what {
+        OperatorAction::Move { from, to } => against_move(&plan, range, from, to),
+        OperatorAction::Lead(node) => against_lead(&plan, range, node),
+        OperatorAction::Merge(right) => merge_objection(planner_input, range, right),
+    }
+}
+
+/// Whether a move is complete: `to` has a voter and `from` has no member.
+pub fn is_fulfilled(range: &RangeReport, (from, to): (NodeId, NodeId)) -> bool {
+    voter(range, to).is_some() && member(range, from).is_none()
+}
+
+/// The next step of a requested move; `None` if it is complete or the learner is catching up.
+pub(super) fn next(
+    plan: &Plan<'_>,
+    range: &RangeReport,
+    way: (NodeId, NodeId),
+) -> Option<(ChangeKind, &'static str)> {
+    toward(plan, range, way).map(|what| (what, WHY))
+}
+
+/// Like [`next`], for any move and without the reason.
+pub(super) fn toward(
+    plan: &Plan<'_>,
+    range: &RangeReport,
+    (from, to): (NodeId, NodeId),
+) -> Option<ChangeKind> {
+    let old = member(range, from)?;
+    let Some(new) = member(range, to) else {
+        return Some(ChangeKind::Add(to));
+    };
+    let mut voters = range.membership.voters();
+    if voters.contains(&new) || !has_caught_up(range, new) {
+        return None;
+    }
+    voters.remove(&old);
+    if range.leader.replica == old {
+        let transfer_target = plan.successor(range, &voters)?;
+        return Some(ChangeKind::Lead(transfer_target));
+    }
+    voters.insert(new);
+    Some(ChangeKind::Voters(voters))
+}
+
+fn against_move(plan: &Plan<'_>, range: &RangeReport, from: NodeId, to: NodeId) -> Option<String> {
+    let number = range.descriptor.range;
+    let Some(old) = voter(range, from) else {
+        return Some(no_vote(range, from));
+    };
+    if voter(range, to).is_some() {
+        return Some(format!("{to} has a replica of range {number} already"));
+    }
+    if range.membership.voters().len() < 2 {
+        return Some(format!(
+            "range {number} has no other replica, which could lead it meanwhile"
+        ));
+    }
+    if let Some(why) = unfit(plan, to) {
+        return Some(format!("{to} cannot be given a replica: {why}"));
+    }
+    let before = without(range, member(range, to));
+    let after = moved(&before, old, to);
+    repair_objection(plan, &before, &after)
+}
+
+fn against_lead(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<String> {
+    let number = range.descriptor.range;
+    let Some(replica) = voter(range, node) else {
+        return Some(no_vote(range, node));
+    };
+    if range.leader.replica == replica {
+        return Some(format!("{node} leads range {number} already"));
+    }
+    if !plan.spots.get(&node).is_some_and(|spot| spot.leads) {
+        let why = unfit(plan, node).unwrap_or_default();
+        return Some(format!("{node} cannot lead: {why}"));
+    }
+    if !has_caught_up(range, replica) {
+        return Some(format!(
+            "the replica of range {number} on {node} is behind; try it again in a moment"
+        ));
+    }
+    let mut after = range.clone();
+    after.leader = peer(replica, place(node));
+    repair_objection(plan, range, &after)
+}
+
+fn merge_objection(
+    planner_input: &PlannerInput,
+    range: &RangeReport,
+    right: u64,
+) -> Option<String> {
+    let number = range.descriptor.range;
+    let other = planner_input.ranges.iter();
+    let mut other = other.filter(|other| other.descriptor.range == right);
+    let span = &range.descriptor.span;
+    let other = other.find(|other| other.descriptor.span.start == span.end);
+    let Some(other) = other else {
+        return Some(format!(
+            "range {right} does not begin where range {number} ends"
+        ));
+    };
+    if number == SYSTEM_RANGE {
+        return Some("range 1 stays as it is".to_owned());
+    }
+    if planner_input.changing.contains(&right) || !other.settled {
+        return Some(format!("range {right} is being changed"));
+    }
+    if planner_input.pinned_splits.contains(&span.end) {
+        return Some(format!(
+            "SPLIT AT has pinned the start of range {right}; run UNSPLIT first"
+        ));
+    }
+    // A merged range takes the higher safe point.
+    let retention = |span| {
+        planner_input
+            .rules
+            .of(span)
+            .and_then(|rule| rule.retention_ms)
+    };
+    if retention(span) != retention(&other.descriptor.span) {
+        return Some(format!(
+            "ranges {number} and {right} differ in retention, so a merge would lose history"
+        ));
+    }
+    (merge::nodes(range) != merge::nodes(other)).then(|| {
+        format!(
+            "the replicas of ranges {number} and {right} are on different nodes, and are to be \
+             moved together first"
+        )
+    })
+}
+
+/// The objection if the planner would repair the range before or after the change.
+fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) -> Option<String> {
+    if let Some((_, why)) = plan.repair_members(before) {
+        let number = before.descriptor.range;
+        return Some(format!("range {number} is to be changed first: {why}"));
+    }
+    let (_, why) = plan.repair_members(after)?;
+    Some(format!("it would be undone: {why}"))
+}
+
+/// Why a node cannot receive replicas.
+fn unfit(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
+    let Some(spot) = plan.spots.get(&node) else {
+        return Some("there is no such node");
+    };
+    let status = spot.status;
+    match spot.takes {
+        true => None,
+        false if status.row.state != NodeState::Active => Some("it leaves the cluster"),
+        false if !status.row.roles.data => Some("it does not have the role data"),
+        false if !status.alive => Some("it is silent"),
+        false if status.stopping => Some("it is about to stop"),
+        false => Some("its disk is almost full"),
+    }
+}
+
+fn no_vote(range: &RangeReport, node: NodeId) -> String {
+    let number = range.descriptor.range;
+    let voters: BTreeSet<_> = range.membership.voters();
+    let members = range.membership.members.iter();
+    let nodes = members.filter(|(replica, _)| voters.contains(replica));
+    let nodes: Vec<_> = nodes.map(|(_, place)| place.node.to_string()).collect();
+    format!(
+        "{node} has no replica of range {number} that votes; they are on {}",
+        nodes.join(", ")
+    )
+}

@@ -1,0 +1,123 @@
+//! Applies placement rules in the planner. A "seat" is a replica that matches the leader preference.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use pontoon_raft::{NodeId, ReplicaId};
+
+use crate::cluster::{NodeStatus, RangeReport, Rule};
+use crate::placement::follow_workload::is_led_at_source;
+use crate::placement::plan::{Members, Plan, PlannedNode};
+use crate::range::SYSTEM_RANGE;
+
+impl<'a> Plan<'a> {
+    /// The rule for a range.
+    pub(super) fn rule(&self, range: &RangeReport) -> Option<&'a Rule> {
+        self.rules.of(&range.descriptor.span)
+    }
+
+    /// The key at which to split a range so that each part has one rule. On a single node only
+    /// rules that set a retention need a split.
+    pub(super) fn part(&self, range: &RangeReport) -> Option<Bytes> {
+        let takers = self.spots.values().filter(|spot| spot.takes);
+        let span = &range.descriptor.span;
+        let part = self.rules.part(span)?;
+        let matters = takers.count() > 1 || self.rules.keeps_history(span);
+        matters.then(|| part.clone())
+    }
+
+    /// A range's replication factor.
+    pub(super) fn wanted(&self, range: &RangeReport) -> usize {
+        if range.descriptor.range == SYSTEM_RANGE {
+            return self.placement_config.system_replicas;
+        }
+        let own = self.rule(range).and_then(|rule| rule.replicas);
+        own.map_or(self.placement_config.replicas, usize::from)
+    }
+
+    /// Whether a node may hold a replica of a range.
+    pub(super) fn admits(&self, range: &RangeReport, node: &NodeStatus) -> bool {
+        self.rule(range).is_none_or(|rule| rule.admits(&node.row))
+    }
+
+    /// Whether a replica matches its range's leader preference.
+    fn is_preferred(&self, range: &RangeReport, replica: ReplicaId) -> bool {
+        let rule = self.rule(range);
+        let prefers =
+            |spot: &PlannedNode<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
+        self.spot(range, replica).is_some_and(prefers)
+    }
+
+    /// Nodes that could get a replica of a range.
+    pub(super) fn candidates<'p>(
+        &'p self,
+        range: &'p RangeReport,
+    ) -> impl Iterator<Item = (&'p NodeId, &'p PlannedNode<'a>)> {
+        let members = &range.membership.members;
+        self.spots.iter().filter(move |(node, spot)| {
+            let held = members.values().any(|place| place.node == **node);
+            spot.takes && !held && self.admits(range, spot.status)
+        })
+    }
+
+    /// Whether none of these replicas matches the leader preference.
+    pub(super) fn unseated(&self, range: &RangeReport, replicas: &[ReplicaId]) -> bool {
+        let mut replicas = replicas.iter();
+        !replicas.any(|replica| self.is_preferred(range, *replica))
+    }
+
+    /// Whether a range needs a new replica to satisfy its leader preference, and a node is available.
+    pub(super) fn wants_seat(&self, range: &RangeReport, members: &Members) -> bool {
+        let Some(rule) = self.rule(range) else {
+            return false;
+        };
+        let stay: Vec<_> = members.good.union(&members.learners).copied().collect();
+        let mut candidates = self.candidates(range);
+        self.unseated(range, &stay) && candidates.any(|(_, spot)| rule.prefers(&spot.status.row))
+    }
+
+    /// Whether a replica is the only one of `voters` that matches the leader preference.
+    pub(super) fn is_only_seat(
+        &self,
+        range: &RangeReport,
+        voters: &BTreeSet<ReplicaId>,
+        replica: ReplicaId,
+    ) -> bool {
+        let others = voters.iter().filter(|other| **other != replica);
+        let others: Vec<_> = others.copied().collect();
+        let prefers = self.rule(range).is_some_and(|rule| rule.leaders.is_some());
+        prefers && self.is_preferred(range, replica) && self.unseated(range, &others)
+    }
+
+    /// The transfer target if the leader does not match the leader preference.
+    pub(super) fn better_leader(
+        &self,
+        range: &RangeReport,
+        members: &Members,
+    ) -> Option<ReplicaId> {
+        self.rule(range)?.leaders.as_ref()?;
+        if self.is_preferred(range, range.leader.replica) {
+            return None;
+        }
+        let preferred = |replica: &ReplicaId| self.is_preferred(range, *replica);
+        let good = members.good.iter().copied();
+        self.successor(range, &good.filter(preferred).collect())
+    }
+
+    /// The voters that rebalancing may make the leader: none that is placed worse than the current one.
+    pub(super) fn equals(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
+        if is_led_at_source(range) {
+            return BTreeSet::from([range.leader.replica]);
+        }
+        let mut voters = range.membership.voters();
+        if self.is_preferred(range, range.leader.replica) {
+            voters.retain(|replica| self.is_preferred(range, *replica));
+        }
+        voters
+    }
+
+    /// The sort key for choosing a leader: preferred replicas come first.
+    pub(super) fn rank(&self, range: &RangeReport, replica: ReplicaId) -> usize {
+        usize::from(!self.is_preferred(range, replica))
+    }
+}

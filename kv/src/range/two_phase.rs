@@ -1,0 +1,521 @@
+//! The range side of multi-range commits: prewrite, decide, resolve.
+//!
+//! ```text
+//!           prewrite (every range)       decide (range of the primary key)      resolve (others)
+//!  nothing --------------------> intents ---------------------------------> record + versions
+//!                                   \---- push by a blocked request ------> rollback record
+//! ```
+//!
+//! Every step is idempotent: one evaluation under latches and at most one entry. Requests blocked by an
+//! intent use [`super::push`].
+//!
+//! Invariant: the first entry that writes a transaction's record decides its outcome. A commit requires the
+//! primary intent, a rollback requires that the transaction has no version, and the primary intent requires
+//! that there is no record.
+//! Invariant: an async commit is committed once all its intents are written, and its record must agree. A
+//! rollback first blocks a missing intent by writing a rollback record at its key.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::concurrency::{LatchRequest, ReadSpan};
+use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
+use crate::keys::{Span, after, meta};
+use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
+use crate::oracle::{Moment, TimestampSource};
+use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
+use crate::range::evaluate::{WriteEntry, Writes};
+use crate::range::intents::ForeignIntent;
+use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica, Sent};
+use crate::storage::{Lookup, Space};
+use crate::timestamp::Timestamp;
+
+/// Intents resolved by one entry, at most.
+const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
+/// Bytes of versions at which such an entry is full.
+const RESOLVED_BYTES: usize = 1 << 20;
+
+/// The part of a transaction that lies in one range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PrewriteRequest {
+    /// Its start timestamp, which is its identity.
+    pub start: Timestamp,
+    /// Its primary key, where the outcome is recorded.
+    pub primary: Bytes,
+    /// Its writes to this range.
+    pub writes: Arc<Writes>,
+    /// Its commit protocol.
+    pub by: DecidedBy,
+}
+
+/// The commit point of a multi-range transaction.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum DecidedBy {
+    /// Its record, which may be written at any time.
+    Record,
+    /// Its record, written only after [`Mark::Open`] is cleared from the primary intent. Until then readers
+    /// need not wait.
+    RecordLater,
+    /// The presence of all its intents (async commit).
+    Presence {
+        /// All keys that it writes but the primary one.
+        others: Arc<[Bytes]>,
+        /// As [`super::CommitRequest::catalog_at`].
+        catalog_at: Option<Timestamp>,
+    },
+}
+
+/// The result of a prewrite.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Prewritten {
+    /// The intents are written. Holds the minimum commit timestamp of an async commit.
+    There(Timestamp),
+    /// This intent of another transaction conflicts; nothing was written.
+    Blocked(ForeignIntent),
+}
+
+impl PrewriteRequest {
+    /// Bytes of storage that it needs, for the intents and the versions they become.
+    pub(crate) fn bytes(&self) -> u64 {
+        let bytes = |(key, write): (&Bytes, &WriteEntry)| {
+            let value = write.value.as_ref().map_or(0, Bytes::len);
+            (2 * (key.len() + value) + self.primary.len()) as u64
+        };
+        self.writes.iter().map(bytes).sum()
+    }
+
+    /// The mark of the primary intent, for a prewrite at `now`.
+    fn mark(&self, now: Timestamp) -> Mark {
+        match &self.by {
+            DecidedBy::Record => Mark::None,
+            DecidedBy::RecordLater => Mark::Open,
+            DecidedBy::Presence { others, .. } => Mark::Async {
+                from: now,
+                others: Arc::clone(others),
+            },
+        }
+    }
+}
+
+/// The result of an evaluation.
+pub(super) enum Evaluated<T> {
+    /// There is nothing to replicate.
+    Done(T),
+    /// The result `T` holds once the command is applied. Readers below the timestamp need not wait for it.
+    Replicate(Body, Timestamp, T),
+}
+
+fn conflict() -> Refusal {
+    let reason = ConflictReason::ConcurrentUpdate;
+    Error::Conflict { reason }.into()
+}
+
+impl Replica {
+    /// Evaluates under latches on `keys` and replicates the resulting command.
+    ///
+    /// # Errors
+    /// [`Error::Ambiguous`] if the command was proposed and this replica cannot determine its outcome. Any
+    /// other error means that it had no effect.
+    pub(super) async fn under_latches<T>(
+        &self,
+        keys: &Arc<[Bytes]>,
+        evaluate: impl Fn() -> Result<Evaluated<T>, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.under_latches_at(keys, None, |_| evaluate()).await
+    }
+
+    /// The same; if `timestamps` is given, `evaluate` receives a timestamp taken under the latches.
+    async fn under_latches_at<T>(
+        &self,
+        keys: &Arc<[Bytes]>,
+        timestamps: Option<&dyn TimestampSource>,
+        evaluate: impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
+    ) -> Result<T, Refusal> {
+        let mut unknown = false;
+        for _ in 0..ATTEMPTS_MAX {
+            let attempt = self.attempt_under_latches(keys, timestamps, &evaluate);
+            let attempt = if unknown {
+                let attempt = self.runtime.timeout(self.time_limit, attempt).await;
+                attempt.unwrap_or(Err(Error::Ambiguous.into()))
+            } else {
+                attempt.await
+            };
+            match attempt {
+                Ok((Sent::Done, Some(result))) => return Ok(result),
+                Ok((Sent::Unknown, _)) => unknown = true,
+                Ok(_) => self.runtime.sleep(RETRY).await,
+                // Only another leader or range knows the outcome of the earlier attempt.
+                Err(
+                    Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
+                    | Refusal::Moved
+                    | Refusal::Elsewhere(_),
+                ) if unknown => return Err(Error::Ambiguous.into()),
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Err(Refusal::Error(if unknown {
+            Error::Ambiguous
+        } else {
+            let message = format!("range {} changes leaders too often", self.state().range);
+            Error::Unavailable { message }
+        }))
+    }
+
+    async fn attempt_under_latches<T>(
+        &self,
+        keys: &Arc<[Bytes]>,
+        timestamps: Option<&dyn TimestampSource>,
+        evaluate: &impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
+    ) -> Result<(Sent, Option<T>), Refusal> {
+        if self.leadership().is_none() {
+            self.lead().await?;
+        }
+        let latches = LatchRequest {
+            writes: Arc::clone(keys),
+            reads: Vec::new(),
+        };
+        let guard = self.latched(latches).await;
+        let moment = match timestamps {
+            Some(timestamps) => timestamps.next().await?,
+            None => Moment::alone(Timestamp::ZERO),
+        };
+        let replaced = self.replaced();
+        // Check leadership under the latches: the state read below is from this term or later.
+        let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
+            return Ok((Sent::Refused, None));
+        };
+        let evaluated = evaluate(moment);
+        if replaced != self.replaced() {
+            return Ok((Sent::Refused, None));
+        }
+        match evaluated? {
+            Evaluated::Done(result) => Ok((Sent::Done, Some(result))),
+            Evaluated::Replicate(body, from, result) => {
+                guard.set_commit(from);
+                let sent = self.send(guard, leadership, body).await?;
+                Ok((sent, Some(result)))
+            }
+        }
+    }
+
+    /// Writes intents, unless an intent of another transaction conflicts.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] when a key has a version newer than the write's base, or the transaction has been
+    /// rolled back. [`Refusal::Announced`] when an async commit depends on a catalog that may have changed.
+    pub async fn prewrite(
+        &self,
+        request: &PrewriteRequest,
+        timestamps: &dyn TimestampSource,
+    ) -> Result<Prewritten, Refusal> {
+        self.admit(&request.writes, request.bytes())?;
+        let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
+        if let Some(first) = keys.first() {
+            self.state().load.note(first);
+        }
+        let by_presence = matches!(request.by, DecidedBy::Presence { .. });
+        let timestamps = by_presence.then_some(timestamps);
+        let evaluate = |moment| self.evaluate_prewrite(request, moment);
+        self.under_latches_at(&keys, timestamps, evaluate).await
+    }
+
+    fn evaluate_prewrite(
+        &self,
+        request: &PrewriteRequest,
+        moment: Moment,
+    ) -> Result<Evaluated<Prewritten>, Refusal> {
+        let (state, start) = (self.state(), request.start);
+        let writes = &request.writes;
+        self.holds_all(writes.keys().next(), writes.keys().next_back())?;
+        self.check_not_fenced(request)?;
+        let mut from = Timestamp::ZERO;
+        let mut intents = Vec::with_capacity(request.writes.len());
+        let last = writes.last_key_value().map_or(&[][..], |(key, _)| key);
+        let mut versions = Lookup::new(&*state.engine, Space::Kv, writes.len(), last);
+        for (key, write) in request.writes.iter() {
+            if let Some(intent) = state.intents.get(key, start)? {
+                if let Mark::Async { from: then, .. } = intent.mark {
+                    from = from.max(then);
+                }
+                continue;
+            }
+            // Below the safe point, a conflicting tombstone may have been collected.
+            if write.base < state.safe_point() {
+                return Err(conflict());
+            }
+            let read = ReadSpan::Point(key.clone());
+            if let Some(foreign) = state.intents.foreign(&read, start, Timestamp::MAX)? {
+                return Ok(Evaluated::Done(Prewritten::Blocked(foreign)));
+            }
+            let newest = mvcc::newest_of(&mut versions, key)?;
+            if newest.is_some_and(|newest| newest.commit > write.base) {
+                return Err(conflict());
+            }
+            intents.push((key.clone(), write.value.clone()));
+        }
+        if intents.is_empty() {
+            return Ok(Evaluated::Done(Prewritten::There(from)));
+        }
+        if let DecidedBy::Presence { catalog_at, .. } = &request.by
+            && catalog_at.is_some_and(|at| !moment.is_quiet_since(at))
+        {
+            return Err(Refusal::Announced);
+        }
+        let prewrite = Prewrite {
+            start,
+            primary: request.primary.clone(),
+            intents,
+            mark: request.mark(moment.at),
+        };
+        let there = Prewritten::There(from.max(moment.at));
+        // Readers above the start timestamp must see the intents.
+        Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, there))
+    }
+
+    /// Rejects a late prewrite: the transaction already has a record at its primary key or, for an async
+    /// commit, at any written key.
+    fn check_not_fenced(&self, request: &PrewriteRequest) -> Result<(), Refusal> {
+        let PrewriteRequest {
+            start,
+            primary,
+            writes,
+            by,
+        } = request;
+        let all = matches!(by, DecidedBy::Presence { .. });
+        if !all && !writes.contains_key(primary) {
+            return Ok(());
+        }
+        // Below the safe point the record of a rollback may be gone.
+        if *start < self.state().safe_point() {
+            return Err(conflict());
+        }
+        if self.state().planted.has(Fault::AdmitsLate) {
+            return Ok(());
+        }
+        let fenced = |key: &Bytes| Ok::<_, Error>(self.record(key, *start)?.is_some());
+        if !all {
+            let home = writes.contains_key(primary);
+            return if home && fenced(primary)? {
+                Err(conflict())
+            } else {
+                Ok(())
+            };
+        }
+        for key in writes.keys() {
+            if fenced(key)? {
+                return Err(conflict());
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless the range holds the keys from `first` to `last`.
+    pub(super) fn holds_all(
+        &self,
+        first: Option<&Bytes>,
+        last: Option<&Bytes>,
+    ) -> Result<(), Refusal> {
+        let mut ends = first.into_iter().chain(last);
+        if ends.all(|key| self.state().contains(key)) {
+            Ok(())
+        } else {
+            Err(Refusal::Moved)
+        }
+    }
+
+    /// The record of a transaction at one of its keys.
+    pub(super) fn record(&self, key: &[u8], start: Timestamp) -> Result<Option<Record>, Error> {
+        let state = self.state();
+        if state.records.load(std::sync::atomic::Ordering::Acquire) == 0 {
+            return Ok(None);
+        }
+        let stored = state.engine.get(Space::Meta, &meta::record(key, start))?;
+        stored.map(Record::decode).transpose()
+    }
+
+    /// How the transaction ended, if it has.
+    pub(super) fn ending(&self, primary: &[u8], start: Timestamp) -> Result<Option<Ending>, Error> {
+        if let Some(record) = self.record(primary, start)? {
+            return Ok(Some(record.outcome));
+        }
+        let committed = mvcc::committed_by(&*self.state().engine, primary, start)?;
+        Ok(committed.map(Ending::Committed))
+    }
+
+    /// Builds versions from the transaction's intents on `keys`, stopping once they reach `bytes` bytes.
+    fn versions(
+        &self,
+        keys: &[Bytes],
+        (start, commit): (Timestamp, Timestamp),
+        mut bytes: usize,
+    ) -> Result<Vec<Write>, Error> {
+        let state = self.state();
+        let mut writes = Vec::with_capacity(keys.len());
+        let (engine, last) = (&*state.engine, keys.last().map_or(&[][..], |last| last));
+        let last_intent = meta::intent(last);
+        let mut stored = Lookup::new(engine, Space::Meta, keys.len(), &last_intent);
+        let mut versions = Lookup::new(engine, Space::Kv, keys.len(), last);
+        for key in keys {
+            let Some(intent) = state.intents.get_of(&mut stored, key, start)? else {
+                continue;
+            };
+            let newest = mvcc::newest_stored(&mut versions, key)?;
+            debug_assert!(
+                newest
+                    .as_ref()
+                    .is_none_or(|(newest, _)| newest.commit < commit),
+                "Invariant: while an intent is on a key nobody else writes it"
+            );
+            let mut version = Vec::with_capacity(mvcc::HEADER_LEN + 16);
+            encode_version(&mut version, commit, start, intent.value.as_deref());
+            bytes = bytes.saturating_sub(key.len() + version.len());
+            writes.push(Write {
+                key: key.clone(),
+                stored: version.into(),
+                replaces: Replaced::new(newest, keys.len()),
+            });
+            if bytes == 0 {
+                break;
+            }
+        }
+        Ok(writes)
+    }
+
+    /// Commits a transaction at `commit` unless it has ended, and returns its outcome. The same entry
+    /// resolves the intents on `keys`, which include the primary key; `spans` cover all others.
+    pub async fn decide(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        commit: Timestamp,
+        keys: &Arc<[Bytes]>,
+        spans: &[Span],
+    ) -> Result<Ending, Refusal> {
+        debug_assert!(keys.contains(primary), "the primary key is among the keys");
+        let evaluate = || {
+            self.holds_all(keys.first(), keys.last())?;
+            if let Some(ending) = self.ending(primary, start)? {
+                return Ok(Evaluated::Done(ending));
+            }
+            if !self.state().intents.has(primary, start)? {
+                // On a retry this late, the versions of an earlier commit may have been collected.
+                if commit < self.state().safe_point() {
+                    return Err(Error::Ambiguous.into());
+                }
+                return Ok(Evaluated::Done(Ending::RolledBack));
+            }
+            let ending = Ending::Committed(commit);
+            let record = Record {
+                outcome: ending,
+                spans: spans.to_vec(),
+            };
+            let resolve = Resolve {
+                start,
+                primary: primary.clone(),
+                record: RecordChange::Put(record.encode()),
+                writes: self.versions(keys, (start, commit), usize::MAX)?,
+                removed: Vec::new(),
+            };
+            let body = Body::Resolve(resolve);
+            Ok(Evaluated::Replicate(body, commit, ending))
+        };
+        let ending = self.under_latches(keys, evaluate).await?;
+        self.state().heard.forget(primary, start);
+        Ok(ending)
+    }
+
+    /// Resolves a transaction's intents in `span` according to `ending`, in up to `entries` log entries of a
+    /// few thousand intents each. Returns the resume key; `None` if no intents remain in `span`.
+    ///
+    /// Invariant: `None` is definitive, because the transaction record may then be removed. So at the check
+    /// this replica leads, has applied all acknowledged commands and holds all of `span`. A concurrent split
+    /// yields [`Refusal::Moved`].
+    pub async fn resolve(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        ending: Ending,
+        span: &Span,
+        entries: usize,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let mut left = entries;
+        // Resume after the last resolved key: restarting would rescan the engine's tombstones each time.
+        let mut from = span.start.clone();
+        loop {
+            if self.leadership().is_none() {
+                self.lead().await?;
+            }
+            let Some(mut here) = self.state().descriptor().span.common(span) else {
+                return Err(Refusal::Moved);
+            };
+            here.start = here.start.max(from.clone());
+            if !self.state().latches.is_empty() {
+                let under_way = ReadSpan::Range(here.clone());
+                self.wait_for_commits(&under_way, Timestamp::MAX).await?;
+            }
+            let leads = self.leadership().is_some();
+            let keys = self.state().intents.of(start, &here, RESOLVED_MAX)?;
+            let Some(first) = keys.first() else {
+                let holds = self.state().holds(&ReadSpan::Range(span.clone()));
+                match (leads, holds) {
+                    (true, true) => return Ok(None),
+                    (true, false) => return Err(Refusal::Moved),
+                    (false, _) => continue,
+                }
+            };
+            if left == 0 {
+                return Ok(Some(first.clone()));
+            }
+            left -= 1;
+            let keys: Arc<[Bytes]> = keys.into();
+            let evaluate = || self.evaluate_resolve(primary, start, ending, &keys);
+            if let Some(last) = self.under_latches(&keys, evaluate).await? {
+                from = after(&last);
+            }
+        }
+    }
+
+    /// The result is the key up to which all intents on `keys` are resolved.
+    fn evaluate_resolve(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        ending: Ending,
+        keys: &[Bytes],
+    ) -> Result<Evaluated<Option<Bytes>>, Refusal> {
+        // After a merge, only the surviving range may write these rows.
+        self.holds_all(keys.first(), keys.last())?;
+        let (mut writes, mut removed, mut from) = (Vec::new(), Vec::new(), Timestamp::MAX);
+        let mut last = keys.last().cloned();
+        match ending {
+            Ending::Committed(commit) => {
+                writes = self.versions(keys, (start, commit), RESOLVED_BYTES)?;
+                if let Some(written) = writes.last() {
+                    last = Some(written.key.clone());
+                }
+                from = commit;
+            }
+            Ending::RolledBack => {
+                for key in keys {
+                    if self.state().intents.has(key, start)? {
+                        removed.push(key.clone());
+                    }
+                }
+            }
+        }
+        if writes.is_empty() && removed.is_empty() {
+            return Ok(Evaluated::Done(last));
+        }
+        let resolve = Resolve {
+            start,
+            primary: primary.clone(),
+            record: RecordChange::Stays,
+            writes,
+            removed,
+        };
+        Ok(Evaluated::Replicate(Body::Resolve(resolve), from, last))
+    }
+}

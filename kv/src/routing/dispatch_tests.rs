@@ -1,0 +1,46 @@
+//! Route selection between a local replica and the range cache.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Route;
+use crate::cluster::Address;
+use crate::config::DbConfig;
+use crate::db::start_in_memory;
+use crate::keys;
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() {
+    let node = start_in_memory(DbConfig::default(), None).await.unwrap();
+    let first = keys::user_span().start;
+    let key = |name: &str| Bytes::from([&*first, name.as_bytes()].concat());
+    let (before, cut, behind) = (key("a"), key("m"), key("x"));
+    let is_held = |key: &Bytes| matches!(node.router.route(key), Ok(Route::Local(_)));
+    assert!(is_held(&before) && is_held(&behind));
+
+    let mut right = node.router.ranges.at(&cut).unwrap().state().descriptor();
+    right.span.start = cut.clone();
+    let address = |generation| Address {
+        descriptor: crate::range::Descriptor {
+            range: right.range + 100,
+            generation,
+            ..right.clone()
+        },
+        members: Vec::new(),
+        position: None,
+    };
+    // An address that is not newer changes nothing.
+    node.router.learn_address(address(right.generation));
+    assert!(is_held(&before) && is_held(&behind));
+    node.router.learn_address(address(right.generation + 1));
+    assert!(is_held(&before) && !is_held(&behind));
+
+    // The local replica applies the split, and the new range is opened.
+    let replica = node.router.ranges.at(&before).unwrap();
+    replica.split(&cut, right.range + 100).await.unwrap();
+    while !is_held(&behind) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert!(is_held(&before));
+}

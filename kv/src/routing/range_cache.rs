@@ -1,0 +1,167 @@
+//! Routes to local replicas, and the range cache for remote ranges.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use pontoon_raft::NodeId;
+
+use crate::cluster::Address;
+use crate::keys::Span;
+use crate::range::Replica;
+
+/// A range without a replica on this node.
+#[derive(Debug)]
+pub(crate) struct RemoteRange {
+    address: Address,
+    leader: Mutex<Option<NodeId>>,
+    turn: AtomicUsize,
+}
+
+impl RemoteRange {
+    pub(crate) fn new(address: Address) -> Self {
+        Self {
+            address,
+            leader: Mutex::new(None),
+            turn: AtomicUsize::new(0),
+        }
+    }
+
+    /// Whether it is newer than the state of a local replica.
+    pub(crate) fn is_newer_than(&self, held: &Replica) -> bool {
+        let known = held.group().status().membership.position;
+        let generation = held.state().descriptor().generation;
+        (self.address.descriptor.generation, self.address.position) > (generation, known)
+    }
+
+    /// The next target: the presumed leader, or else the members in round-robin order.
+    pub(crate) fn recipient(&self) -> Option<NodeId> {
+        if let Some(leader) = *self.leader.lock() {
+            return Some(leader);
+        }
+        let members = &self.address.members;
+        let turn = self.turn.load(Ordering::Relaxed) % members.len().max(1);
+        members.get(turn).map(|peer| peer.place.node)
+    }
+
+    /// The node that leads it, if one has answered as such.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        *self.leader.lock()
+    }
+
+    /// Switches to `leader` if known, or else to the next member.
+    pub(crate) fn ask_another(&self, leader: Option<NodeId>) {
+        *self.leader.lock() = leader;
+        self.turn.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records that `node` responded as the leader.
+    pub(crate) fn answered(&self, node: NodeId) {
+        let mut leader = self.leader.lock();
+        if *leader != Some(node) {
+            *leader = Some(node);
+        }
+    }
+}
+
+/// The route to a range.
+#[derive(Clone)]
+pub(crate) enum Route {
+    /// There is a replica on this node.
+    Local(Arc<Replica>),
+    /// The range is reached through its cached address.
+    Remote(Arc<RemoteRange>),
+}
+
+impl Route {
+    /// The range id.
+    pub(crate) fn range(&self) -> u64 {
+        match self {
+            Self::Local(replica) => replica.state().range,
+            Self::Remote(away) => away.address.descriptor.range,
+        }
+    }
+
+    /// Its keys, as far as is known here.
+    pub(crate) fn span(&self) -> Span {
+        match self {
+            Self::Local(replica) => replica.state().descriptor().span,
+            Self::Remote(away) => away.address.descriptor.span.clone(),
+        }
+    }
+
+    /// The next target node of a remote range.
+    pub(crate) fn recipient(&self) -> Option<NodeId> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote(away) => away.recipient(),
+        }
+    }
+
+    /// Redirects a remote route to `leader`.
+    pub(crate) fn ask_another(&self, leader: NodeId) {
+        if let Self::Remote(away) = self {
+            away.ask_another(Some(leader));
+        }
+    }
+
+    /// The replica on this node.
+    pub(crate) fn held(&self) -> Option<&Arc<Replica>> {
+        match self {
+            Self::Local(replica) => Some(replica),
+            Self::Remote(_) => None,
+        }
+    }
+}
+
+/// The range cache, by start key.
+#[derive(Debug, Default)]
+pub(crate) struct RangeCache {
+    by_start: RwLock<BTreeMap<Bytes, Arc<RemoteRange>>>,
+}
+
+impl RangeCache {
+    /// Caches an address, replacing the older ones that it overlaps.
+    pub(crate) fn learn(&self, address: Address) {
+        let mut by_start = self.by_start.write();
+        let span = &address.descriptor.span;
+        let overlapping =
+            |known: &Arc<RemoteRange>| known.address.descriptor.span.common(span).is_some();
+        let newer = |known: &&Arc<RemoteRange>| {
+            overlapping(known)
+                && (known.address == address || known.address.is_newer_than(&address))
+        };
+        if by_start.values().find(newer).is_some() {
+            return;
+        }
+        by_start.retain(|_, known| !overlapping(known));
+        by_start.insert(span.start.clone(), Arc::new(RemoteRange::new(address)));
+    }
+
+    /// All addresses, in key order.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        let by_start = self.by_start.read();
+        by_start.values().map(|away| away.address.clone()).collect()
+    }
+
+    /// The range that holds `key`.
+    pub(crate) fn at(&self, key: &[u8]) -> Option<Arc<RemoteRange>> {
+        let by_start = self.by_start.read();
+        let bounds = (Bound::Unbounded, Bound::Included(key));
+        let (_, away) = by_start.range::<[u8], _>(bounds).next_back()?;
+        let holds = away.address.descriptor.span.contains(key);
+        holds.then(|| Arc::clone(away))
+    }
+
+    /// The range that holds the last keys before `end`.
+    pub(crate) fn before(&self, end: &[u8]) -> Option<Arc<RemoteRange>> {
+        let by_start = self.by_start.read();
+        let bounds = (Bound::Unbounded, Bound::Excluded(end));
+        let (_, away) = by_start.range::<[u8], _>(bounds).next_back()?;
+        let holds = end <= away.address.descriptor.span.end.as_ref();
+        holds.then(|| Arc::clone(away))
+    }
+}

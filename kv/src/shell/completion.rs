@@ -1,0 +1,80 @@
+//! [`RunToCompletion`]: a future that runs to completion even if its caller is cancelled.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+
+use super::Runtime;
+
+/// Polls a future inline, and spawns it as a task only if it is dropped before completion.
+pub(crate) struct RunToCompletion<T: Send + 'static> {
+    runtime: Runtime,
+    /// `None` once it has ended.
+    left: Option<BoxFuture<'static, T>>,
+}
+
+impl Runtime {
+    /// Runs a future to completion, even if the caller is cancelled.
+    pub(crate) fn through<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> RunToCompletion<T> {
+        RunToCompletion {
+            runtime: self.clone(),
+            left: Some(Box::pin(future)),
+        }
+    }
+}
+
+impl<T: Send + 'static> Future for RunToCompletion<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        let Some(left) = &mut self.left else {
+            return Poll::Pending;
+        };
+        let polled = left.as_mut().poll(cx);
+        if polled.is_ready() {
+            self.left = None;
+        }
+        polled
+    }
+}
+
+impl<T: Send + 'static> Drop for RunToCompletion<T> {
+    fn drop(&mut self) {
+        if let Some(left) = self.left.take() {
+            self.runtime.spawn(async move {
+                left.await;
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use tokio::sync::Notify;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn what_was_begun_ends_without_its_caller() {
+        let runtime = Runtime::current().unwrap();
+        assert_eq!(runtime.through(async { 7 }).await, 7);
+        let (go, gone) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let (goes, ended) = (Arc::clone(&go), Arc::clone(&gone));
+        let through = runtime.through(async move {
+            goes.notified().await;
+            ended.notify_one();
+        });
+        let left = runtime.timeout(Duration::from_millis(1), through).await;
+        assert_eq!(left, None);
+        go.notify_one();
+        gone.notified().await;
+    }
+}

@@ -1,0 +1,157 @@
+//! Tests of session locks in a simulated cluster with crashes and partitions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::concurrency::LockWait;
+use crate::db::Db;
+use crate::fault::Fault;
+use crate::sim::cluster::{Bug, Cluster};
+use crate::sim::locks::among_three;
+use crate::txn::SessionLock;
+
+const NAME: &[u8] = b"the only one";
+/// How long the clients work under faults, in simulated time.
+const CHURN: Duration = Duration::from_secs(90);
+/// Longer than a node lease.
+const HEALED: Duration = Duration::from_secs(30);
+
+/// The clients that consider themselves holders of the lock.
+#[derive(Default)]
+struct Holders {
+    all: Mutex<Vec<(usize, Arc<SessionLock>)>>,
+    taken: AtomicUsize,
+}
+
+impl Holders {
+    /// Records a new holder, and fails the run if another client still holds the lock.
+    fn add(&self, cluster: &Cluster, node: usize, lock: &Arc<SessionLock>) {
+        let mut all = self.all.lock();
+        let others = all.iter().filter(|(_, other)| other.is_held());
+        let others: Vec<usize> = others.map(|(other, _)| *other).collect();
+        if lock.is_held() && !others.is_empty() {
+            cluster.fail(format!("node {node} has the lock beside {others:?}"));
+        }
+        all.push((node, Arc::clone(lock)));
+        self.taken.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn remove(&self, lock: &Arc<SessionLock>) {
+        self.all
+            .lock()
+            .retain(|(_, other)| !Arc::ptr_eq(other, lock));
+    }
+
+    /// Removes the holders on a crashed node, whose clients know that they lost the lock.
+    fn forget(&self, node: usize) {
+        self.all.lock().retain(|(other, _)| *other != node);
+    }
+}
+
+/// Acquires the lock, holds it for a random time, and releases it.
+async fn use_lock(cluster: &Cluster, holders: &Holders, node: usize, db: &Db) -> Option<()> {
+    let lock = SessionLock::new(&db.node().gateway, NAME, 0).await.ok()?;
+    let wait = LockWait::Wait(Some(3_000));
+    if !lock.take(true, wait).await.ok()? {
+        return None;
+    }
+    let lock = Arc::new(lock);
+    let same = |now: Db| Arc::ptr_eq(now.node(), db.node());
+    if !cluster.db(node).is_some_and(same) {
+        return None;
+    }
+    holders.add(cluster, node, &lock);
+    let long = cluster.draw(0..5) == 0;
+    let ms = cluster.draw(0..if long { 15_000 } else { 500 });
+    sleep(Duration::from_millis(ms)).await;
+    holders.remove(&lock);
+    lock.unlock().await;
+    Some(())
+}
+
+async fn work(cluster: Cluster, holders: Arc<Holders>, node: usize) {
+    loop {
+        if let Some(db) = cluster.db(node) {
+            // A call on a crashed node may never return.
+            let used = use_lock(&cluster, &holders, node, &db);
+            let _ = timeout(Duration::from_secs(25), used).await;
+        }
+        sleep(Duration::from_millis(cluster.draw(1..200))).await;
+    }
+}
+
+async fn harm(cluster: &Cluster, holders: &Holders) {
+    let node = cluster.draw(0..cluster.nodes() as u64) as usize;
+    let pause = |cluster: &Cluster, upto| sleep(Duration::from_millis(cluster.draw(100..upto)));
+    match cluster.draw(0..4) {
+        0 => {
+            holders.forget(node);
+            cluster.crash(node).await;
+            pause(cluster, 14_000).await;
+            cluster.start(node, false).await;
+        }
+        1 | 2 => {
+            cluster.isolate(node);
+            pause(cluster, 16_000).await;
+            cluster.heal();
+        }
+        _ => cluster.bounce(),
+    }
+    pause(cluster, 3_000).await;
+}
+
+/// Runs one seed; returns the failures and the number of acquisitions.
+fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
+    let holders = Arc::new(Holders::default());
+    let used = Arc::clone(&holders);
+    let failures = among_three(seed, bug, |cluster| async move {
+        let workers = (0..6).map(|n| work(cluster.clone(), Arc::clone(&used), n % 3));
+        let workers: Vec<_> = workers.map(tokio::spawn).collect();
+        let harmed = async {
+            loop {
+                harm(&cluster, &used).await;
+            }
+        };
+        let _ = timeout(CHURN, harmed).await;
+        cluster.heal();
+        for node in 0..cluster.nodes() {
+            cluster.start(node, false).await;
+        }
+        sleep(HEALED).await;
+        let before = used.taken.load(Ordering::Relaxed);
+        sleep(HEALED).await;
+        if used.taken.load(Ordering::Relaxed) == before {
+            cluster.fail("nobody gets the lock though all is well".into());
+        }
+        for worker in &workers {
+            worker.abort();
+        }
+        used.all.lock().clear();
+    });
+    (failures, holders.taken.load(Ordering::Relaxed))
+}
+
+#[test]
+fn a_lasting_lock_has_one_holder_whatever_happens() {
+    let mut taken = 0;
+    for seed in 0..20 {
+        let (failures, times) = churn(seed, Bug::None);
+        assert_eq!(failures, Vec::<String>::new(), "seed {seed}");
+        taken += times;
+    }
+    assert!(taken > 20 * 30, "{taken}");
+}
+
+#[test]
+fn taking_from_those_who_are_silent_for_a_moment_is_found() {
+    let found = (0..20).find(|seed| {
+        !churn(*seed, Bug::Protocol(Fault::TakesHastily))
+            .0
+            .is_empty()
+    });
+    assert!(found.is_some());
+}

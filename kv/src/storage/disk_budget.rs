@@ -1,0 +1,639 @@
+//! [`DiskBudget`]: admission control for commits by free disk space.
+//!
+//! Running out of space in mid-write poisons the engine. So commits are rejected *before* they are
+//! proposed, while a reserve remains for mandatory writes: flushes and compactions of accepted
+//! data, Raft log segments, and the small entries that reads depend on (timestamp windows, new
+//! leaders).
+//!
+//! ```text
+//! the file system   | others | data ... | free: floor .............. | ballast |
+//!                                         [ soft reserve + headroom ]  ^ a file of ours
+//! ```
+//! The **reserve** has a hard part, the *ballast*: a preallocated file that is released when a
+//! mandatory write hits a full disk. The rest is soft: commits leave it free, but other processes
+//! may fill it. The **headroom** is the space that the engine may still need for flushes and
+//! compactions. The total that must stay free is the *floor*.
+//!
+//! Commits that free space are admitted from the reserve ([`ReserveUse`]).
+//!
+//! This module is synchronous and driven by disk samples, which `crate::db` takes. Rationale:
+//! `docs/internals/full-disk.md`.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use crate::error::Error;
+
+/// Bytes of disk that a byte of a commit may take: in the Raft log, in the engine's journal, in a
+/// table, and as an older version once it is replaced.
+pub const COMMIT_AMPLIFICATION: u64 = 4;
+
+/// The default reserve, unless the share of the file system is larger.
+const RESERVE_BYTES_MIN: u64 = 256 << 20;
+/// The default reserve is `1 / RESERVE_PART` of the file system.
+const RESERVE_PART: u64 = 100;
+/// The reserve is at most `1 / RESERVE_PART_MAX` of the file system.
+const RESERVE_PART_MAX: u64 = 4;
+/// The maximum ballast: enough for a few concurrent flushes and log segments.
+const BALLAST_BYTES_MAX: u64 = 256 << 20;
+/// Writes resume when free space exceeds the floor by `1 / REOPEN_PART` of the reserve.
+const REOPEN_PART: u64 = 16;
+/// After a rejection, space is short until the commit fits with `1 / AMPLE_PART` of the reserve to
+/// spare.
+const AMPLE_PART: u64 = 4;
+/// The reserve budget for metadata commits, after amplification: descriptors of thousands of tables.
+const METADATA_BYTES_MAX: u64 = 16 << 20;
+/// Bytes of disk that a byte of a deleted row takes: its older version, in the journal and in a table.
+const DELETE_AMPLIFICATION: u64 = 2;
+/// The amount drawn from the reserve decays by `1 / FORGOTTEN_PART` per sample. The decay is slow
+/// because a large transaction's intents take their space only at commit, many samples later.
+const FORGOTTEN_PART: u64 = 256;
+/// Less free space means that another process has filled the disk: the node's own writes stop far
+/// earlier.
+const LAST_BYTES: u64 = 1 << 20;
+/// A process that has filled the disk is assumed to keep writing for this many samples.
+const CONTESTED_SAMPLES: u64 = 100;
+/// Consecutive samples after which the reserve counts as exhausted: a flush or compaction is
+/// counted twice until its input is freed.
+const USED_UP_SAMPLES: u64 = 30;
+
+/// A kind of commit that is admitted on a full disk, because it leads to free space.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReserveUse {
+    /// It changes the catalog or the cluster, and writes no rows.
+    Metadata,
+    /// It deletes rows of this total size in bytes.
+    Deletes(u64),
+}
+
+/// The disk space that commits leave free.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Reserve {
+    /// The total size, including the ballast.
+    pub bytes: u64,
+    /// The part of it that is held as ballast.
+    pub ballast: u64,
+}
+
+impl Reserve {
+    /// The reserve on a file system of `volume_bytes`, of the size that was asked for or the
+    /// default: the larger of 256 MiB and 1 % of the file system, and never more than a quarter.
+    pub fn new(volume_bytes: u64, wanted: Option<u64>) -> Self {
+        let usual = RESERVE_BYTES_MIN.max(volume_bytes / RESERVE_PART);
+        let bytes = wanted.unwrap_or(usual).min(volume_bytes / RESERVE_PART_MAX);
+        let ballast = (bytes / 2).min(BALLAST_BYTES_MAX);
+        Self { bytes, ballast }
+    }
+}
+
+/// One measurement of the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Sample {
+    /// Bytes that are free.
+    pub free: u64,
+    /// Bytes of ballast that is held.
+    pub ballast: u64,
+    /// Bytes that the engine may still need for flushes and compactions.
+    pub headroom: u64,
+    /// The engine is writing tables.
+    pub busy: bool,
+    /// A job that frees space is running, or is waiting for space.
+    pub reclaims: bool,
+    /// A mandatory write is waiting for space.
+    pub starved: bool,
+}
+
+/// What to do with the ballast.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BallastMove {
+    /// Nothing.
+    Keep,
+    /// Delete the file, to free space for waiting writes.
+    GiveUp,
+    /// Recreate the file.
+    TakeBack,
+}
+
+/// Disk space metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DiskStats {
+    /// Bytes that are free; `None` when that is not known.
+    pub free_bytes: Option<u64>,
+    /// Bytes that commits leave free, as of the last sample.
+    pub floor_bytes: u64,
+    /// Bytes of ballast held.
+    pub ballast_bytes: u64,
+    /// Commits are refused.
+    pub refuses: bool,
+    /// Commits are rejected, or a rejected one would still barely fit.
+    pub is_short: bool,
+    /// The reserve is used up too.
+    pub is_exhausted: bool,
+}
+
+/// Admits commits by free space. All methods are thread-safe, but calls of [`Self::observe`] must
+/// not overlap.
+#[derive(Debug)]
+pub struct DiskBudget {
+    reserve: Reserve,
+    /// Free bytes at the last sample; `u64::MAX` before the first.
+    free: AtomicU64,
+    floor: AtomicU64,
+    /// The part of the floor that the engine may yet need.
+    headroom: AtomicU64,
+    ballast: AtomicU64,
+    /// The admission budget until the next sample.
+    limit: AtomicU64,
+    /// Bytes admitted since the last sample, after amplification.
+    admitted: AtomicU64,
+    closed: AtomicBool,
+    /// Another process has filled the disk, and space has been low since. What the node frees itself
+    /// does not end that: its ranges would then refuse writes for its sake.
+    overrun: AtomicBool,
+    /// Remaining samples for which that process is assumed to keep writing.
+    contested_for: AtomicU64,
+    /// Samples in a row that have found the reserve used up.
+    used_up_for: AtomicU64,
+    /// Bytes above the floor that a rejected commit needs; reset to 0 once they are free.
+    wanted: AtomicU64,
+    metadata: Allowance,
+    deletes: Allowance,
+}
+
+/// A part of the reserve that one kind of [`ReserveUse`] draws on.
+#[derive(Debug, Default)]
+struct Allowance {
+    limit: AtomicU64,
+    drawn: AtomicU64,
+}
+
+impl Allowance {
+    fn draw(&self, cost: u64) -> bool {
+        let draw = |drawn: u64| {
+            let after = drawn.saturating_add(cost);
+            (after <= self.limit.load(Ordering::Relaxed)).then_some(after)
+        };
+        let order = Ordering::Relaxed;
+        self.drawn.fetch_update(order, order, draw).is_ok()
+    }
+
+    fn renew(&self, limit: u64) {
+        self.limit.store(limit, Ordering::Relaxed);
+        let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(FORGOTTEN_PART);
+        // Cannot underflow: only this call subtracts.
+        self.drawn.fetch_sub(forgotten, Ordering::Relaxed);
+    }
+}
+
+impl DiskBudget {
+    /// Admits every commit until the first sample.
+    pub fn new(reserve: Reserve) -> Self {
+        Self {
+            reserve,
+            free: AtomicU64::new(u64::MAX),
+            floor: AtomicU64::new(0),
+            headroom: AtomicU64::new(0),
+            ballast: AtomicU64::new(0),
+            limit: AtomicU64::new(u64::MAX),
+            admitted: AtomicU64::new(0),
+            closed: AtomicBool::new(false),
+            overrun: AtomicBool::new(false),
+            contested_for: AtomicU64::new(0),
+            used_up_for: AtomicU64::new(0),
+            wanted: AtomicU64::new(0),
+            metadata: Allowance::default(),
+            deletes: Allowance::default(),
+        }
+    }
+
+    /// Admits or rejects a commit of `bytes` bytes. The budget is not refunded: the next sample
+    /// shows the actual usage.
+    ///
+    /// # Errors
+    /// [`Error::NoRoom`].
+    pub fn admit(&self, bytes: u64) -> Result<(), Error> {
+        let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
+        let admit = |admitted: u64| {
+            let after = admitted.saturating_add(cost);
+            (after <= self.limit.load(Ordering::Relaxed)).then_some(after)
+        };
+        // Check and add atomically, so that concurrent commits cannot exceed the limit together.
+        let outcome = self
+            .admitted
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, admit);
+        if outcome.is_ok() && !self.closed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let wanted = cost.min(self.reserve.bytes) + self.reserve.bytes / AMPLE_PART;
+        self.wanted.fetch_max(wanted, Ordering::Relaxed);
+        Err(Error::NoRoom {
+            needed_bytes: cost,
+            free_bytes: self.free.load(Ordering::Relaxed),
+            floor_bytes: self.floor.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Whether the reserve takes a commit of `bytes` bytes that [`Self::admit`] has refused.
+    pub fn admits_from_reserve(&self, bytes: u64, relief: ReserveUse) -> bool {
+        let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
+        match relief {
+            ReserveUse::Metadata => self.metadata.draw(cost),
+            ReserveUse::Deletes(rows) => {
+                let history = rows.saturating_mul(DELETE_AMPLIFICATION);
+                self.deletes.draw(cost.saturating_add(history))
+            }
+        }
+    }
+
+    /// Deletes must leave the headroom and half of the soft reserve, which garbage collection needs.
+    fn renew_allowances(&self, sample: &Sample) {
+        let kept = sample.headroom.saturating_add(self.soft() / 2);
+        let for_deletes = sample
+            .free
+            .saturating_add(sample.ballast)
+            .saturating_sub(kept);
+        let unless_starved = |bytes| if sample.starved { 0 } else { bytes };
+        self.metadata.renew(unless_starved(METADATA_BYTES_MAX));
+        self.deletes.renew(unless_starved(for_deletes));
+    }
+
+    fn soft(&self) -> u64 {
+        self.reserve.bytes - self.reserve.ballast
+    }
+
+    /// The space that must stay free, given the sample's ballast size.
+    fn floor(&self, sample: &Sample) -> u64 {
+        let missing = self.reserve.ballast.saturating_sub(sample.ballast);
+        let reserve = self.soft().saturating_add(missing);
+        if self.reserve.bytes == 0 {
+            return 0;
+        }
+        reserve.saturating_add(sample.headroom)
+    }
+
+    /// Processes a sample: opens or closes admission, and returns the action for the ballast.
+    pub fn observe(&self, sample: Sample) -> BallastMove {
+        let floor = self.floor(&sample);
+        let admitted = self.admitted.swap(0, Ordering::Relaxed);
+        // Recently admitted commits may not have reached the disk yet.
+        let above = sample.free.saturating_sub(floor).saturating_sub(admitted);
+        self.free.store(sample.free, Ordering::Relaxed);
+        self.floor.store(floor, Ordering::Relaxed);
+        // Without a reserve the floor is zero, and no headroom is kept.
+        let headroom = sample.headroom.min(floor);
+        self.headroom.store(headroom, Ordering::Relaxed);
+        self.ballast.store(sample.ballast, Ordering::Relaxed);
+        let reopens_at = floor.saturating_add(self.reserve.bytes / REOPEN_PART);
+        let closed = if self.closed.load(Ordering::Relaxed) {
+            sample.starved || sample.free <= reopens_at
+        } else {
+            sample.starved || sample.free <= floor
+        };
+        let limit = if closed { 0 } else { above };
+        self.limit.store(limit, Ordering::Relaxed);
+        self.note_exhaustion(&sample, closed);
+        self.renew_allowances(&sample);
+        if above >= self.wanted.load(Ordering::Relaxed) {
+            self.wanted.store(0, Ordering::Relaxed);
+        }
+        if self.closed.swap(closed, Ordering::Relaxed) != closed {
+            tracing::debug!(
+                closed,
+                sample.free,
+                floor,
+                "the admission of commits changes"
+            );
+        }
+        self.ballast_move(&sample, reopens_at)
+    }
+
+    /// The reserve is exhausted once less remains than deletes must leave, until its soft part is
+    /// free again.
+    fn note_exhaustion(&self, sample: &Sample, closed: bool) {
+        let order = Ordering::Relaxed;
+        let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
+        self.overrun.store(overrun && self.is_low(), order);
+        let contested_for = match closed {
+            true if sample.free < LAST_BYTES => CONTESTED_SAMPLES,
+            true => self.contested_for.load(order).saturating_sub(1),
+            false => 0,
+        };
+        self.contested_for.store(contested_for, order);
+        let samples = self.used_up_for.load(order);
+        let kept = self.soft() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
+        let left = sample.free.saturating_add(sample.ballast);
+        if !closed || left >= sample.headroom.saturating_add(kept) {
+            self.used_up_for.store(0, order);
+        } else if !sample.busy {
+            // Busy samples do not count: a running compaction uses part of its headroom temporarily.
+            self.used_up_for.store(samples + 1, order);
+        }
+    }
+
+    fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
+        let needed = match sample.reclaims && !self.is_contested() {
+            true => sample.headroom.saturating_add(self.soft() / 2),
+            false if sample.busy => self.soft() / 2,
+            false => 0,
+        };
+        let tight = sample.free < needed;
+        if sample.ballast > 0 {
+            return if sample.starved || tight {
+                BallastMove::GiveUp
+            } else {
+                BallastMove::Keep
+            };
+        }
+        // The floor includes the missing ballast, so recreating it keeps admission open.
+        if self.reserve.ballast > 0 && !sample.starved && sample.free > reopens_at {
+            return BallastMove::TakeBack;
+        }
+        BallastMove::Keep
+    }
+
+    /// Whether commits are rejected, or the remaining budget is no larger than the reserve.
+    pub fn is_low(&self) -> bool {
+        self.limit.load(Ordering::Relaxed) <= self.reserve.bytes
+            || self.wanted.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether background writes must wait: half of the soft reserve is gone, or the flushes and
+    /// compactions that they may trigger do not fit. A failure of either poisons the engine.
+    pub fn is_tight(&self) -> bool {
+        self.is_contested() || self.free.load(Ordering::Relaxed) < self.needed_bytes()
+    }
+
+    /// Whether background writes must wait even if the ballast is released.
+    pub fn is_tight_without_ballast(&self) -> bool {
+        let free = self.free.load(Ordering::Relaxed);
+        self.is_contested()
+            || free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
+    }
+
+    /// Whether another process is filling the disk, and could take freed space that a flush needs.
+    fn is_contested(&self) -> bool {
+        self.contested_for.load(Ordering::Relaxed) > 0
+    }
+
+    fn needed_bytes(&self) -> u64 {
+        self.headroom.load(Ordering::Relaxed).max(self.soft() / 2)
+    }
+
+    /// Bytes that a rewrite of tables may take.
+    pub fn spare_bytes(&self) -> u64 {
+        let free = self.free.load(Ordering::Relaxed);
+        free.saturating_sub(self.soft() / 2)
+    }
+
+    /// The reserve.
+    pub fn reserve(&self) -> Reserve {
+        self.reserve
+    }
+
+    /// The current disk space metrics.
+    pub fn stats(&self) -> DiskStats {
+        let free = self.free.load(Ordering::Relaxed);
+        let refuses = self.closed.load(Ordering::Relaxed);
+        let is_short = refuses || self.wanted.load(Ordering::Relaxed) > 0;
+        DiskStats {
+            free_bytes: (free != u64::MAX).then_some(free),
+            floor_bytes: self.floor.load(Ordering::Relaxed),
+            ballast_bytes: self.ballast.load(Ordering::Relaxed),
+            refuses,
+            is_exhausted: (is_short && self.overrun.load(Ordering::Relaxed))
+                || self.used_up_for.load(Ordering::Relaxed) >= USED_UP_SAMPLES,
+            is_short,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn room() -> DiskBudget {
+        DiskBudget::new(Reserve {
+            bytes: 64 * MIB,
+            ballast: 32 * MIB,
+        })
+    }
+
+    fn sample(free: u64) -> Sample {
+        Sample {
+            free,
+            ballast: 32 * MIB,
+            ..Sample::default()
+        }
+    }
+
+    #[test]
+    fn no_job_writes_while_another_program_takes_what_is_freed() {
+        let room = room();
+        let reclaiming = Sample {
+            reclaims: true,
+            ..sample(0)
+        };
+        assert_eq!(room.observe(reclaiming), BallastMove::Keep);
+        for _ in 0..CONTESTED_SAMPLES {
+            assert!(room.is_tight() && room.is_tight_without_ballast());
+            room.observe(sample(20 * MIB));
+        }
+        assert!(room.stats().refuses && !room.is_tight());
+    }
+
+    #[test]
+    fn the_reserve_fits_the_file_system() {
+        let of = |volume: u64, wanted| Reserve::new(volume, wanted).bytes;
+        assert_eq!(of(400 * MIB, None), 100 * MIB);
+        assert_eq!(of(10_000 * MIB, None), 256 * MIB);
+        assert_eq!(of(100_000 * MIB, None), 1_000 * MIB);
+        assert_eq!(of(100_000 * MIB, Some(7)), 7);
+        assert_eq!(of(400 * MIB, Some(400 * MIB)), 100 * MIB);
+        assert_eq!(Reserve::new(10_000 * MIB, None).ballast, 128 * MIB);
+        assert_eq!(Reserve::new(u64::MAX, None).ballast, BALLAST_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_commit_that_would_eat_into_the_reserve_is_refused() {
+        let room = room();
+        assert!(room.admit(1 << 40).is_ok(), "nothing is known yet");
+        room.observe(sample(u64::MAX / 2));
+        room.observe(sample(40 * MIB));
+        // 32 MiB are kept, which leaves 8 for commits, of which each byte counts fourfold.
+        assert!(room.admit(3 * MIB).is_err());
+        assert!(room.admit(MIB).is_ok());
+        assert!(room.admit(MIB).is_ok());
+        let Err(Error::NoRoom {
+            free_bytes,
+            floor_bytes,
+            ..
+        }) = room.admit(1)
+        else {
+            panic!("admitted")
+        };
+        assert_eq!((free_bytes, floor_bytes), (40 * MIB, 32 * MIB));
+        // Admitted commits may not be on disk yet.
+        room.observe(sample(40 * MIB));
+        assert!(room.admit(1).is_err());
+        room.observe(sample(40 * MIB));
+        assert!(room.admit(1).is_ok());
+    }
+
+    #[test]
+    fn exhaustion_needs_the_last_byte_or_a_lasting_want_of_headroom() {
+        let room = room();
+        let after = |samples: u64, free: u64, headroom: u64, busy: bool| {
+            for _ in 0..samples {
+                room.observe(Sample {
+                    headroom: headroom * MIB,
+                    busy,
+                    ..sample(free * MIB)
+                });
+            }
+            room.stats().is_exhausted
+        };
+        assert!(!after(99, 90, 60, false), "it is only full");
+        assert!(!after(99, 20, 60, true), "a merge runs");
+        assert!(!after(USED_UP_SAMPLES - 1, 20, 60, false));
+        assert!(after(1, 20, 60, false) && after(99, 50, 60, false));
+        assert!(!after(1, 60, 60, false), "the soft reserve is back");
+        assert!(after(1, 0, 0, true) && after(99, 33, 0, false));
+        assert!(!after(99, 50, 0, false), "the node has freed its logs");
+        assert!(after(1, 30, 0, false), "the other program's files remain");
+        assert!(!after(1, 200, 0, false) && !after(1, 30, 0, false));
+    }
+
+    #[test]
+    fn a_job_that_frees_room_gets_the_ballast_for_its_merges() {
+        let (room, headroom) = (room(), 60 * MIB);
+        let sample = |reclaims| Sample {
+            headroom,
+            reclaims,
+            ..sample(50 * MIB)
+        };
+        assert_eq!(room.observe(sample(false)), BallastMove::Keep);
+        assert!(room.is_tight() && !room.is_tight_without_ballast());
+        assert_eq!(room.observe(sample(true)), BallastMove::GiveUp);
+    }
+
+    #[test]
+    fn the_reserve_takes_what_makes_room_but_not_without_end() {
+        let room = room();
+        room.observe(sample(32 * MIB));
+        assert!(room.admit(1).is_err());
+        // 32 MiB are free and 32 are ballast; 16 stay.
+        assert!(!room.admits_from_reserve(0, ReserveUse::Deletes(25 * MIB)));
+        assert!(room.admits_from_reserve(0, ReserveUse::Deletes(24 * MIB)));
+        room.observe(sample(32 * MIB));
+        assert!(!room.admits_from_reserve(0, ReserveUse::Deletes(MIB)));
+        assert!(
+            room.admits_from_reserve(4 * MIB, ReserveUse::Metadata),
+            "deletes leave that"
+        );
+        assert!(!room.admits_from_reserve(1, ReserveUse::Metadata));
+        for _ in 0..100 {
+            room.observe(sample(32 * MIB));
+        }
+        assert!(room.admits_from_reserve(MIB, ReserveUse::Metadata));
+        room.observe(Sample {
+            starved: true,
+            ..sample(0)
+        });
+        assert!(!room.admits_from_reserve(1, ReserveUse::Metadata));
+    }
+
+    #[test]
+    fn room_is_short_until_a_refused_commit_fits_well() {
+        let room = room();
+        room.observe(sample(40 * MIB));
+        assert!(!room.stats().is_short);
+        assert!(room.admit(3 * MIB).is_err());
+        room.observe(sample(59 * MIB));
+        assert!(room.stats().is_short && !room.stats().refuses);
+        room.observe(sample(60 * MIB));
+        assert!(!room.stats().is_short);
+    }
+
+    #[test]
+    fn room_is_low_before_a_commit_is_refused() {
+        let room = room();
+        for (free, is_low) in [(97, false), (96, true), (0, true), (97, false)] {
+            room.observe(sample(free * MIB));
+            assert_eq!(room.is_low(), is_low, "{free}");
+        }
+    }
+
+    #[test]
+    fn it_closes_below_the_floor_and_opens_a_little_above() {
+        let room = room();
+        room.observe(sample(32 * MIB + 1));
+        assert!(!room.stats().refuses);
+        room.observe(sample(32 * MIB));
+        assert!(room.stats().refuses && room.admit(0).is_err());
+        room.observe(sample(33 * MIB));
+        assert!(room.stats().refuses, "no flutter");
+        room.observe(sample(37 * MIB));
+        assert!(!room.stats().refuses && room.admit(1).is_ok());
+        room.observe(Sample {
+            headroom: 5 * MIB,
+            ..sample(36 * MIB)
+        });
+        assert!(room.stats().refuses, "the engine will need it");
+    }
+
+    #[test]
+    fn background_work_waits_while_the_merges_of_the_engine_do_not_fit() {
+        let is_tight = |room: DiskBudget, free, headroom| {
+            room.observe(Sample {
+                headroom,
+                ..sample(free)
+            });
+            room.is_tight()
+        };
+        assert!(is_tight(room(), 15 * MIB, 0));
+        assert!(!is_tight(room(), 16 * MIB, 0));
+        assert!(is_tight(room(), 99 * MIB, 100 * MIB));
+        assert!(!is_tight(room(), 100 * MIB, 100 * MIB));
+        assert!(!is_tight(DiskBudget::new(Reserve::default()), 1, 100 * MIB));
+    }
+
+    #[test]
+    fn the_ballast_goes_to_who_starves_and_comes_back_with_room() {
+        let room = room();
+        assert_eq!(room.observe(sample(0)), BallastMove::Keep);
+        let starved = Sample {
+            starved: true,
+            ..sample(0)
+        };
+        assert_eq!(room.observe(starved), BallastMove::GiveUp);
+        let bare = |free| Sample {
+            ballast: 0,
+            ..sample(free)
+        };
+        assert_eq!(room.observe(bare(32 * MIB)), BallastMove::Keep);
+        assert!(room.stats().refuses);
+        assert_eq!(room.observe(bare(69 * MIB)), BallastMove::TakeBack);
+        assert!(!room.stats().refuses);
+        assert_eq!(room.observe(sample(37 * MIB)), BallastMove::Keep);
+        assert!(!room.stats().refuses, "open as it was before");
+    }
+
+    #[test]
+    fn without_a_reserve_what_is_free_may_be_used() {
+        let room = DiskBudget::new(Reserve::default());
+        let bare = |free| Sample {
+            free,
+            headroom: MIB,
+            ..Sample::default()
+        };
+        room.observe(bare(1));
+        assert!(!room.stats().refuses);
+        for _ in 0..2 {
+            room.observe(bare(0));
+            assert!(room.stats().refuses, "no flutter");
+        }
+        room.observe(bare(1));
+        assert!(!room.stats().refuses);
+    }
+}

@@ -1,0 +1,125 @@
+//! [`CatalogDependencies`]: the catalog rows that a transaction depends on, with their read timestamps.
+//!
+//! At every isolation level, a writing transaction fails if the definition of a table it uses changes before
+//! it commits. Changes to other tables do not conflict.
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use crate::concurrency::ReadSpan;
+use crate::keys::{self, Key};
+use crate::range::ReadEntry;
+use crate::timestamp::Timestamp;
+
+/// Maximum rows tracked individually; with more, the transaction depends on the whole catalog.
+const ROWS_MAX: usize = 64;
+
+/// The catalog dependencies of a transaction.
+#[derive(Clone, Debug)]
+pub(super) struct CatalogDependencies {
+    /// The earliest timestamp at which it used the catalog.
+    pub(super) at: Timestamp,
+    /// Each row with the timestamp of its first use.
+    rows: SmallVec<[(Key, Timestamp); 2]>,
+    /// The read timestamp of the current statement.
+    now: Timestamp,
+    /// It depends on the whole catalog.
+    all: bool,
+    /// The current statement has not declared its rows; until then it depends on all.
+    open: bool,
+}
+
+impl CatalogDependencies {
+    /// A dependency as of `at`, with the rows still to be declared.
+    pub(super) fn new(at: Timestamp) -> Self {
+        Self {
+            at,
+            rows: SmallVec::new(),
+            now: at,
+            all: false,
+            open: true,
+        }
+    }
+
+    /// Records that the current statement uses the catalog as of `at`.
+    pub(super) fn use_it(&mut self, at: Timestamp) {
+        self.at = self.at.min(at);
+        self.now = at;
+        self.open = true;
+    }
+
+    /// Declares that the statement uses only these rows.
+    pub(super) fn declare(&mut self, rows: &[Key]) {
+        self.open = false;
+        for row in rows {
+            if !self.rows.iter().any(|(known, _)| known == row) {
+                self.rows.push((row.clone(), self.now));
+            }
+        }
+        if self.rows.len() > ROWS_MAX {
+            self.all = true;
+            self.rows.clear();
+        }
+    }
+
+    /// Advances the timestamps after validation up to `at`.
+    pub(super) fn move_to(&mut self, at: Timestamp) {
+        let rows = self.rows.iter_mut().map(|(_, of)| of);
+        for of in rows.chain([&mut self.at, &mut self.now]) {
+            *of = at.max(*of);
+        }
+    }
+
+    /// The next statement begins.
+    pub(super) fn begin_statement(&mut self) {
+        self.all |= std::mem::take(&mut self.open);
+    }
+
+    /// The reads to validate.
+    pub(super) fn reads(&self) -> Vec<ReadEntry> {
+        let read = |(key, at): (Bytes, Timestamp)| ReadEntry {
+            span: ReadSpan::Point(key),
+            at,
+        };
+        if self.all || self.open {
+            // Written by every change of the catalog.
+            return vec![read((Bytes::from_static(keys::CATALOG_VERSION), self.at))];
+        }
+        self.rows.iter().cloned().map(read).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_does_not_say_rests_on_everything() {
+        let (a, b) = (Bytes::from("a"), Bytes::from("b"));
+        let rows = |rests: &CatalogDependencies| {
+            let key = |read: ReadEntry| match read.span {
+                ReadSpan::Point(key) => key,
+                ReadSpan::Range(_) => unreachable!("a row"),
+            };
+            rests.reads().into_iter().map(key).collect::<Vec<_>>()
+        };
+        let all = [Bytes::from_static(keys::CATALOG_VERSION)];
+        let mut rests = CatalogDependencies::new(Timestamp(5));
+        assert_eq!(rows(&rests), all);
+        rests.declare(std::slice::from_ref(&a));
+        rests.begin_statement();
+        rests.use_it(Timestamp(7));
+        assert_eq!(rows(&rests), all);
+        rests.declare(&[a.clone(), b.clone()]);
+        assert_eq!(rows(&rests), [a.clone(), b]);
+        // Each row keeps the timestamp of its first use.
+        let times: Vec<u64> = rests.reads().iter().map(|read| read.at.0).collect();
+        assert_eq!((times, rests.at), (vec![5, 7], Timestamp(5)));
+        rests.begin_statement();
+        rests.use_it(Timestamp(7));
+        // The statement ends without declaring its rows.
+        rests.begin_statement();
+        rests.declare(&[a]);
+        assert_eq!(rows(&rests), all);
+    }
+}

@@ -1,0 +1,448 @@
+//! Multi-range commits: two-phase commit with intents and one transaction record.
+//!
+//! ```text
+//!  1 prewrite   intents in all written ranges, in parallel, each naming the primary key
+//!  2 timestamp  take the commit timestamp c once all intents are written
+//!  3 validate   no read span has a newer version up to c, or another transaction's intent
+//!  4 decide     write the record at the primary key; that range's intents become versions at c
+//!  5 resolve    the other intents, after the acknowledgement; then remove the record
+//! ```
+//!
+//! With nothing to validate, the client waits only for step 1 (*async commit*): each range takes a timestamp
+//! under its prewrite latches, the largest is c, and the record is written after the acknowledgement. Spilled
+//! writes are prewritten in batches ([`super::large`]).
+//!
+//! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
+//! larger timestamp sees the other's intents or versions when it validates.
+//! Invariant: a commit waits only for older transactions. It rolls back a conflicting younger one through its
+//! primary key, unless that has committed (wound-wait). So there is no cycle.
+//! Invariant: an async commit is committed once all its intents are written. After the first prewrite, any
+//! error requires a lookup of the outcome, even a conflict: a retried prewrite can conflict with its own
+//! versions if recovery has completed the commit meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+
+use crate::error::{ConflictReason, Error};
+use crate::fault::Fault;
+use crate::keys::{self, Span, after};
+use crate::mvcc::Outcome as Ending;
+use crate::range::{
+    DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
+    Writes, commit_moment, plain,
+};
+use crate::routing::{PushPolicy, Route, certain};
+use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
+use crate::txn::buffer::WriteView;
+use crate::txn::catalog_dependencies::CatalogDependencies;
+
+/// Keys that an async commit writes, at most: the intent at its primary key names them all.
+const ASYNC_KEYS_MAX: usize = 256;
+
+/// The write set of a transaction.
+pub(super) enum WriteSet {
+    /// All of it is in memory.
+    Small(Arc<Writes>),
+    /// All of it is in files.
+    Large(WriteView),
+}
+
+impl WriteSet {
+    /// The primary key: the first key short enough for a record. For spilled writes it must be the very first
+    /// key.
+    ///
+    /// # Errors
+    /// [`Error::KeyTooLong`] when there is none.
+    fn primary(&self) -> Result<Bytes, Error> {
+        let (first, with_room) = match self {
+            Self::Small(writes) => {
+                let with_room = writes.keys().find(|key| keys::has_room(key));
+                (writes.keys().next().cloned(), with_room.cloned())
+            }
+            Self::Large(writes) => {
+                let first = writes.in_order().next().transpose()?;
+                (first.map(|(key, _)| key), None)
+            }
+        };
+        let primary = with_room.or(first).ok_or(Error::Finished)?;
+        keys::check_room(&primary)?;
+        Ok(primary)
+    }
+
+    /// The writes, if eligible for an async commit: few keys, each short enough for a record.
+    fn by_presence(&self) -> Option<&Arc<Writes>> {
+        let Self::Small(writes) = self else {
+            return None;
+        };
+        let few = writes.len() <= ASYNC_KEYS_MAX;
+        (few && writes.keys().all(|key| keys::has_room(key))).then_some(writes)
+    }
+
+    fn changes_catalog(&self) -> Result<bool, Error> {
+        Ok(match self {
+            Self::Small(writes) => writes.contains_key(keys::CATALOG_VERSION),
+            Self::Large(writes) => writes.get(keys::CATALOG_VERSION)?.is_some(),
+        })
+    }
+}
+
+/// The writes of a transaction to one range.
+pub(super) struct RangeWrites {
+    route: Route,
+    writes: Arc<Writes>,
+}
+
+impl RangeWrites {
+    /// A span that holds all of its keys.
+    fn span(&self) -> Option<Span> {
+        let (first, _) = self.writes.first_key_value()?;
+        let (last, _) = self.writes.last_key_value()?;
+        Some(Span {
+            start: first.clone(),
+            end: after(last),
+        })
+    }
+}
+
+/// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
+pub(super) struct Commit {
+    pub(super) gateway: Arc<Gateway>,
+    start: Timestamp,
+    primary: Bytes,
+    /// The spans that may contain its intents, by range id; empty before the first prewrite.
+    spans: Mutex<BTreeMap<u64, Span>>,
+    /// Its keys in the range of the primary key.
+    home: Mutex<Arc<[Bytes]>>,
+    /// How it ended, once that is known here.
+    ending: Option<Ending>,
+    /// It is a successful async commit whose record is not written yet.
+    unrecorded: bool,
+}
+
+/// Commits a transaction whose reads and writes span several ranges, and returns its commit timestamp.
+///
+/// # Errors
+/// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
+/// proposed and its outcome cannot be determined.
+pub(super) async fn commit(
+    gateway: &Arc<Gateway>,
+    start: Timestamp,
+    written: &WriteSet,
+    reads: &[ReadEntry],
+    dependencies: Option<CatalogDependencies>,
+) -> Result<Timestamp, Error> {
+    let mut commit = Commit {
+        gateway: Arc::clone(gateway),
+        start,
+        primary: written.primary()?,
+        spans: Mutex::default(),
+        home: Mutex::new(Arc::from([])),
+        ending: None,
+        unrecorded: false,
+    };
+    commit.run(written, reads, dependencies).await
+}
+
+/// Groups writes by range.
+pub(super) fn parts(gateway: &Gateway, writes: &Writes) -> Result<Vec<RangeWrites>, Refusal> {
+    let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
+    let mut current: Option<(Route, Span)> = None;
+    for (key, write) in writes {
+        let route = match &current {
+            Some((route, span)) if span.contains(key) => route,
+            _ => {
+                let route = gateway.router.route(key)?;
+                let span = route.span();
+                &current.insert((route, span)).0
+            }
+        };
+        let part = by_range
+            .entry(route.range())
+            .or_insert_with(|| (route.clone(), Writes::new()));
+        part.1.insert(key.clone(), write.clone());
+    }
+    let parts = by_range.into_values().map(|(route, writes)| RangeWrites {
+        route,
+        writes: Arc::new(writes),
+    });
+    Ok(parts.collect())
+}
+
+fn conflict() -> Error {
+    let reason = ConflictReason::ConcurrentUpdate;
+    Error::Conflict { reason }
+}
+
+impl Commit {
+    async fn run(
+        &mut self,
+        written: &WriteSet,
+        reads: &[ReadEntry],
+        dependencies: Option<CatalogDependencies>,
+    ) -> Result<Timestamp, Error> {
+        let changes_catalog = written.changes_catalog()?;
+        // A known catalog change needs validation, which rules out an async commit. A change that this node
+        // has not seen yet makes the async commit fail with a conflict.
+        let announced = Timestamp(self.gateway.announced.load(Ordering::Relaxed));
+        let is_quiet = dependencies
+            .as_ref()
+            .is_none_or(|dependencies| announced <= dependencies.at);
+        let by_presence = match reads.is_empty() && !changes_catalog && is_quiet {
+            true => written.by_presence(),
+            false => None,
+        };
+        let by_presence = by_presence.filter(|_| !self.gateway.router.planted.is_of_records());
+        let outcome = {
+            let living = send_txn_heartbeats(&self.gateway, &self.primary, self.start);
+            let working = async {
+                match by_presence {
+                    Some(writes) => self.commit_by_presence(writes, dependencies).await,
+                    None => {
+                        let dependencies = dependencies.as_ref();
+                        let decided = self.prewrite_and_decide(written, reads, dependencies);
+                        decided.await
+                    }
+                }
+            };
+            let (living, working) = (std::pin::pin!(living), std::pin::pin!(working.boxed()));
+            match futures::future::select(living, working).await {
+                futures::future::Either::Left((never, _)) => match never {},
+                futures::future::Either::Right((outcome, _)) => outcome,
+            }
+        };
+        match outcome {
+            Ok(ending) => {
+                self.unrecorded = by_presence.is_some();
+                self.end(ending)
+            }
+            Err(error) => {
+                if by_presence.is_some() || error.is_ambiguous() {
+                    return self.look_up(error).await;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    fn end(&mut self, ending: Ending) -> Result<Timestamp, Error> {
+        self.ending = Some(ending);
+        match ending {
+            Ending::Committed(commit) => Ok(commit),
+            Ending::RolledBack => Err(conflict()),
+        }
+    }
+
+    /// Async commit: the transaction is committed once all intents are written.
+    async fn commit_by_presence(
+        &self,
+        writes: &Writes,
+        dependencies: Option<CatalogDependencies>,
+    ) -> Result<Ending, Error> {
+        let others = writes.keys().filter(|key| **key != self.primary);
+        let by = DecidedBy::Presence {
+            others: others.cloned().collect(),
+            catalog_at: dependencies.map(|dependencies| dependencies.at),
+        };
+        let prewritten = || self.prewrite_all(writes, &by);
+        let prewritten = self.gateway.router.while_ranges_move(prewritten).await;
+        prewritten.map(Ending::Committed).map_err(plain)
+    }
+
+    async fn prewrite_and_decide(
+        &self,
+        written: &WriteSet,
+        reads: &[ReadEntry],
+        dependencies: Option<&CatalogDependencies>,
+    ) -> Result<Ending, Error> {
+        let gateway = &self.gateway;
+        let early = match gateway.router.planted.has(Fault::EarlyTimestamps) {
+            true => Some(gateway.router.timestamps.now().await?),
+            false => None,
+        };
+        // No error before the decision is ambiguous: the transaction can still be rolled back.
+        match written {
+            WriteSet::Small(writes) => {
+                let prewritten = || self.prewrite_all(writes, &DecidedBy::Record);
+                let prewritten = gateway.router.while_ranges_move(prewritten).await;
+                prewritten.map_err(plain).map_err(certain)?;
+            }
+            WriteSet::Large(writes) => {
+                self.prewrite_pieces(writes).await?;
+                let closes = !gateway.router.planted.has(Fault::StaysOpen);
+                if closes {
+                    let closed = gateway.router.close_open(&self.primary, self.start).await;
+                    closed.map_err(certain)?;
+                }
+            }
+        }
+        // Invariant: the commit timestamp is taken only after all intents are written.
+        let moment = commit_moment(written.changes_catalog()?, &*gateway.router.timestamps).await?;
+        let commit = moment.at;
+        let commit = early.unwrap_or(commit);
+        debug_assert!(
+            self.start < commit && reads.iter().all(|read| read.at < commit),
+            "Invariant: a commit timestamp is above everything the transaction has read"
+        );
+        let valid = gateway
+            .router
+            .validate(reads, self.start, commit, true)
+            .await;
+        valid.map_err(certain)?;
+        if let Some(dependencies) = dependencies
+            && !moment.is_quiet_since(dependencies.at)
+        {
+            let reads = dependencies.reads();
+            let valid = gateway
+                .router
+                .validate(&reads, self.start, commit, true)
+                .await;
+            valid.map_err(certain)?;
+        }
+        #[cfg(test)]
+        if let late_ms @ 1.. = gateway
+            .router
+            .planted
+            .decides_late_ms
+            .load(Ordering::Relaxed)
+        {
+            gateway
+                .runtime
+                .sleep(std::time::Duration::from_millis(late_ms))
+                .await;
+        }
+        let home = Arc::clone(&self.home.lock());
+        let at = (self.start, commit);
+        gateway
+            .router
+            .record_commit(&self.primary, at, &home, &self.spans())
+            .await
+    }
+
+    /// Writes all intents. For an async commit, returns the largest of their timestamps.
+    async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Refusal> {
+        let mut parts = parts(&self.gateway, writes)?;
+        self.note(&parts);
+        let home = parts
+            .iter()
+            .find(|part| part.writes.contains_key(&self.primary));
+        *self.home.lock() = home.ok_or(Refusal::Moved)?.writes.keys().cloned().collect();
+        if self.gateway.router.planted.has(Fault::DecidesEarly) {
+            parts.retain(|part| part.writes.contains_key(&self.primary));
+        }
+        let prewrites = parts.iter().map(|part| self.prewrite(part, by).boxed());
+        let timestamps = try_join_all(prewrites).await?;
+        Ok(timestamps.into_iter().max().unwrap_or_default())
+    }
+
+    /// Notes where intents are about to be written.
+    pub(super) fn note(&self, parts: &[RangeWrites]) {
+        let mut spans = self.spans.lock();
+        for (range, span) in parts
+            .iter()
+            .filter_map(|part| Some((part.route.range(), part.span()?)))
+        {
+            let known = spans.entry(range).or_insert_with(|| span.clone());
+            known.start = span.start.min(known.start.clone());
+            known.end = span.end.max(known.end.clone());
+        }
+    }
+
+    fn spans(&self) -> Vec<Span> {
+        self.spans.lock().values().cloned().collect()
+    }
+
+    pub(super) async fn prewrite(
+        &self,
+        part: &RangeWrites,
+        by: &DecidedBy,
+    ) -> Result<Timestamp, Refusal> {
+        let request = PrewriteRequest {
+            start: self.start,
+            primary: self.primary.clone(),
+            writes: Arc::clone(&part.writes),
+            by: by.clone(),
+        };
+        loop {
+            match self.gateway.router.prewrite(&part.route, &request).await? {
+                Prewritten::There(at) => return Ok(at),
+                Prewritten::Blocked(foreign) => {
+                    let wish = PushPolicy {
+                        upto: Timestamp::MAX,
+                        force: self.start < foreign.start,
+                    };
+                    self.gateway.router.settle(&foreign, wish).await?;
+                }
+            }
+        }
+    }
+
+    /// Determines the outcome of an ambiguous commit; returns `error` if it did not commit.
+    async fn look_up(&mut self, error: Error) -> Result<Timestamp, Error> {
+        match self
+            .gateway
+            .router
+            .push(&self.primary, self.start, Push::End)
+            .await
+        {
+            Ok(Status::Ended(ending)) => self.end(ending).map_err(|conflict| match error {
+                Error::Ambiguous => conflict,
+                other => other,
+            }),
+            _ => Err(Error::Ambiguous),
+        }
+    }
+}
+
+enum Never {}
+
+/// Sends transaction heartbeats until dropped.
+async fn send_txn_heartbeats(gateway: &Gateway, primary: &Bytes, start: Timestamp) -> Never {
+    loop {
+        gateway.runtime.sleep(HEARTBEAT_INTERVAL).await;
+        gateway.router.heartbeat(primary, start).await;
+    }
+}
+
+impl Drop for Commit {
+    fn drop(&mut self) {
+        let spans = self.spans();
+        if spans.is_empty() {
+            return;
+        }
+        let gateway = Arc::clone(&self.gateway);
+        let (primary, start, ending) = (self.primary.clone(), self.start, self.ending);
+        let home = Arc::clone(&self.home.lock());
+        let unrecorded = self.unrecorded;
+        let runtime = gateway.runtime.clone();
+        runtime.spawn(async move {
+            let cleared = async {
+                if let (true, Some(Ending::Committed(commit))) = (unrecorded, ending) {
+                    let recorded =
+                        gateway
+                            .router
+                            .record_commit(&primary, (start, commit), &home, &spans);
+                    let recorded = recorded.await?;
+                    debug_assert_eq!(
+                        recorded,
+                        Ending::Committed(commit),
+                        "Invariant: what was acknowledged has committed, for everybody"
+                    );
+                }
+                gateway
+                    .router
+                    .conclude(&primary, start, ending, &spans)
+                    .await
+            };
+            if let Err(error) = cleared.await {
+                tracing::debug!(%error, %start, "intents are left to whoever meets them");
+            }
+        });
+    }
+}

@@ -1,0 +1,477 @@
+//! Multi-range transactions, including abandoned ones.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the tests read the paused clock of the runtime"
+)]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::tests::{begin, change_catalog, get, key, put};
+use crate::config::DbConfig;
+use crate::db::{Db, start_in_memory};
+use crate::error::Error;
+use crate::fault::Fault;
+use crate::keys::{self, Value};
+use crate::mvcc::Outcome as Ending;
+use crate::range::{
+    Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, plain,
+};
+use crate::timestamp::Timestamp;
+use crate::txn::multi_range::{self, WriteSet};
+
+/// A store whose ranges begin at these names, on the runtime of the test.
+async fn split_at(names: &[&str]) -> Db {
+    let config = DbConfig {
+        initial_splits: names.iter().copied().map(key).collect(),
+        ..DbConfig::default()
+    };
+    Db::over(start_in_memory(config, None).await.unwrap())
+}
+
+fn intent_based_on(base: Timestamp) -> WriteEntry {
+    WriteEntry {
+        value: Some(Bytes::from_static(b"intent")),
+        base,
+        unwritten: false,
+    }
+}
+
+/// Writes only an intent, like a gateway that crashes after its prewrite.
+async fn leave_intent_of(
+    db: &Db,
+    start: Timestamp,
+    primary: &str,
+    name: &str,
+    by: DecidedBy,
+) -> Result<Timestamp, Error> {
+    let request = PrewriteRequest {
+        start,
+        primary: key(primary),
+        writes: Arc::new(Writes::from([(key(name), intent_based_on(start))])),
+        by,
+    };
+    let node = db.node();
+    let replica = node.router.ranges.at(&key(name)).unwrap();
+    let prewritten = replica.prewrite(&request, &*node.router.timestamps).await;
+    match prewritten.map_err(plain)? {
+        Prewritten::There(at) => Ok(at),
+        Prewritten::Blocked(foreign) => panic!("{foreign:?} is in the way"),
+    }
+}
+
+/// The same for a plain two-phase commit.
+async fn leave_intent(db: &Db, start: Timestamp, primary: &str, name: &str) -> Result<(), Error> {
+    let left = leave_intent_of(db, start, primary, name, DecidedBy::Record);
+    left.await.map(|_| ())
+}
+
+async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
+    let commit = db.now().await.unwrap();
+    let primary = key(primary);
+    let keys = Arc::from([primary.clone()]);
+    let replica = db.node().router.ranges.at(&primary).unwrap();
+    let decided = replica.decide(&primary, start, commit, &keys, &[]);
+    decided.await.unwrap()
+}
+
+/// Waits until all intents and records are cleaned up.
+async fn nothing_is_left(db: &Db) {
+    let left = || {
+        let replicas = db.node().router.replicas();
+        let records = replicas.iter().map(|r| r.records(99).unwrap().len());
+        db.stats().intents + records.sum::<usize>()
+    };
+    for _ in 0..1_000 {
+        if left() == 0 {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("{} intents or records are left", left());
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
+    let db = split_at(&["h", "p"]).await;
+    for (name, value) in [("a", "1"), ("i", "2"), ("x", "3"), ("y", "4")] {
+        put(&db, name, value).await;
+    }
+    // Blocking intents: abandoned ones in the middle of a range, and one of a younger transaction.
+    let (gone, reader) = (begin(&db).await.start_timestamp(), begin(&db).await);
+    for name in ["b", "y"] {
+        leave_intent(&db, gone, "b", name).await.unwrap();
+    }
+    let young = begin(&db).await.start_timestamp();
+    leave_intent(&db, young, "a", "a").await.unwrap();
+    reader.put(key("z"), "own".into()).unwrap();
+    let names = ["z", "y", "i", "a", "none", "b", "x", "a"];
+    let keys = names.map(key);
+    let found = reader.multi_get(&keys).await.unwrap();
+    let expected = ["own", "4", "2", "1", "", "", "3", "1"];
+    let text = |value: Option<Value>| {
+        value.map_or(String::new(), |v| String::from_utf8(v.to_vec()).unwrap())
+    };
+    let found: Vec<String> = found.into_iter().map(text).collect();
+    assert_eq!(found, expected);
+    // They count as read.
+    put(&db, "i", "new").await;
+    assert!(matches!(reader.commit().await, Err(Error::Conflict { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
+    let db = split_at(&["h"]).await;
+    change_catalog(&db, "1").await;
+    let replica = db.node().router.ranges.at(&key("x")).unwrap();
+    let entries = || replica.state().applied().position.map_or(0, |at| at.index);
+    for (name, changes, writes) in [("x", false, 1), ("y", true, 2)] {
+        let (start, other) = (begin(&db).await, begin(&db).await);
+        // A catalog change that is announced but fails costs only the extra round.
+        other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
+        other.get(&key("a")).await.unwrap();
+        start.require_catalog();
+        start.put(key(name), "new".into()).unwrap();
+        if changes {
+            put(&db, "a", "new").await;
+            assert!(other.commit().await.is_err());
+        }
+        let before = entries();
+        start.commit().await.unwrap();
+        assert_eq!(get(&begin(&db).await, name).await.as_deref(), Some("new"));
+        assert_eq!(entries() - before, writes, "{name}");
+        nothing_is_left(&db).await;
+    }
+    let writer = begin(&db).await;
+    writer.require_catalog();
+    writer.put(key("z"), "new".into()).unwrap();
+    change_catalog(&db, "3").await;
+    assert!(matches!(writer.commit().await, Err(Error::Conflict { .. })));
+    assert_eq!(get(&begin(&db).await, "z").await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_ranges_commit_at_one_timestamp_and_nothing_is_left() {
+    let db = split_at(&["h", "p"]).await;
+    put(&db, "k", "old").await;
+    let txn = begin(&db).await;
+    for name in ["a", "i", "x"] {
+        txn.put(key(name), "new".into()).unwrap();
+    }
+    txn.delete(key("k")).unwrap();
+    let before = begin(&db).await;
+    let done = txn.commit().await.unwrap();
+    let after = begin(&db).await;
+    for name in ["a", "i", "x"] {
+        assert_eq!(get(&before, name).await, None);
+        assert_eq!(get(&after, name).await.as_deref(), Some("new"));
+        let replica = db.node().router.ranges.at(&key(name)).unwrap();
+        let written = replica.last_written(&key(name), Timestamp::MAX).await;
+        assert_eq!(written.unwrap(), Some(done.timestamp));
+    }
+    assert_eq!(get(&before, "k").await.as_deref(), Some("old"));
+    assert_eq!(get(&after, "k").await, None);
+    nothing_is_left(&db).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_elsewhere_is_validated() {
+    let db = split_at(&["h"]).await;
+    for written_meanwhile in [false, true] {
+        let txn = begin(&db).await;
+        get(&txn, "x").await;
+        txn.put(key("a"), "1".into()).unwrap();
+        if written_meanwhile {
+            put(&db, "x", "2").await;
+        }
+        let done = txn.commit().await;
+        let conflict = matches!(done, Err(Error::Conflict { .. }));
+        assert_eq!(conflict, written_meanwhile, "{done:?}");
+        nothing_is_left_but_rollbacks(&db).await;
+    }
+}
+
+/// Waits until no intent is left.
+async fn nothing_is_left_but_rollbacks(db: &Db) {
+    for _ in 0..1_000 {
+        if db.stats().intents == 0 {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("intents are left");
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_that_read_what_the_other_writes_one_commits() {
+    let db = split_at(&["h"]).await;
+    let (one, two) = (begin(&db).await, begin(&db).await);
+    get(&one, "a").await;
+    get(&two, "x").await;
+    one.put(key("x"), "1".into()).unwrap();
+    two.put(key("a"), "2".into()).unwrap();
+    let (one, two) = tokio::join!(one.commit(), two.commit());
+    assert!(one.is_ok() != two.is_ok(), "{one:?} {two:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_nobody_ends_is_rolled_back_for_good() {
+    let db = split_at(&["h"]).await;
+    put(&db, "x", "old").await;
+    let start = db.now().await.unwrap();
+    leave_intent(&db, start, "a", "a").await.unwrap();
+    leave_intent(&db, start, "a", "x").await.unwrap();
+    // A later reader waits for the heartbeat timeout, then rolls the transaction back.
+    let began = tokio::time::Instant::now();
+    let reader = begin(&db).await;
+    assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
+    assert!(
+        began.elapsed() >= crate::range::HEARTBEAT_INTERVAL,
+        "it might have lived"
+    );
+    assert_eq!(decide(&db, start, "a").await, Ending::RolledBack);
+    let late = leave_intent(&db, start, "a", "a").await;
+    assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
+    assert_eq!(get(&begin(&db).await, "a").await, None);
+}
+
+/// Below the safe point a rollback record may be gone, and no new one is needed.
+#[tokio::test(start_paused = true)]
+async fn below_the_safe_point_a_rollback_needs_no_record() {
+    let db = split_at(&["h"]).await;
+    let start = db.now().await.unwrap();
+    leave_intent(&db, start, "a", "x").await.unwrap();
+    let primary = db.node().router.ranges.at(&key("a")).unwrap();
+    let safe_point = db.now().await.unwrap();
+    primary.propose(Body::SafePoint(safe_point)).await.unwrap();
+    let began = tokio::time::Instant::now();
+    assert_eq!(get(&begin(&db).await, "x").await, None);
+    assert_eq!(began.elapsed(), Duration::ZERO, "nobody waits");
+    assert_eq!(primary.records(9).unwrap().len(), 0);
+    let late = leave_intent(&db, start, "a", "a").await;
+    assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
+    assert_eq!(decide(&db, start, "a").await, Ending::RolledBack);
+    nothing_is_left(&db).await;
+}
+
+/// The tombstone of a row deleted since the read may have been collected; a write must not resurrect the row.
+#[tokio::test(start_paused = true)]
+async fn what_rests_on_less_than_is_kept_is_not_written() {
+    let db = split_at(&["m"]).await;
+    let start = db.now().await.unwrap();
+    let other = db.node().router.ranges.at(&key("z")).unwrap();
+    let safe_point = db.now().await.unwrap();
+    other.propose(Body::SafePoint(safe_point)).await.unwrap();
+    let late = leave_intent(&db, start, "a", "z").await;
+    assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_is_decided_is_seen_at_once_and_whole() {
+    let db = split_at(&["h"]).await;
+    let start = db.now().await.unwrap();
+    let before = begin(&db).await;
+    leave_intent(&db, start, "a", "a").await.unwrap();
+    leave_intent(&db, start, "a", "x").await.unwrap();
+    let Ending::Committed(commit) = decide(&db, start, "a").await else {
+        panic!("it commits");
+    };
+    // Retry, as after a lost response.
+    assert_eq!(decide(&db, start, "a").await, Ending::Committed(commit));
+    let began = tokio::time::Instant::now();
+    let after = begin(&db).await;
+    for name in ["x", "a"] {
+        assert_eq!(get(&after, name).await.as_deref(), Some("intent"));
+        assert_eq!(get(&before, name).await, None);
+    }
+    assert_eq!(began.elapsed(), Duration::ZERO, "nobody waits");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
+    let db = split_at(&["h"]).await;
+    let older = begin(&db).await;
+    let start = db.now().await.unwrap();
+    leave_intent(&db, start, "x", "x").await.unwrap();
+    let began = tokio::time::Instant::now();
+    older.put(key("x"), "older".into()).unwrap();
+    older.put(key("a"), "older".into()).unwrap();
+    older.commit().await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO, "it does not wait");
+    assert_eq!(decide(&db, start, "x").await, Ending::RolledBack);
+
+    let start = db.now().await.unwrap();
+    leave_intent(&db, start, "b", "b").await.unwrap();
+    let younger = begin(&db).await;
+    younger.put(key("b"), "younger".into()).unwrap();
+    let waits = tokio::time::timeout(Duration::from_millis(500), younger.commit());
+    assert!(waits.await.is_err(), "it waits");
+    let Ending::Committed(_) = decide(&db, start, "b").await else {
+        panic!("nobody has rolled it back");
+    };
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
+    // The future is dropped after `polls` polls.
+    for polls in 0..40 {
+        let db = split_at(&["h"]).await;
+        let txn = begin(&db).await;
+        txn.put(key("a"), "1".into()).unwrap();
+        txn.put(key("x"), "1".into()).unwrap();
+        {
+            let mut commit = Box::pin(txn.commit());
+            for _ in 0..polls {
+                if futures::poll!(&mut commit).is_ready() {
+                    break;
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        let reader = begin(&db).await;
+        let found = (get(&reader, "a").await, get(&reader, "x").await);
+        assert_eq!(
+            found.0.is_some(),
+            found.1.is_some(),
+            "{polls} polls: {found:?}"
+        );
+        nothing_is_left_but_rollbacks(&db).await;
+        let again = begin(&db).await;
+        assert_eq!(found.0, get(&again, "a").await, "{polls} polls");
+    }
+}
+
+/// An async commit that writes "a", its primary key, and "x".
+fn by_presence() -> DecidedBy {
+    DecidedBy::Presence {
+        others: Arc::from([key("x")]),
+        catalog_at: None,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there() {
+    let db = split_at(&["h"]).await;
+    let start = db.now().await.unwrap();
+    let mut last = Timestamp::ZERO;
+    for name in ["a", "x"] {
+        let left = leave_intent_of(&db, start, "a", name, by_presence());
+        last = left.await.unwrap();
+    }
+    let reader = begin(&db).await;
+    for name in ["x", "a"] {
+        assert_eq!(get(&reader, name).await.as_deref(), Some("intent"));
+    }
+    let written = db.node().router.ranges.at(&key("a")).unwrap();
+    let written = written.last_written(&key("a"), Timestamp::MAX).await;
+    assert_eq!(written.unwrap(), Some(last), "at the largest timestamp");
+    nothing_is_left(&db).await;
+}
+
+/// The gateway retries after a lost response.
+#[tokio::test(start_paused = true)]
+async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gateway() {
+    let db = split_at(&["h"]).await;
+    for decided in [false, true] {
+        let start = db.now().await.unwrap();
+        let mut last = Timestamp::ZERO;
+        for name in ["a", "x"] {
+            let left = leave_intent_of(&db, start, "a", name, by_presence());
+            last = left.await.unwrap();
+        }
+        if decided {
+            let pushed = db.node().router.push(&key("a"), start, Push::End).await;
+            assert_eq!(
+                pushed.unwrap(),
+                Status::Ended(Ending::Committed(last)),
+                "nobody can roll it back"
+            );
+        }
+        let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
+        let written = WriteSet::Small(Arc::new(Writes::from(writes)));
+        let again = multi_range::commit(&db.node().gateway, start, &written, &[], None).await;
+        assert_eq!(again.unwrap(), last);
+        nothing_is_left(&db).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_async_commit_of_which_something_is_missing_never_happens() {
+    let db = split_at(&["h"]).await;
+    for (there, missing) in [("a", "x"), ("x", "a")] {
+        let start = db.now().await.unwrap();
+        let left = leave_intent_of(&db, start, "a", there, by_presence());
+        left.await.unwrap();
+        assert_eq!(get(&begin(&db).await, there).await, None);
+        let late = leave_intent_of(&db, start, "a", missing, by_presence()).await;
+        assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
+        assert_eq!(get(&begin(&db).await, missing).await, None);
+    }
+    // Only the rollback record at the missing key blocks the late intent.
+    let start = db.now().await.unwrap();
+    let left = leave_intent_of(&db, start, "a", "a", by_presence());
+    left.await.unwrap();
+    assert_eq!(get(&begin(&db).await, "a").await, None);
+    let replica = db.node().router.ranges.at(&key("x")).unwrap();
+    replica.state().planted.plant(Fault::AdmitsLate);
+    let late = leave_intent_of(&db, start, "a", "x", by_presence()).await;
+    assert!(late.is_ok(), "{late:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() {
+    let db = split_at(&["h"]).await;
+    put(&db, "x", "old").await;
+    let start = db.now().await.unwrap();
+    for name in ["a", "x"] {
+        let left = leave_intent_of(&db, start, "a", name, DecidedBy::RecordLater);
+        left.await.unwrap();
+    }
+    let began = tokio::time::Instant::now();
+    let reader = begin(&db).await;
+    assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
+    assert_eq!(began.elapsed(), Duration::ZERO, "who reads does not wait");
+    db.node().router.close_open(&key("a"), start).await.unwrap();
+    let later = begin(&db).await;
+    let waits = tokio::time::timeout(Duration::from_millis(500), get(&later, "x"));
+    assert!(waits.await.is_err(), "it may have committed by then");
+    assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
+    let Ending::Committed(_) = decide(&db, start, "a").await else {
+        panic!("nobody has rolled it back");
+    };
+    assert_eq!(get(&begin(&db).await, "x").await.as_deref(), Some("intent"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_commit_goes_in_pieces_only_beside_small_ones() {
+    const ROWS: u64 = 20;
+    let db = split_at(&[]).await;
+    let replica = db.node().router.ranges.at(&key("a")).unwrap();
+    let entries = || replica.state().applied().position.map_or(0, |at| at.index);
+    for (letter, is_alone) in [("x", true), ("y", false)] {
+        let (value, large) = (letter.repeat(1 << 20), begin(&db).await);
+        for row in 0..ROWS {
+            large
+                .put(key(&row.to_string()), value.clone().into())
+                .unwrap();
+        }
+        if !is_alone {
+            put(&db, "small", "1").await;
+            // A read waits until the commit is applied.
+            assert_eq!(get(&begin(&db).await, "small").await.unwrap(), "1");
+        }
+        let before = entries();
+        large.commit().await.unwrap();
+        let reader = begin(&db).await;
+        for row in 0..ROWS {
+            assert!(get(&reader, &row.to_string()).await.as_ref() == Some(&value));
+        }
+        match is_alone {
+            true => assert_eq!(entries() - before, 1),
+            false => assert!(entries() - before > ROWS),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Prefetching: reads and locks the rows of a transaction's next statements in one request.
+//!
+//! Updating one row of a remote range takes two requests, a read and a lock. When a client pipelines
+//! statements, all their rows are known when the first starts. So a single request makes the leader lock and
+//! read them in order, stopping at the first lock conflict.
+//!
+//! This is only an optimization: reads at a timestamp are repeatable, and the locks would be taken shortly
+//! anyway. Rows are locked in statement order, because another order could introduce deadlocks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use crate::concurrency::LockStrength;
+use crate::keys::{Key, Span, Value};
+use crate::range::{AheadRequest, PrefetchRow, RowAhead};
+use crate::routing::Route;
+use crate::timestamp::Timestamp;
+use crate::txn::api::IsolationLevel;
+use crate::txn::state::KnownValue;
+use crate::txn::transaction::Txn;
+
+/// Maximum number of rows prefetched at once and cached.
+const ROWS_MAX: usize = 1_024;
+
+/// Prefetched values and locks.
+#[derive(Debug, Default)]
+pub(super) struct Prefetched {
+    /// The read timestamp of `values`.
+    read: Timestamp,
+    values: BTreeMap<Key, Option<Value>>,
+    /// Locked rows, with a lower bound on the lock strength and their last commit timestamp, if any.
+    locked: BTreeMap<Key, (LockStrength, Option<Timestamp>)>,
+}
+
+impl Prefetched {
+    /// The value of a key as of `read`.
+    pub(super) fn value(&self, read: Timestamp, key: &[u8]) -> KnownValue {
+        let known = self.read == read && !self.values.is_empty();
+        known.then(|| self.values.get(key).cloned()).flatten()
+    }
+
+    /// Consumes a prefetched lock and, if it is at least `strength`, returns the row's last commit timestamp.
+    pub(super) fn take_lock(
+        &mut self,
+        key: &Key,
+        strength: LockStrength,
+    ) -> Option<Option<Timestamp>> {
+        let (held, written) = self.locked.remove(key)?;
+        (held >= strength).then_some(written)
+    }
+
+    fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<RowAhead>) {
+        if self.read != read || self.values.len() > ROWS_MAX {
+            self.values.clear();
+            self.read = read;
+        }
+        if self.locked.len() > ROWS_MAX {
+            self.locked.clear();
+        }
+        for RowAhead { key, value, locked } in rows {
+            if let Some(lock) = weakest.zip(locked) {
+                self.locked.insert(key.clone(), lock);
+            }
+            self.values.insert(key, value);
+        }
+    }
+}
+
+impl Txn {
+    /// Prefetches and optionally locks the rows of the current and following statements, in order. Returns
+    /// `None` if the first row is already known or has a local leader. Covers only the range of the first
+    /// row.
+    pub fn prefetch(
+        &self,
+        rows: impl IntoIterator<Item = PrefetchRow>,
+    ) -> Option<BoxFuture<'_, ()>> {
+        // Historical reads use follower reads instead.
+        if self.gateway().router.peers.is_none() || self.inner.reads_past {
+            return None;
+        }
+        let mut rows = rows.into_iter();
+        let first = rows.next()?;
+        let gateway = self.gateway();
+        let route = gateway.router.route(&first.key).ok()?;
+        if gateway.router.led_by(&route) == Some(gateway.router.id()) || self.is_known(&first.key) {
+            return None;
+        }
+        let span = route.span();
+        // Outside the state lock: the iterator may call into this transaction.
+        let next = rows.take_while(|row| span.contains(&row.key) || !row.locks());
+        let next: Vec<_> = next.take(ROWS_MAX).collect();
+        let request = self.wanted_of(&span, first, next);
+        Some(self.ask_for(route, request).boxed())
+    }
+
+    fn is_known(&self, key: &Key) -> bool {
+        let state = self.inner.state.lock();
+        !matches!(self.own_write(&state, key), Ok(None)) || state.known(key).is_some()
+    }
+
+    /// Builds the request from the rows in `span` that are worth prefetching.
+    fn wanted_of(&self, span: &Span, first: PrefetchRow, next: Vec<PrefetchRow>) -> AheadRequest {
+        // Later statements then read at a newer timestamp, so only their locks are useful.
+        let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted;
+        let state = self.inner.state.lock();
+        let mut seen = BTreeSet::from([first.key.clone()]);
+        let mut rows = vec![first];
+        for row in next {
+            let key = &row.key;
+            let is_known = state.known(key).is_some()
+                || state.ahead.locked.contains_key(key)
+                || !matches!(self.own_write(&state, key), Ok(None));
+            let is_useful = span.contains(key) && (row.locks() || !moves) && !is_known;
+            if is_useful && seen.insert(key.clone()) {
+                rows.push(row);
+            }
+        }
+        AheadRequest {
+            owner: self.owner(),
+            rows,
+            at: state.read,
+        }
+    }
+
+    async fn ask_for(&self, route: Route, request: AheadRequest) {
+        let weakest = request
+            .rows
+            .iter()
+            .filter_map(|row| row.lock.strength())
+            .min();
+        if weakest.is_some() {
+            // Register first, so that the locks are released even if the call fails or is cancelled.
+            self.inner.state.lock().note_remote(&route);
+        }
+        let read = request.at;
+        // Errors are ignored: the statement that needs a row requests it again and gets the error.
+        if let Ok(found) = self.gateway().router.prefetch(&route, request).await {
+            self.inner.state.lock().ahead.note(read, weakest, found);
+        }
+    }
+}

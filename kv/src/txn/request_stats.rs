@@ -1,0 +1,111 @@
+//! [`RequestStats`]: per-range request statistics of a transaction.
+//!
+//! Collection is off by default, when it costs a read one flag check.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use pontoon_raft::NodeId;
+
+/// Maximum number of tracked ranges; requests to further ones are not counted.
+const RANGES_MAX: usize = 4_096;
+
+/// Statistics of a transaction's requests to one range.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RequestStats {
+    /// The range.
+    pub range: u64,
+    /// The presumed leader at the time of the response.
+    pub leader: Option<NodeId>,
+    /// Number of requests.
+    pub requests: u64,
+    /// Rows that came from another node.
+    pub rows_received: u64,
+    /// Bytes of their keys and values.
+    pub bytes_received: u64,
+}
+
+/// Collects a transaction's request statistics while enabled.
+#[derive(Debug, Default)]
+pub(crate) struct AskedRanges {
+    wanted: AtomicBool,
+    ranges: Mutex<BTreeMap<(u64, Option<NodeId>), RequestStats>>,
+}
+
+impl AskedRanges {
+    /// Whether collection is enabled.
+    pub(crate) fn are_wanted(&self) -> bool {
+        self.wanted.load(Ordering::Relaxed)
+    }
+
+    /// Resets the statistics and enables collection.
+    pub(crate) fn begin(&self) {
+        self.ranges.lock().clear();
+        self.wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Disables collection and returns the statistics, by range id.
+    pub(crate) fn take(&self) -> Vec<RequestStats> {
+        self.wanted.store(false, Ordering::Relaxed);
+        let ranges = std::mem::take(&mut *self.ranges.lock());
+        ranges.into_values().collect()
+    }
+
+    /// Notes a request, with the rows that came from another node.
+    pub(crate) fn note<'a>(
+        &self,
+        range: u64,
+        leader: Option<NodeId>,
+        received: impl IntoIterator<Item = (&'a [u8], &'a Bytes)>,
+    ) {
+        let mut ranges = self.ranges.lock();
+        let known = ranges.contains_key(&(range, leader));
+        if !known && ranges.len() >= RANGES_MAX {
+            return;
+        }
+        let asked = ranges.entry((range, leader)).or_insert(RequestStats {
+            range,
+            leader,
+            ..RequestStats::default()
+        });
+        asked.requests += 1;
+        for (key, value) in received {
+            asked.rows_received += 1;
+            asked.bytes_received += (key.len() + value.len()) as u64;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_counted_by_range_and_leader() {
+        let asked = AskedRanges::default();
+        assert!(!asked.are_wanted());
+        asked.begin();
+        assert!(asked.are_wanted());
+        let value = Bytes::from_static(b"value");
+        asked.note(2, Some(NodeId(3)), [(&b"key"[..], &value)]);
+        asked.note(2, Some(NodeId(3)), []);
+        asked.note(1, None, []);
+        let one = RequestStats {
+            range: 1,
+            requests: 1,
+            ..RequestStats::default()
+        };
+        let two = RequestStats {
+            range: 2,
+            leader: Some(NodeId(3)),
+            requests: 2,
+            rows_received: 1,
+            bytes_received: 8,
+        };
+        assert_eq!(asked.take(), [one, two]);
+        assert!(!asked.are_wanted());
+        assert_eq!(asked.take(), []);
+    }
+}

@@ -1,0 +1,343 @@
+//! [`SessionLock`]: a named session lock, held until it is released or its node is lost. Row locks may be
+//! lost because every commit is validated, but nothing validates what a client does under a session lock.
+//!
+//! It has two parts:
+//! * A row lock on its name, held by a dedicated transaction. This provides a fair queue, timeouts and
+//!   deadlock detection. A leader change can lose it.
+//! * An entry in the row of its name with the holder's node and transaction. The entry is authoritative, and
+//!   valid while that transaction is open.
+//!
+//! Invariant: of two conflicting entries, the later one is written only after the earlier one's transaction
+//! has ended or its node is considered dead. By then that node knows that its lease has expired
+//! ([`SessionLock::is_held`]). This holds because each entry is written by a serializable transaction that
+//! reads all others and queries their nodes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Request, decode_row, encode_row};
+use crate::concurrency::{LockInfo, LockStrength, LockWait, Owner};
+use crate::error::Error;
+use crate::keys::{self, Key};
+use crate::range::Unlock;
+use crate::timestamp::Timestamp;
+use crate::txn::Gateway;
+use crate::txn::api::{ScanOptions, TxnOptions};
+use crate::txn::long_wait::WaitObserver;
+use crate::txn::transaction::Txn;
+
+/// Polling interval while holding the row lock but blocked by another holder's entry.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum attempts to update a contended row of entries.
+const ATTEMPTS_MAX: u32 = 100;
+/// Timeout of the unlock request to the row's leader.
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay before stale entries are removed in one batch.
+const REMOVED_AFTER: Duration = Duration::from_secs(1);
+/// Maximum entries queued for removal; others stay until the name is reused or the node restarts.
+const LEFT_MAX: usize = 10_000;
+
+/// A holder of a lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Holder {
+    owner: Owner,
+    exclusive: bool,
+}
+
+fn strength(exclusive: bool) -> LockStrength {
+    if exclusive {
+        LockStrength::Update
+    } else {
+        LockStrength::Share
+    }
+}
+
+/// The held mode, and the epoch of the node's lease at acquisition.
+#[derive(Clone, Copy)]
+struct HeldMode {
+    exclusive: bool,
+    touch: u64,
+}
+
+/// A named session lock, released on drop.
+pub struct SessionLock {
+    txn: Txn,
+    key: Key,
+    held: Mutex<Option<HeldMode>>,
+    /// An entry may have been made.
+    tried: AtomicBool,
+}
+
+impl SessionLock {
+    /// Creates an unacquired lock for a session (see [`TxnOptions::session`]).
+    pub async fn new(gateway: &Arc<Gateway>, name: &[u8], session: i32) -> Result<Self, Error> {
+        let options = TxnOptions {
+            isolation: super::IsolationLevel::ReadCommitted,
+            session,
+            holds_only: true,
+            ..TxnOptions::default()
+        };
+        Ok(Self {
+            txn: Txn::begin(gateway, options).await?,
+            key: keys::session_lock_key(name).into(),
+            held: Mutex::default(),
+            tried: AtomicBool::default(),
+        })
+    }
+
+    /// [`Txn::observe_waits`].
+    pub fn observe_waits(&self, observer: Arc<dyn WaitObserver>) {
+        self.txn.observe_waits(observer);
+    }
+
+    /// Acquires the lock in exclusive or shared mode, or upgrades it. Returns false on a conflict if `wait`
+    /// forbids waiting. Must not be called concurrently.
+    ///
+    /// Cancellation: a previously held mode stays held.
+    ///
+    /// # Errors
+    /// [`Error::LockNotAvailable`] on timeout, [`Error::Deadlock`].
+    pub async fn take(&self, exclusive: bool, wait: LockWait) -> Result<bool, Error> {
+        let enough = |held: HeldMode| held.exclusive || !exclusive;
+        if self.held.lock().is_some_and(enough) {
+            return Ok(true);
+        }
+        let gateway = self.txn.gateway();
+        let began = gateway.runtime.monotonic();
+        let row = std::slice::from_ref(&self.key);
+        match self.txn.lock(row, strength(exclusive), wait).boxed().await {
+            Ok(_) => {}
+            Err(Error::LockNotAvailable) if wait == LockWait::NoWait => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        let me = Holder {
+            owner: self.txn.owner(),
+            exclusive,
+        };
+        let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
+        loop {
+            let touch = gateway.wait_for_lease().await?;
+            self.tried.store(true, Ordering::Relaxed);
+            let others = enter(gateway, &self.key, me).boxed().await?;
+            if others.is_empty() {
+                *self.held.lock() = Some(HeldMode { exclusive, touch });
+                if self.is_held() {
+                    self.txn.note_granted(&timer);
+                    return Ok(true);
+                }
+                continue;
+            }
+            // The row lock was granted despite other holders: a leader change lost their locks.
+            match wait {
+                LockWait::Wait(None) => {}
+                LockWait::Wait(Some(ms)) => {
+                    let waited = gateway.runtime.monotonic().saturating_sub(began);
+                    if waited >= Duration::from_millis(ms) {
+                        return Err(Error::LockNotAvailable);
+                    }
+                }
+                LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
+            }
+            let _waiting = gateway.waits.begin_behind(me.owner, others);
+            gateway.detect_deadlock(me.owner).boxed().await?;
+            self.txn.note_waiting(&mut timer).await;
+            gateway.runtime.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
+    /// hold it.
+    pub fn is_held(&self) -> bool {
+        let touch = self.txn.gateway().valid_lease();
+        self.held
+            .lock()
+            .is_some_and(|held| touch == Some(held.touch))
+    }
+
+    /// Releases the lock. If `self` is the last handle, the lock is free when this returns.
+    pub async fn unlock(self: Arc<Self>) {
+        let (gateway, txn) = (self.txn.gateway(), self.txn.start_timestamp());
+        for route in self.txn.remote_ranges() {
+            let what = Unlock::All;
+            let request = Request::Unlock { txn, what };
+            // If the request is lost, the leader finds out later that the transaction has ended.
+            let _ = gateway
+                .router
+                .ask_once(&route, &request, RPC_TIMEOUT)
+                .boxed()
+                .await;
+        }
+    }
+}
+
+impl Drop for SessionLock {
+    fn drop(&mut self) {
+        if *self.tried.get_mut() {
+            let left = (self.key.clone(), self.txn.start_timestamp());
+            self.txn.gateway().leave_entry(left);
+        }
+    }
+}
+
+async fn holders(txn: &Txn, key: &[u8]) -> Result<Vec<Holder>, Error> {
+    match txn.get(key).await? {
+        Some(stored) => decode_row(&stored),
+        None => Ok(Vec::new()),
+    }
+}
+
+fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
+    if holders.is_empty() {
+        txn.delete(key)
+    } else {
+        txn.put(key, encode_row(&holders)?)
+    }
+}
+
+/// Writes a holder entry, or returns the conflicting holders.
+async fn enter(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
+    let mut attempt = 0;
+    loop {
+        let txn = Txn::begin(gateway, TxnOptions::default()).await?;
+        let mut all = holders(&txn, key).await?;
+        all.retain(|holder| holder.owner.txn != me.owner.txn);
+        let goes_with = |holder: &Holder| !(me.exclusive || holder.exclusive);
+        let (mut stay, against): (Vec<_>, Vec<_>) = all.into_iter().partition(goes_with);
+        let mut others: Vec<Owner> = against.iter().map(|holder| holder.owner).collect();
+        if !others.is_empty() {
+            let open = gateway.open_of(others.iter().copied()).await;
+            others.retain(|owner| open.contains(&owner.txn));
+            if !others.is_empty() {
+                return Ok(others);
+            }
+        }
+        stay.push(me);
+        store(&txn, key.clone(), &stay)?;
+        match txn.commit().await {
+            Ok(_) => return Ok(others),
+            // The next attempt sees whether the entry was written.
+            Err(error)
+                if (error.is_retryable() || error.is_ambiguous()) && attempt < ATTEMPTS_MAX =>
+            {
+                attempt += 1;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Identifies a holder entry by row and transaction.
+pub(crate) type HolderEntry = (Bytes, Timestamp);
+
+impl Gateway {
+    /// Queues the entry of a released lock for removal in the background; it is already invalid.
+    fn leave_entry(&self, entry: HolderEntry) {
+        let mut left = self.entries_left.lock();
+        if left.len() >= LEFT_MAX {
+            return;
+        }
+        let begins = left.is_empty();
+        left.insert(entry);
+        drop(left);
+        if begins {
+            let (gateway, runtime) = (Weak::clone(&self.myself), self.runtime.clone());
+            self.runtime.spawn(async move {
+                runtime.sleep(REMOVED_AFTER).await;
+                if let Some(gateway) = gateway.upgrade() {
+                    gateway.remove_entries().await;
+                }
+            });
+        }
+    }
+
+    async fn remove_entries(self: &Arc<Self>) {
+        let left = std::mem::take(&mut *self.entries_left.lock());
+        for attempt in 1..=ATTEMPTS_MAX {
+            match remove(self, &left).await {
+                Ok(()) => return,
+                Err(error) if error.is_retryable() && attempt < ATTEMPTS_MAX => {}
+                Err(error) => {
+                    tracing::debug!(%error, "entries of locks that were given back stay");
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Removes the entries left by dead nodes, or by this node before a restart.
+    pub(crate) async fn remove_old_entries(self: &Arc<Self>) -> Result<(), Error> {
+        let txn = Txn::begin(self, read_only()).await?;
+        let mut old = BTreeSet::new();
+        let entries = entries(&txn).await?;
+        let open = self.open_of(owners(&entries)).await;
+        for (key, holder) in entries {
+            if !open.contains(&holder.owner.txn) {
+                old.insert((key, holder.owner.txn));
+            }
+        }
+        remove(self, &old).await
+    }
+
+    /// The session locks held in the whole cluster.
+    pub(crate) async fn session_locks(self: &Arc<Self>) -> Result<Vec<LockInfo>, Error> {
+        let txn = Txn::begin(self, read_only()).await?;
+        let mut entries = entries(&txn).await?;
+        let open = self.open_of(owners(&entries)).await;
+        entries.retain(|(_, holder)| open.contains(&holder.owner.txn));
+        let lock = |(key, holder): (Bytes, Holder)| LockInfo {
+            key,
+            owner: holder.owner,
+            strength: strength(holder.exclusive),
+            granted: true,
+        };
+        Ok(entries.into_iter().map(lock).collect())
+    }
+}
+
+fn owners(entries: &[(Bytes, Holder)]) -> impl Iterator<Item = Owner> {
+    entries.iter().map(|(_, holder)| holder.owner)
+}
+
+fn read_only() -> TxnOptions {
+    TxnOptions {
+        read_only: true,
+        ..TxnOptions::default()
+    }
+}
+
+async fn entries(txn: &Txn) -> Result<Vec<(Bytes, Holder)>, Error> {
+    let mut scan = txn.scan(keys::session_lock_span(), ScanOptions::default());
+    let mut found = Vec::new();
+    while let Some(batch) = scan.next_batch().await? {
+        for (key, stored) in batch.iter() {
+            let key = Bytes::copy_from_slice(key);
+            let holders: Vec<Holder> = decode_row(stored)?;
+            found.extend(holders.into_iter().map(|holder| (key.clone(), holder)));
+        }
+    }
+    Ok(found)
+}
+
+async fn remove(gateway: &Arc<Gateway>, entries: &BTreeSet<HolderEntry>) -> Result<(), Error> {
+    let txn = Txn::begin(gateway, TxnOptions::default()).await?;
+    let keys: BTreeSet<&Bytes> = entries.iter().map(|(key, _)| key).collect();
+    for key in keys {
+        let mut found = holders(&txn, key).await?;
+        let before = found.len();
+        found.retain(|holder| !entries.contains(&(key.clone(), holder.owner.txn)));
+        if found.len() < before {
+            store(&txn, key.clone(), &found)?;
+        }
+    }
+    if txn.has_writes() {
+        txn.commit().await?;
+    }
+    Ok(())
+}

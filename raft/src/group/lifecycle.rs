@@ -1,0 +1,333 @@
+//! Replica lifecycle: start, restart, stop, and switching between single-replica mode and openraft.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use openraft::async_runtime::Instant as _;
+use parking_lot::{Mutex, RwLock};
+
+use super::applier::{Applier, MachineFactory};
+use super::core::Core;
+use super::handle::{GroupInner, HostContext, Running, SnapshotFilter};
+use super::leadership::{CellView, LeaderCell};
+use super::log::LogAdapter;
+use super::machine::Machine;
+use super::network::Network;
+use super::quiesce::Quiescence;
+use super::types::{Instant, Raft, seeded};
+use super::unanswered::Unanswered;
+use super::unsynced::Unsynced;
+use crate::error::{MembershipError, OpenError};
+use crate::group::pacer::AppendPacer;
+use crate::group::single::{SingleReplica, is_sole_member};
+use crate::group::task_set::{Panicked, gathered};
+use crate::ids::{GroupId, ReplicaId};
+use crate::log_store::GroupLog;
+use crate::membership::{Membership, Peer};
+use crate::snapshot::Staging;
+use crate::state_machine::StorageError;
+
+impl GroupInner {
+    pub(crate) fn new(
+        id: GroupId,
+        replica: ReplicaId,
+        wiring: Arc<HostContext>,
+        factory: MachineFactory,
+        admits: Option<SnapshotFilter>,
+    ) -> Self {
+        Self {
+            id,
+            me: Peer {
+                replica,
+                place: wiring.config.place,
+            },
+            wiring,
+            cell: Arc::new(LeaderCell::new(replica)),
+            factory,
+            admits,
+            running: RwLock::new(None),
+            stays_awake: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
+            closed: AtomicBool::new(false),
+            machine_alive: Mutex::default(),
+            starting: tokio::sync::Mutex::new(false),
+            reopen_failures: AtomicU32::new(0),
+            reopen_wait: AtomicU32::new(0),
+            panics: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    /// Opens the log and the state machine and starts the replica for the first time.
+    pub(crate) async fn start(&self) -> Result<(), OpenError> {
+        let mut started = self.starting.lock().await;
+        if self.is_closed() {
+            return Err(OpenError::Stopped);
+        }
+        self.open().await?;
+        *started = true;
+        Ok(())
+    }
+
+    /// Restarts a failed replica. `Ok(false)`: no restart is needed, or it is not due yet.
+    pub(crate) async fn restart(&self, rounds_max: u32) -> Result<bool, OpenError> {
+        // Invariant: never two cores of one replica.
+        let started = self.starting.lock().await;
+        let due = *started
+            && !self.is_closed()
+            && self.running.read().is_none()
+            && self.machine_alive.lock().strong_count() == 0;
+        if !due || !self.restart_is_due(rounds_max) {
+            return Ok(false);
+        }
+        let outcome = self.open().await;
+        match &outcome {
+            // After a panic the backoff stays: a successful open does not rule out another panic.
+            Ok(()) if self.panics.lock().is_empty() => {
+                self.reopen_failures.store(0, Ordering::Relaxed);
+            }
+            Ok(()) => {}
+            Err(_) => {
+                self.reopen_failures.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        outcome.map(|()| true)
+    }
+
+    /// Counts rounds of the supervisor down; true when the next attempt is due.
+    fn restart_is_due(&self, rounds_max: u32) -> bool {
+        let wait = self.reopen_wait.load(Ordering::Relaxed);
+        if wait > 0 {
+            self.reopen_wait.store(wait - 1, Ordering::Relaxed);
+            return false;
+        }
+        let failures = self.reopen_failures.load(Ordering::Relaxed).min(16);
+        self.reopen_wait
+            .store((1_u32 << failures).min(rounds_max), Ordering::Relaxed);
+        true
+    }
+
+    async fn open(&self) -> Result<(), OpenError> {
+        let log = self.wiring.log.open_group(self.id, self.me.replica)?;
+        let machine = (self.factory)()?;
+        let applied = machine.applied()?.position;
+        let state = log.state();
+        let end = state
+            .last
+            .max(state.snapshot_expected)
+            .map_or(0, |position| position.index);
+        if let Some(applied) = applied.filter(|applied| applied.index > end) {
+            let last = state.last.unwrap_or_default();
+            return Err(OpenError::LogBehindData {
+                group: self.id,
+                applied,
+                last,
+            });
+        }
+        let purged = state.purged.map_or(0, |position| position.index);
+        if applied.map_or(0, |position| position.index) < purged {
+            let purged = state.purged.unwrap_or_default();
+            return Err(OpenError::DataBehindLog {
+                group: self.id,
+                applied,
+                purged,
+            });
+        }
+
+        let alive = Arc::new(());
+        *self.machine_alive.lock() = Arc::downgrade(&alive);
+        self.cell.reset();
+        let applier = Applier::new(machine, Arc::clone(&self.cell), alive)?;
+        let running = if is_sole_member(self.me.replica, &*log, &applier)? {
+            Running::SingleReplica(self.start_single(log, applier, None).await?)
+        } else {
+            Running::Core(self.start_core(log, applier).await?)
+        };
+        *self.running.write() = Some(running);
+        Ok(())
+    }
+
+    /// Starts the replica in single-replica mode. The cell must already hold the applied position.
+    async fn start_single(
+        &self,
+        log: Arc<dyn GroupLog>,
+        applier: Applier,
+        founds: Option<Membership>,
+    ) -> Result<Arc<SingleReplica>, StorageError> {
+        let alone = SingleReplica::start(self.me.replica, log, applier, &self.cell, founds);
+        Ok(Arc::new(alone.await?))
+    }
+
+    /// Makes this replica, which is open and empty, the only member of its group.
+    pub(super) async fn bootstrap_single(&self) -> Result<(), MembershipError> {
+        let _starting = self.starting.lock().await;
+        let core = match self.running() {
+            Some(Running::Core(core)) if !self.is_closed() => core,
+            Some(Running::SingleReplica(_)) => return Err(MembershipError::founded()),
+            _ => return Err(MembershipError::Stopped),
+        };
+        let state = core.log.state();
+        let is_empty = state.vote.is_none() && state.last.is_none() && core.applier.is_empty();
+        if !is_empty || self.admits.is_some() {
+            return Err(MembershipError::founded());
+        }
+        self.running.write().take();
+        // No entry was applied, so the state machine can be reused.
+        let _ = core.raft.shutdown().await;
+        self.cell.reset();
+        let members = BTreeMap::from([(self.me.replica, self.me.place)]);
+        let founds = Membership {
+            position: None,
+            configs: vec![members.keys().copied().collect()],
+            members,
+        };
+        let (log, applier) = (Arc::clone(&core.log), core.applier.clone());
+        let alone = self.start_single(log, applier, Some(founds)).await;
+        let alone = alone.map_err(|_| MembershipError::Stopped)?;
+        *self.running.write() = Some(Running::SingleReplica(alone));
+        Ok(())
+    }
+
+    /// Switches from single-replica mode to openraft, so that peers can be added, and waits until the replica
+    /// leads again.
+    ///
+    /// Invariant: openraft starts on a log whose entries are all durable and applied, and is its only writer
+    /// from then on.
+    pub(super) async fn take_peers(&self) -> Result<Arc<Core>, MembershipError> {
+        let core = {
+            let _starting = self.starting.lock().await;
+            let alone = match self.running() {
+                Some(Running::SingleReplica(alone)) if !self.is_closed() => alone,
+                Some(Running::Core(core)) => return Ok(core),
+                _ => return Err(MembershipError::Stopped),
+            };
+            // On failure, the host's supervisor stops the replica.
+            alone.drain().await.map_err(|_| MembershipError::Stopped)?;
+            self.running.write().take();
+            self.cell.reset();
+            let (log, applier) = (Arc::clone(alone.log()), alone.applier().clone());
+            drop(alone);
+            debug_assert_eq!(
+                log.state().last,
+                applier.applied(),
+                "Invariant: openraft begins where everything is applied"
+            );
+            applier.publish_applied();
+            let core = self.start_core(log, applier).await;
+            let core = core.map_err(|error| {
+                // The host reopens the replica from disk.
+                tracing::error!("range {} cannot get further replicas: {error}", self.id.0);
+                MembershipError::Stopped
+            })?;
+            *self.running.write() = Some(Running::Core(Arc::clone(&core)));
+            core
+        };
+        let leads = core.wait(|| matches!(self.cell.view(), CellView::Sole(_)));
+        match tokio::time::timeout(self.wiring.config.timing.lease(), leads).await {
+            Ok(true) => Ok(core),
+            Ok(false) => Err(MembershipError::Stopped),
+            Err(_) => Err(MembershipError::NotLeader { hint: None }),
+        }
+    }
+
+    /// Starts openraft. The cell must already hold the applied position.
+    async fn start_core(
+        &self,
+        log: Arc<dyn GroupLog>,
+        applier: Applier,
+    ) -> Result<Arc<Core>, StorageError> {
+        let voted = log.state().vote.is_some();
+        let running = Arc::new(AtomicBool::new(false));
+        let unsynced = Arc::new(Unsynced::default());
+        let machine = Machine::new(
+            applier.clone(),
+            Arc::clone(&log),
+            Arc::clone(&unsynced),
+            Arc::clone(&running),
+        );
+        let pace = Arc::new(AppendPacer::new(applier.membership()));
+        let network = Network {
+            group: self.id,
+            from: self.me,
+            transport: Arc::clone(&self.wiring.transport),
+            transfers: Arc::clone(&self.wiring.transfers),
+            sends: Arc::clone(&self.wiring.sends),
+            counters: Arc::clone(&self.wiring.counters),
+            pace: Arc::clone(&pace),
+            acknowledged: Arc::default(),
+            unanswered: Arc::new(Unanswered::new(self.wiring.config.timing.silence())),
+            patience: self.wiring.config.timing.promise(),
+        };
+        let adapter = LogAdapter {
+            log: Arc::clone(&log),
+            cell: Arc::clone(&self.cell),
+            unsynced,
+            pace,
+            counters: Arc::clone(&self.wiring.counters),
+        };
+        let raft_config = Arc::clone(&self.wiring.raft_config);
+        let new = Raft::new(self.me.replica.0, raft_config, network, adapter, machine);
+        let fatal = |error: String| StorageError::new(format!("group {}: {error}", self.id));
+        let panicked = Panicked::default();
+        let raft = gathered(&panicked, seeded(self.wiring.next_seed(), new))
+            .await
+            .map_err(|error| fatal(error.to_string()))?;
+        running.store(true, Ordering::Release);
+
+        let me = self.me.replica.0;
+        let sole = raft
+            .with_raft_state(move |state| {
+                let voters: Vec<_> = state.membership_state.effective().voter_ids().collect();
+                voters == [me]
+            })
+            .await
+            .map_err(|error| fatal(error.to_string()))?;
+        // No other leader's lease can depend on a sole voter.
+        let vote_guard =
+            (voted && !sole).then(|| Instant::now() + self.wiring.config.timing.promise());
+        if vote_guard.is_none() {
+            raft.runtime_config().elect(true);
+        }
+        if sole {
+            let elected = raft.trigger().elect(false).await;
+            elected.map_err(|error| fatal(error.to_string()))?;
+        }
+        let metrics = raft.metrics();
+        Ok(Arc::new(Core {
+            raft,
+            metrics,
+            panicked,
+            log,
+            applier,
+            staging: Mutex::new(Staging::default()),
+            vote_guard,
+            quiescence: Quiescence::default(),
+            heard: Mutex::new(Instant::now()),
+            lost: OnceLock::new(),
+        }))
+    }
+
+    /// Stops the replica permanently.
+    pub(crate) async fn stop(&self) {
+        self.closed.store(true, Ordering::Release);
+        let _starting = self.starting.lock().await;
+        self.end().await;
+    }
+
+    /// Stops the running instance; the host may reopen the replica.
+    pub(crate) async fn end(&self) {
+        let running = self.running.write().take();
+        self.cell.reset();
+        match running {
+            Some(Running::Core(core)) => {
+                let _ = core.raft.shutdown().await;
+            }
+            Some(Running::SingleReplica(alone)) => alone.stop().await,
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Paces append requests. openraft keeps one request in flight per peer, and each costs both nodes and the
+//! peer's disk about the same regardless of its size.
+//!
+//! * **A commit-only request is superseded by one with entries.** openraft issues it as soon as the commit
+//!   index advances. Under load, new entries follow moments later and would wait for its response: without
+//!   pacing, one message in four is empty and delays another.
+//! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
+//!   The one that is further behind receives its entries up to [`LAG`] later, many per request. If the faster
+//!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
+//!
+//! Invariant (no false acknowledgements): a superseded request gets no response. openraft learns the peer's
+//! state from the response to a later request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::{BoxStream, Fuse, Stream, unfold};
+use openraft::EntryPayload;
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+
+use super::types::Types;
+use crate::ids::ReplicaId;
+use crate::membership::Membership;
+
+/// How long a commit-only request waits to be superseded.
+const NOTICE_DELAY: Duration = Duration::from_millis(10);
+/// Delay between a response and the next request for a peer outside the quorum.
+const LAG: Duration = Duration::from_millis(4);
+/// A request with this many entries indicates a backlog, so the next one is not delayed.
+const MANY_ENTRIES: usize = 64;
+/// The same for bytes of commands.
+const MANY_BYTES: usize = 64 << 10;
+
+type Appends = AppendEntriesRequest<Types>;
+
+/// The replication progress of a leader's peers.
+#[derive(Debug, Default)]
+pub(super) struct AppendPacer {
+    state: Mutex<PacerState>,
+}
+
+#[derive(Debug, Default)]
+struct PacerState {
+    /// The voters: a majority of each set is needed.
+    configs: Vec<BTreeSet<ReplicaId>>,
+    /// The last index that each peer has acknowledged as durable.
+    stored: BTreeMap<ReplicaId, u64>,
+}
+
+impl AppendPacer {
+    /// For a group with these members.
+    pub(super) fn new(membership: Membership) -> Self {
+        let pace = Self::default();
+        pace.set_members(membership);
+        pace
+    }
+
+    /// Replaces the voter sets.
+    pub(super) fn set_members(&self, membership: Membership) {
+        self.state.lock().configs = membership.configs;
+    }
+
+    /// Clears a peer's progress.
+    pub(super) fn forget(&self, peer: ReplicaId) {
+        self.state.lock().stored.remove(&peer);
+    }
+
+    /// A peer has entries up to `index` on disk.
+    pub(super) fn note_stored(&self, peer: ReplicaId, index: u64) {
+        self.state.lock().stored.insert(peer, index);
+    }
+
+    /// Whether the leader and the voters ahead of `peer` form a quorum without it.
+    pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
+        let PacerState { configs, stored } = &*self.state.lock();
+        let place = |replica| stored.get(&replica).map(|index| (*index, replica));
+        let in_front = |config: &BTreeSet<ReplicaId>| {
+            let others = config.iter().filter(|other| **other != peer);
+            others.filter(|other| place(**other) > place(peer)).count()
+        };
+        let needed = |config: &BTreeSet<ReplicaId>| config.len() / 2;
+        configs
+            .iter()
+            .all(|config| in_front(config) >= needed(config))
+    }
+}
+
+/// Applies pacing to the request stream of a peer.
+pub(super) fn paced<S>(
+    requests: S,
+    pace: Arc<AppendPacer>,
+    peer: ReplicaId,
+) -> BoxStream<'static, Appends>
+where
+    S: Stream<Item = Appends> + Send + Unpin + 'static,
+{
+    // The first request may be a probe of the peer's log position.
+    let hurry = true;
+    unfold((requests.fuse(), hurry), move |(mut requests, hurry)| {
+        let pace = Arc::clone(&pace);
+        async move {
+            if !hurry && pace.can_wait(peer) {
+                // Sleep before pulling the request, so that it includes entries appended meanwhile.
+                tokio::time::sleep(LAG).await;
+            }
+            let first = requests.next().await?;
+            let request = if first.entries.is_empty() {
+                overtaken(first, &mut requests).await
+            } else {
+                first
+            };
+            let more_behind = is_full(&request);
+            Some((request, (requests, more_behind)))
+        }
+    })
+    .fuse()
+    .boxed()
+}
+
+/// Whether there is likely to be more to send.
+fn is_full(request: &Appends) -> bool {
+    let bytes = request.entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    });
+    request.entries.len() >= MANY_ENTRIES || bytes.sum::<usize>() >= MANY_BYTES
+}
+
+/// Returns the empty request `notice`, or a later one that supersedes it within the delay.
+async fn overtaken<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
+where
+    S: Stream<Item = Appends> + Unpin,
+{
+    let mut request = notice;
+    let mut delay = pin!(tokio::time::sleep(NOTICE_DELAY));
+    while request.entries.is_empty() {
+        let later = tokio::select! {
+            biased;
+            later = requests.next() => later,
+            () = &mut delay => None,
+        };
+        // A probe is the only request of its stream, which ends at once.
+        let Some(later) = later else { break };
+        request = later;
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::sync::mpsc;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::group::convert;
+    use crate::group::types::{Command, RaftEntry};
+    use crate::ids::LogPosition;
+    use crate::transport::Vote;
+
+    const PEER: ReplicaId = ReplicaId(2);
+
+    fn members(configs: &[&[u64]]) -> Membership {
+        let config = |ids: &&[u64]| ids.iter().copied().map(ReplicaId).collect();
+        Membership {
+            configs: configs.iter().map(config).collect(),
+            ..Membership::default()
+        }
+    }
+
+    /// A request with `count` entries after entry `after`, and `after` as its commit index.
+    fn request(after: u64, count: u64) -> Appends {
+        let id = |index| convert::log_id(LogPosition { term: 1, index });
+        let entry = |index| RaftEntry {
+            log_id: id(index),
+            payload: EntryPayload::Normal(Command(bytes::Bytes::new())),
+        };
+        let vote = Vote {
+            term: 1,
+            candidate: ReplicaId(1),
+            committed: true,
+        };
+        Appends {
+            vote: convert::raft_vote(&vote),
+            prev_log_id: Some(id(after)),
+            entries: (after + 1..=after + count).map(entry).collect(),
+            leader_commit: Some(id(after)),
+        }
+    }
+
+    fn stream_of(
+        requests: mpsc::Receiver<Appends>,
+        pace: &Arc<AppendPacer>,
+    ) -> BoxStream<'static, Appends> {
+        let next = |mut requests: mpsc::Receiver<Appends>| async {
+            requests.recv().await.map(|request| (request, requests))
+        };
+        paced(unfold(requests, next).boxed(), Arc::clone(pace), PEER)
+    }
+
+    #[test]
+    fn whoever_is_not_needed_can_wait() {
+        let (a, b, c) = (ReplicaId(2), ReplicaId(3), ReplicaId(4));
+        let pace = AppendPacer::new(members(&[&[1, 2, 3]]));
+        assert!(!pace.can_wait(a) && !pace.can_wait(b), "nothing is known");
+        pace.note_stored(a, 5);
+        assert!(!pace.can_wait(a) && pace.can_wait(b));
+        pace.note_stored(b, 5);
+        assert_ne!(
+            pace.can_wait(a),
+            pace.can_wait(b),
+            "one of two that are level"
+        );
+        pace.note_stored(b, 9);
+        assert!(
+            pace.can_wait(a) && !pace.can_wait(b),
+            "the other has failed to answer"
+        );
+        pace.forget(b);
+        assert!(!pace.can_wait(a), "a new connection proves nothing");
+        // Two of five, or one of each of two sets.
+        pace.set_members(members(&[&[1, 2, 3, 4, 5]]));
+        pace.note_stored(b, 9);
+        assert!(!pace.can_wait(a) && !pace.can_wait(b) && pace.can_wait(c));
+        pace.set_members(members(&[&[1, 2, 3], &[1, 2, 4]]));
+        assert!(!pace.can_wait(a), "the second set has nobody else in front");
+        assert!(pace.can_wait(c));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_that_can_wait_gets_many_at_once() {
+        let pace = Arc::new(AppendPacer::new(members(&[&[1, 2, 3]])));
+        let (send, requests) = mpsc::channel(4);
+        let mut sent = stream_of(requests, &pace);
+        pace.note_stored(ReplicaId(3), 7);
+        for each in [
+            request(1, 1),
+            request(2, 200),
+            request(202, 1),
+            request(203, 1),
+        ] {
+            send.send(each).await.unwrap();
+        }
+        assert!(
+            sent.next().now_or_never().is_some(),
+            "the first is a question"
+        );
+        let early = LAG - Duration::from_millis(1);
+        assert!(timeout(early, sent.next()).await.is_err(), "it waits");
+        assert_eq!(sent.next().await.unwrap().entries.len(), 200);
+        assert!(
+            sent.next().now_or_never().is_some(),
+            "there was more behind"
+        );
+        pace.note_stored(PEER, 203);
+        assert!(sent.next().now_or_never().is_some(), "it is in front");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notice_gives_way_to_entries() {
+        let (send, requests) = mpsc::channel(4);
+        let mut sent = stream_of(requests, &Arc::default());
+        for each in [request(2, 0), request(2, 0), request(2, 3)] {
+            send.send(each).await.unwrap();
+        }
+        let next = sent.next().now_or_never().flatten();
+        assert_eq!(next.unwrap().entries.len(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notice_goes_alone_when_nothing_follows() {
+        let (send, requests) = mpsc::channel(4);
+        let mut sent = stream_of(requests, &Arc::default());
+        send.send(request(2, 0)).await.unwrap();
+        let early = NOTICE_DELAY - Duration::from_millis(1);
+        assert!(timeout(early, sent.next()).await.is_err(), "it waits");
+        let notice = timeout(Duration::from_millis(2), sent.next()).await;
+        assert!(notice.unwrap().unwrap().entries.is_empty());
+        // A later request is not lost.
+        send.send(request(2, 1)).await.unwrap();
+        assert_eq!(sent.next().await.unwrap().entries.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_is_sent_at_once() {
+        let (send, requests) = mpsc::channel(4);
+        let mut sent = stream_of(requests, &Arc::default());
+        send.send(request(2, 0)).await.unwrap();
+        drop(send);
+        let probe = sent.next().now_or_never().flatten();
+        assert!(probe.unwrap().entries.is_empty());
+        assert!(sent.next().await.is_none());
+        assert!(sent.next().await.is_none(), "and may be asked again");
+    }
+}

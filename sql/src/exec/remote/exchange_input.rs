@@ -1,0 +1,80 @@
+//! The operator that reads a plan fragment's exchange input: broadcast or shuffled rows.
+
+use std::sync::Arc;
+
+use arrow::datatypes::SchemaRef;
+use datafusion::common::Result as DfResult;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::stream::{self, StreamExt};
+use pontoon_kv::NodeId;
+
+use crate::error::SqlError;
+use crate::exec::error::into_datafusion;
+use crate::exec::rows::Executor;
+use crate::exec::vector::leaf::OwnExec;
+
+use super::fetch::{Batches, Cursor, Pages, Reading};
+use super::serve::FragmentId;
+use super::wire::decode_batches;
+use crate::exec::remote::fragment::ExchangeInput;
+
+/// An operator over exchange input `number`, with this schema. The input is resolved at execution.
+pub fn exchange_input(
+    executor: &Arc<Executor>,
+    number: usize,
+    schema: SchemaRef,
+) -> Arc<dyn ExecutionPlan> {
+    let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
+    let start = move |_: Vec<SendableRecordBatchStream>| -> DfResult<SendableRecordBatchStream> {
+        let batches = batches(&executor, number, &own).map_err(into_datafusion)?;
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&own),
+            batches,
+        )))
+    };
+    OwnExec::plan("given", schema, Vec::new(), Arc::new(start))
+}
+
+fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Batches, SqlError> {
+    match executor.exchange_inputs.get(number) {
+        None => Err(SqlError::internal("a part lacks what it is to be given")),
+        Some(ExchangeInput::Rows(rows)) => {
+            let batches = decode_batches(rows, schema)?;
+            Ok(stream::iter(batches.into_iter().map(Ok)).boxed())
+        }
+        Some(ExchangeInput::Shuffled { from, partitions }) => {
+            let runtime = &executor.cx.runtime;
+            let sql_peers = runtime.sql_peers();
+            let reading = Reading {
+                sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
+                runtime: Arc::clone(runtime),
+                txn: None,
+                read: Arc::default(),
+                schema: Arc::clone(schema),
+                counts: None,
+            };
+            // Poll all producers concurrently to avoid deadlock: one may be blocked on another partition,
+            // whose consumer waits for a producer that is blocked on this one.
+            let pages = partitions.clone().flat_map(|partition| {
+                let of = |from| shuffled(&reading, from, partition);
+                from.iter().copied().map(of).collect::<Vec<_>>()
+            });
+            Ok(stream::select_all(pages).boxed())
+        }
+    }
+}
+
+/// Streams one partition of a producer's output.
+fn shuffled(reading: &Reading, (node, number): (NodeId, FragmentId), partition: u32) -> Batches {
+    let cursor = Cursor {
+        node,
+        number,
+        partition: Some(partition),
+        sql_peers: reading.sql_peers.clone(),
+        open: true,
+        account: None,
+    };
+    Pages::of(cursor, reading.clone()).batches()
+}

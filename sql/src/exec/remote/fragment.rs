@@ -1,0 +1,78 @@
+//! [`PlanFragment`]: a plan fragment that one node runs for another.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use bytes::Bytes;
+use datafusion::physical_plan::ExecutionPlan;
+use pontoon_kv::{NodeId, Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::bind::tree::Column;
+use crate::error::SqlError;
+use crate::exec::context::ExecContext;
+use crate::exec::rows::Executor;
+use crate::exec::vector::aggregate::half_of;
+use crate::exec::vector::lower::{lower, with_columns};
+
+use super::serve::FragmentId;
+use crate::exec::remote::operators::FragmentOperators;
+
+/// A plan fragment: spans of a table and the operators to run on their rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PlanFragment {
+    /// The operators.
+    pub work: Arc<FragmentOperators>,
+    /// The read timestamp.
+    pub read_at: Timestamp,
+    /// Its pages carry their read set, because the spans do not cover all reads.
+    pub notes_reads: bool,
+    /// The key spans, in order.
+    pub spans: Vec<Span>,
+    /// The exchange inputs, which `work` references by index.
+    pub exchange_inputs: Vec<ExchangeInput>,
+}
+
+/// An exchange input of a fragment.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ExchangeInput {
+    /// Broadcast rows, as an Arrow IPC stream.
+    Rows(Bytes),
+    /// Partitions of other fragments' shuffled output.
+    Shuffled {
+        /// The producing fragments and their nodes.
+        from: Vec<(NodeId, FragmentId)>,
+        /// The partitions to read.
+        partitions: Range<u32>,
+    },
+}
+
+impl PlanFragment {
+    /// Lowers the fragment to physical operators, which count the table rows they read in `read`.
+    pub async fn lowered(
+        &self,
+        cx: &ExecContext,
+        read: &Arc<AtomicUsize>,
+    ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
+        let plan = self.work.plan(&self.spans, read);
+        let executor = self.executor(cx);
+        match self.work.half() {
+            Some(half) => half_of(&executor, &plan, half).await,
+            None => {
+                let lowered = lower(&executor, &plan).await?;
+                with_columns(lowered, &plan.columns)
+            }
+        }
+    }
+
+    /// The columns of its rows.
+    pub fn columns(&self) -> Vec<Column> {
+        self.work.plan(&[], &Arc::default()).columns
+    }
+
+    /// Creates the fragment's executor.
+    pub fn executor(&self, cx: &ExecContext) -> Arc<Executor> {
+        Executor::for_part(cx.clone(), self.exchange_inputs.clone())
+    }
+}

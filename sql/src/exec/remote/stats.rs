@@ -1,0 +1,163 @@
+//! [`FragmentStats`]: placement and execution statistics of a statement's plan fragments, for EXPLAIN (DIST).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use pontoon_kv::NodeId;
+
+/// Statistics of a statement's plan fragments.
+#[derive(Debug, Default)]
+pub struct FragmentStats {
+    /// Fragments are only assigned to nodes, not run.
+    pub planned: bool,
+    spreads: Mutex<Vec<Arc<SpreadAccount>>>,
+}
+
+/// Statistics of one distributed scan or aggregate.
+#[derive(Debug)]
+pub struct SpreadAccount {
+    /// "Scan of t", "Aggregate over t".
+    pub what: String,
+    /// This node.
+    pub me: NodeId,
+    /// The ranges that this node reads itself.
+    pub here: Vec<u64>,
+    /// Rows read by all fragments.
+    read: Arc<AtomicUsize>,
+    away: Mutex<Vec<Arc<PartAccount>>>,
+}
+
+/// Statistics of one remote fragment.
+#[derive(Debug)]
+pub struct PartAccount {
+    /// The node it is assigned to.
+    pub node: NodeId,
+    /// The ranges it reads.
+    pub ranges: Vec<u64>,
+    begun: Mutex<Option<Instant>>,
+    measured: Mutex<Measured>,
+}
+
+/// Measurements of a fragment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Measured {
+    /// Pages received.
+    pub pages: u64,
+    /// Rows received.
+    pub rows: u64,
+    /// Bytes received.
+    pub bytes: u64,
+    /// Time to the first page.
+    pub first: Option<Duration>,
+    /// Time to the last page; `None` if it was never requested.
+    pub last: Option<Duration>,
+    /// Table rows read by the remote node, reported at the end.
+    pub read: Option<u64>,
+    /// Rows and bytes that it sent to a shuffle, if any.
+    pub shuffled: Option<(u64, u64)>,
+    /// Why it fell back to local execution.
+    pub instead: Option<String>,
+}
+
+impl FragmentStats {
+    /// Creates empty statistics. With `planned`, fragments are only assigned, not run.
+    pub fn new(planned: bool) -> Arc<Self> {
+        Arc::new(Self {
+            planned,
+            ..Self::default()
+        })
+    }
+
+    /// Registers a distributed scan or aggregate whose fragments count their rows in `read`.
+    pub fn open(
+        &self,
+        what: String,
+        me: NodeId,
+        here: Vec<u64>,
+        read: &Arc<AtomicUsize>,
+    ) -> Arc<SpreadAccount> {
+        let spread = Arc::new(SpreadAccount {
+            what,
+            me,
+            here,
+            read: Arc::clone(read),
+            away: Mutex::default(),
+        });
+        self.spreads.lock().push(Arc::clone(&spread));
+        spread
+    }
+
+    /// All registered operations, in registration order.
+    pub fn spreads(&self) -> Vec<Arc<SpreadAccount>> {
+        self.spreads.lock().clone()
+    }
+}
+
+impl SpreadAccount {
+    /// Registers a remote fragment.
+    pub fn part(&self, node: NodeId, ranges: Vec<u64>) -> Arc<PartAccount> {
+        let part = Arc::new(PartAccount {
+            node,
+            ranges,
+            begun: Mutex::default(),
+            measured: Mutex::default(),
+        });
+        self.away.lock().push(Arc::clone(&part));
+        part
+    }
+
+    /// The remote fragments.
+    pub fn parts(&self) -> Vec<Arc<PartAccount>> {
+        self.away.lock().clone()
+    }
+
+    /// Rows read on this node, including by fragments that fell back to it.
+    pub fn read_here(&self) -> u64 {
+        let away = self.away.lock();
+        let away: u64 = away.iter().filter_map(|part| part.measured().read).sum();
+        let all = self.read.load(Ordering::Relaxed) as u64;
+        all.saturating_sub(away)
+    }
+}
+
+impl PartAccount {
+    /// Records the time of the first request.
+    pub fn begin(&self) {
+        *self.begun.lock() = Some(Instant::now());
+    }
+
+    /// Records a received page. The last one carries `read`, the number of table rows read.
+    pub fn page(&self, rows: u64, bytes: u64, read: Option<u64>) {
+        let took = self.begun.lock().map(|begun| begun.elapsed());
+        let mut measured = self.measured.lock();
+        measured.pages += 1;
+        measured.rows += rows;
+        measured.bytes += bytes;
+        measured.first = measured.first.or(took);
+        if read.is_some() {
+            measured.read = read;
+            measured.last = took;
+        }
+    }
+
+    /// Records a shuffle producer's totals: rows and bytes sent, and table rows read.
+    pub fn shuffled(&self, rows: u64, bytes: u64, read: u64) {
+        let took = self.begun.lock().map(|begun| begun.elapsed());
+        let mut measured = self.measured.lock();
+        measured.shuffled = Some((rows, bytes));
+        measured.read = Some(read);
+        measured.last = took;
+    }
+
+    /// Records a fallback to local execution.
+    pub fn instead(&self, reason: &str) {
+        self.measured.lock().instead = Some(reason.to_owned());
+    }
+
+    /// The measurements so far.
+    pub fn measured(&self) -> Measured {
+        self.measured.lock().clone()
+    }
+}

@@ -1,0 +1,78 @@
+//! Prefetches rows for pipelined statements.
+//!
+//! JDBC batches and libpq pipelines send many statements before they read a response. When the first one
+//! runs, the rows in ranges led by other nodes are requested in a batch: see [`pontoon_kv::Txn::prefetch`].
+//! This affects only latency.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::prepared::{Prepared, is_bindable};
+use super::state::Session;
+use crate::engine::run::Runner;
+use crate::exec::{self, ExecContext, Executable};
+use crate::result::WireValue;
+use crate::types::Datum;
+
+/// A pipelined statement and its parameters.
+pub(super) type Next = (Arc<Prepared>, Arc<[Datum]>);
+
+impl Session {
+    /// Whether [`Self::foresee`] may be of use now.
+    pub fn looks_ahead(&self) -> bool {
+        self.ahead.is_empty() && self.shared.engine.db.has_others()
+    }
+
+    /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
+    /// Stops at the first unsupported or invalid one, which reports any error when it runs.
+    pub fn foresee<'a>(
+        &mut self,
+        portal: &str,
+        next: impl Iterator<Item = (&'a str, Vec<WireValue>)>,
+    ) {
+        let mut ahead = Vec::new();
+        for (name, parameters) in next {
+            let known = self.statements.get(name).cloned();
+            let known = known.filter(|known| is_bindable(&known.parsed.statement));
+            let Some(prepared) = known else { break };
+            match self.decoded(&prepared, &parameters) {
+                Ok(params) => ahead.push((prepared, params)),
+                Err(_) => break,
+            }
+        }
+        if let Some(first) = self.portals.get(portal).filter(|_| !ahead.is_empty()) {
+            self.ahead.push_back(first.next());
+            self.ahead.extend(ahead);
+        }
+    }
+
+    /// Advances the queue past `prepared`, or clears it on a mismatch.
+    pub(super) fn pass(&mut self, prepared: &Arc<Prepared>) {
+        match self.ahead.pop_front() {
+            Some((next, _)) if Arc::ptr_eq(&next, prepared) => {}
+            _ => self.ahead.clear(),
+        }
+    }
+
+    /// Prefetches the rows of `statement` and of the statements pipelined after it; `None` if there is
+    /// nothing to prefetch.
+    pub(super) fn prefetch<'a>(
+        &self,
+        statement: &Executable,
+        cx: &ExecContext,
+        runner: &'a Runner,
+    ) -> Option<BoxFuture<'a, ()>> {
+        let own = exec::rows_ahead(statement, cx)?;
+        // A plain read of one row takes one round trip anyway.
+        if self.ahead.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some()) {
+            return None;
+        }
+        let next = self.ahead.iter().map_while(|(prepared, params)| {
+            let bound = prepared.bound(runner, &cx.catalog).ok()?;
+            let cx = runner.context(&cx.catalog, Arc::clone(params));
+            exec::rows_ahead(&bound.statement, &cx)
+        });
+        runner.txn.prefetch(own.into_iter().chain(next.flatten()))
+    }
+}

@@ -1,0 +1,358 @@
+//! [`ReplayLog`]: records an open transaction's statements and results for transaction replay.
+//!
+//! A transaction fails when another has changed rows that it read or wants to write. Replay hides the
+//! conflict: if the same statements return the same results at a new timestamp, the transaction simply
+//! serializes later. If any result differs, the client receives the conflict.
+//!
+//! Results are stored as digests that ignore row order: under ORDER BY, the same rows sort the same way.
+//! Sequence values from the first attempt are reused.
+//!
+//! Invariant: a replay covers the whole transaction. Statements with effects outside the transaction, or
+//! whose results the client may not have read completely, are not logged, and a missing statement invalidates
+//! the log.
+
+use std::fmt::{self, Write as _};
+use std::hash::{DefaultHasher, Hasher};
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use super::prepared::{Prepared, is_bindable};
+use super::state::{Session, Work};
+use crate::bind::tree::OutputColumn;
+use crate::error::{SqlError, SqlState};
+use crate::parse;
+use crate::result::{Outcome, RowBatch, RowSource};
+use crate::settings::values::Values;
+use crate::types::{Datum, arrow};
+
+/// Maximum statements and savepoints logged per transaction.
+const STEPS_MAX: usize = 1_000;
+/// Maximum rows hashed per statement.
+const ROWS_MAX: u64 = 10_000;
+/// Maximum replay attempts.
+const AGAIN_MAX: u32 = 20;
+
+/// The replay log of a transaction.
+#[derive(Default)]
+pub(crate) struct ReplayLog {
+    steps: Vec<Step>,
+    statements: u32,
+}
+
+enum Step {
+    Statement(Done),
+    /// The savepoint of that number was set.
+    Savepoint(u64),
+}
+
+/// An executed query or write.
+struct Done {
+    what: What,
+    params: Arc<[Datum]>,
+    /// The variables at the time of execution.
+    values: Arc<Values>,
+    /// Microseconds since 1970 at its start.
+    time: i64,
+    told: Arc<ResultDigest>,
+}
+
+enum What {
+    Text(Arc<str>),
+    Prepared(Arc<Prepared>),
+}
+
+/// Digest of the result that one statement sent to the client.
+#[derive(Default)]
+struct ResultDigest(Mutex<Digest>);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Digest {
+    /// The tag, of a statement without rows.
+    tag: Option<String>,
+    rows: u64,
+    /// Sum of the row hashes.
+    sum: u64,
+    /// The client has received the complete result.
+    ended: bool,
+}
+
+struct Hashing(DefaultHasher);
+
+impl fmt::Write for Hashing {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.write(text.as_bytes());
+        Ok(())
+    }
+}
+
+impl Digest {
+    fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
+        let mut hashing = Hashing(DefaultHasher::new());
+        for value in row {
+            // Neither formatting nor hashing fails.
+            let _ = write!(hashing, "{value:?}\0");
+        }
+        self.rows += 1;
+        self.sum = self.sum.wrapping_add(hashing.0.finish());
+    }
+
+    /// Adds rows; `None` marks the end of the result.
+    fn add(&mut self, batch: Option<&RowBatch>, columns: &[OutputColumn]) {
+        match batch {
+            None => self.ended = self.rows <= ROWS_MAX,
+            Some(batch) if self.rows.saturating_add(batch.len() as u64) > ROWS_MAX => {
+                self.rows = u64::MAX;
+            }
+            Some(RowBatch::Rows(rows)) => {
+                for row in rows {
+                    self.add_row(row.iter().cloned());
+                }
+            }
+            Some(RowBatch::Columns {
+                columns: arrays,
+                rows,
+            }) => {
+                for row in 0..*rows {
+                    let values = arrays.iter().zip(columns);
+                    self.add_row(
+                        values.map(|(array, c)| arrow::datum_at(array.as_ref(), row, c.ty.oid)),
+                    );
+                }
+            }
+        }
+    }
+
+    /// Drains a statement's result and returns its digest.
+    async fn of(outcome: Outcome) -> Result<Self, SqlError> {
+        let mut digest = Self::default();
+        match outcome {
+            Outcome::Done(tag) => {
+                digest.tag = Some(tag);
+                digest.ended = true;
+            }
+            Outcome::Rows {
+                columns,
+                mut source,
+                ..
+            } => {
+                while !digest.ended && digest.rows <= ROWS_MAX {
+                    digest.add(source.next().await?.as_ref(), &columns);
+                }
+            }
+            _ => {}
+        }
+        Ok(digest)
+    }
+}
+
+/// A row source that hashes the rows sent to the client.
+struct DigestedRows {
+    inner: Box<dyn RowSource>,
+    columns: Arc<[OutputColumn]>,
+    told: Arc<ResultDigest>,
+}
+
+impl RowSource for DigestedRows {
+    fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
+        async {
+            let batch = self.inner.next().await?;
+            self.told.0.lock().add(batch.as_ref(), &self.columns);
+            Ok(batch)
+        }
+        .boxed()
+    }
+}
+
+impl ReplayLog {
+    /// Records a savepoint.
+    pub(super) fn add_savepoint(&mut self, number: u64) {
+        self.steps.push(Step::Savepoint(number));
+    }
+
+    /// Whether the log covers all `statements` of the transaction.
+    fn is_whole(&self, statements: u32) -> bool {
+        self.statements > 0 && self.statements == statements && self.steps.len() <= STEPS_MAX
+    }
+}
+
+impl Session {
+    /// Logs an executed statement and hashes its result as it streams. `values` are the variables it ran
+    /// with.
+    pub(super) fn note_done(
+        &mut self,
+        work: &Work<'_>,
+        params: Arc<[Datum]>,
+        values: &Arc<Values>,
+        outcome: Outcome,
+    ) -> Outcome {
+        let (text, time) = (&self.text, self.statement_time);
+        let Some(tx) = &mut self.transaction else {
+            return outcome;
+        };
+        // A query outside a block usually ends its transaction, so it is not logged.
+        let kept = tx.block || matches!(outcome, Outcome::Done(_));
+        let full = |log: &ReplayLog| log.steps.len() >= STEPS_MAX;
+        let Some(log) = tx.log.as_mut().filter(|log| kept && !full(log)) else {
+            tx.log = None;
+            return outcome;
+        };
+        let told = Arc::new(ResultDigest::default());
+        log.statements += 1;
+        log.steps.push(Step::Statement(Done {
+            what: match work {
+                Work::Fresh(_) => What::Text(Arc::clone(text)),
+                Work::Prepared(prepared) => What::Prepared(Arc::clone(prepared)),
+            },
+            params,
+            values: Arc::clone(values),
+            time,
+            told: Arc::clone(&told),
+        }));
+        match outcome {
+            Outcome::Done(tag) => {
+                *told.0.lock() = Digest {
+                    tag: Some(tag.clone()),
+                    ended: true,
+                    ..Digest::default()
+                };
+                Outcome::Done(tag)
+            }
+            Outcome::Rows {
+                columns,
+                source,
+                tag,
+            } => Outcome::Rows {
+                source: Box::new(DigestedRows {
+                    inner: source,
+                    columns: Arc::clone(&columns),
+                    told,
+                }),
+                columns,
+                tag,
+            },
+            other => other,
+        }
+    }
+
+    /// Replays the open transaction in a new KV transaction after a conflict.
+    ///
+    /// # Errors
+    /// The conflict, if a result differs or the attempts are exhausted; a cancel or timeout of the current
+    /// statement.
+    pub(super) fn do_again(
+        &mut self,
+        conflict: SqlError,
+        attempt: u32,
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        async move {
+            let settles = self.may_settle(&conflict);
+            let Some(tx) = self.transaction.as_mut().filter(|_| settles) else {
+                return Err(conflict);
+            };
+            let whole = |log: &ReplayLog| log.is_whole(tx.statements);
+            let Some(log) = tx.log.take().filter(whole) else {
+                return Err(conflict);
+            };
+            let mut last = None;
+            for attempt in attempt..AGAIN_MAX {
+                self.restart_work(last.as_ref().unwrap_or(&conflict));
+                self.pause(attempt).await?;
+                match self.repeat(&log).await {
+                    Ok(true) => {
+                        self.transaction().log = Some(log);
+                        return Ok(());
+                    }
+                    Err(error) if is_conflict(&error) => last = Some(error),
+                    // The statement was cancelled or timed out.
+                    Err(error) if self.bounds().check().is_err() => return Err(error),
+                    Ok(false) | Err(_) => return Err(conflict),
+                }
+            }
+            Err(conflict)
+        }
+        .boxed()
+    }
+
+    /// Replays the log; returns whether all results match.
+    async fn repeat(&mut self, log: &ReplayLog) -> Result<bool, SqlError> {
+        let (time, messages) = (self.statement_time, self.shared.begin_again());
+        self.transaction().statements = 0;
+        let mut same = Ok(true);
+        for step in &log.steps {
+            same = match step {
+                Step::Savepoint(number) => self.save_again(*number).await.map(|()| true),
+                Step::Statement(done) => self.repeat_one(done).await,
+            };
+            if !matches!(same, Ok(true)) {
+                break;
+            }
+        }
+        self.values_again = None;
+        self.statement_time = time;
+        self.shared.end_again(messages);
+        same
+    }
+
+    async fn repeat_one(&mut self, done: &Done) -> Result<bool, SqlError> {
+        let told = done.told.0.lock().clone();
+        if !told.ended {
+            return Ok(false);
+        }
+        self.values_again = Some(Arc::clone(&done.values));
+        self.statement_time = done.time;
+        let params = Arc::clone(&done.params);
+        let outcome = match &done.what {
+            What::Prepared(prepared) => {
+                let work = Work::Prepared(Arc::clone(prepared));
+                self.settled(&work, params, false).await?
+            }
+            What::Text(text) => {
+                let parsed = parse::split(text)?;
+                // COPY and cursors run queries too.
+                let [one] = parsed.as_slice() else {
+                    return Ok(false);
+                };
+                if !is_bindable(&one.statement) {
+                    return Ok(false);
+                }
+                let work = Work::Fresh(&one.statement);
+                self.settled(&work, params, false).await?
+            }
+        };
+        Ok(Digest::of(outcome).await? == told)
+    }
+}
+
+/// Whether an error is a serialization failure or a deadlock.
+pub(super) fn is_conflict(error: &SqlError) -> bool {
+    matches!(
+        error.state,
+        SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_knows_rows_and_not_their_order() {
+        let row = |n: i64, text: &str| vec![Datum::Int8(n), Datum::text(text)];
+        let of = |rows: &[Vec<Datum>]| {
+            let mut digest = Digest::default();
+            digest.add(Some(&RowBatch::Rows(rows.to_vec())), &[]);
+            digest.add(None, &[]);
+            digest
+        };
+        let one = of(&[row(1, "a"), row(2, "b")]);
+        assert_eq!(one, of(&[row(2, "b"), row(1, "a")]));
+        assert_ne!(one, of(&[row(2, "a"), row(1, "b")]));
+        assert_ne!(one, of(&[row(1, "a")]));
+        assert_ne!(of(&[vec![Datum::Null]]), of(&[vec![Datum::text("NULL")]]));
+        let many = vec![row(1, "a"); 10_001];
+        assert!(!of(&many).ended, "so many rows are not looked at");
+    }
+}
