@@ -15,7 +15,7 @@ use crate::node::LogFormat;
 #[derive(Parser, Debug)]
 #[command(name = "pontoon", version)]
 pub(crate) struct Arguments {
-    /// What to do.
+    /// The command.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -27,13 +27,13 @@ pub(crate) enum Command {
     Start(NodeArguments),
     /// Run a node, or a cluster, with two small tables to try: inventory and books.
     Demo(DemoArguments),
-    /// Look at the nodes of a cluster, and tell them what to do.
+    /// Inspect, add, drain and remove the nodes of a cluster.
     Node(NodeCommand),
-    /// Look at the ranges of a cluster, and change them.
+    /// Inspect, split, merge and move the ranges of a cluster.
     Range(RangeCommand),
-    /// Print what is known of nodes, ranges or settings, and then every change of it.
+    /// Print the metadata of nodes, ranges or settings, and then follow its changes.
     Watch(WatchCommand),
-    /// Have clients work on the database together, and prove that what they saw can be.
+    /// Run concurrent transactions and check their history against an isolation level.
     Verify(VerifyCommand),
 }
 
@@ -43,12 +43,12 @@ pub(crate) struct DemoArguments {
     /// Number of nodes, all in this process; they talk over real sockets.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) nodes: u16,
-    /// Those of the first node.
+    /// The flags of the first node.
     #[command(flatten)]
     pub(crate) node: NodeArguments,
 }
 
-/// How a cluster is asked.
+/// The connection to a cluster.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ContactArguments {
     /// Any node of the cluster, by its --listen-rpc.
@@ -59,11 +59,10 @@ pub(crate) struct ContactArguments {
         global = true
     )]
     pub(crate) host: String,
-    /// Data directory of a node on this machine, whose certificate is shown to the one that is
-    /// asked.
+    /// Data directory of a node on this machine, whose certificate authenticates the command.
     #[arg(long, value_name = "DIR", global = true, conflicts_with = "insecure")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Or where a copy of its ca.crt, node.crt and node.key is.
+    /// Directory with a node's ca.crt, node.crt and node.key, instead of --data-dir.
     #[arg(
         long,
         value_name = "DIR",
@@ -76,21 +75,21 @@ pub(crate) struct ContactArguments {
     pub(crate) insecure: bool,
 }
 
-/// What to do with the nodes of a cluster.
+/// The commands of `pontoon node`.
 #[derive(Args, Debug)]
 pub(crate) struct NodeCommand {
-    /// How it is asked.
+    /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
-    /// What to do.
+    /// The command.
     #[command(subcommand)]
     pub(crate) what: NodeAction,
 }
 
-/// What is to be watched of a cluster.
+/// Flags of `pontoon watch`.
 #[derive(Args, Debug)]
 pub(crate) struct WatchCommand {
-    /// How it is asked.
+    /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
     /// nodes, ranges, settings, splits or rules; more than one may be given.
@@ -100,7 +99,7 @@ pub(crate) struct WatchCommand {
         value_parser = Topic::ALL.map(Topic::name)
     )]
     pub(crate) topics: Vec<String>,
-    /// Tells what has changed since a revision that was told before, in place of what there is.
+    /// Start with the changes after this revision instead of the current state.
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) since: u64,
     /// Print one JSON object a line.
@@ -108,28 +107,28 @@ pub(crate) struct WatchCommand {
     pub(crate) json: bool,
 }
 
-/// What to do with the nodes of a cluster.
+/// The commands of `pontoon node`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeAction {
     /// List the nodes.
     Ls,
-    /// Say how the cluster is and what to do, also without a majority; list nodes and ranges.
+    /// Show the health of the cluster with advice, its nodes and its ranges. Works without a majority.
     Status,
     /// Print a join token, which lets one new node into the cluster (start it with --join and
     /// --join-token).
     Token {
-        /// How long it may be used: a number with s, m, h or d.
+        /// Lifetime of the token: a number with s, m, h or d.
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = ttl)]
         ttl: Duration,
     },
-    /// Have the node that is asked hand over what it leads, as before it is stopped.
+    /// Transfer the leaderships of the contacted node to others, as before a shutdown.
     Drain,
-    /// Have a node give up all that it holds, for good, and wait until it has.
+    /// Move all replicas off a node, and remove it from the cluster permanently.
     Decommission {
         /// The number of the node, as in `n2`.
         node: String,
     },
-    /// Take back a drain, or a decommission that is not complete.
+    /// Cancel a drain, or a decommission that is not complete.
     Recommission {
         /// The number of the node, as in `n2`.
         node: String,
@@ -147,7 +146,7 @@ fn ttl(text: &str) -> Result<Duration, String> {
 /// The longest time that a token may be used.
 const TTL_SECS_MAX: u64 = 30 * 24 * 3_600;
 
-/// A part that a node takes in its cluster.
+/// A role of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Role {
@@ -172,11 +171,11 @@ pub(crate) struct NodeArguments {
     /// Address by which other nodes reach this one, where that is not the one it listens on.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise_rpc: Option<String>,
-    /// Makes a new node a part of the cluster to which this node belongs (its --listen-rpc); more
+    /// Join the cluster of the node at this address (its --listen-rpc); more
     /// than one may be given. A node that has joined does not need it.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
-    /// What lets a new node into the cluster that it joins: what `pontoon node token` prints there. A
+    /// The token that admits a new node, as `pontoon node token` prints it. A
     /// node that has joined does not need it.
     #[arg(
         long,
@@ -185,8 +184,8 @@ pub(crate) struct NodeArguments {
         hide_env_values = true
     )]
     pub(crate) join_token: Option<String>,
-    /// Where the node stands, from the widest place to the narrowest; replicas are spread over
-    /// places. `none` clears it [default: that of the last start].
+    /// Locality tiers of the node, from the widest to the narrowest; replicas are spread over
+    /// localities. `none` clears it [default: that of the last start].
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
     pub(crate) locality: Vec<String>,
     /// What the node does: it holds replicas (data), it answers SQL clients (query), or both. A node
@@ -226,18 +225,18 @@ pub(crate) struct NodeArguments {
     /// the disk [default: 512 MiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) query_memory_bytes: Option<usize>,
-    /// Memory of the whole node from which on statements get no large values any more [default: what
-    /// the two above may use and 2 GiB, at most three quarters of the machine].
+    /// Memory use of the node above which statements cannot create large values [default: the
+    /// column cache, the query memory and 2 GiB, at most three quarters of the machine].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) memory_bytes: Option<usize>,
     /// Bytes of the data directory's disk that queries may use at one time [default: 100 GiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) query_disk_bytes: Option<u64>,
-    /// The coordinator removes a node that has been silent for so long and that no range counts on:
+    /// The coordinator removes a node that has been silent for so long and that no range needs:
     /// a number with s, m, h or d [default: 7d].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) forget_dead_after: Option<Duration>,
-    /// How log lines look [default: text].
+    /// Format of the log [default: text].
     #[arg(long, value_enum)]
     pub(crate) log_format: Option<LogFormat>,
     /// Configuration file (TOML) with the same names: data_dir, listen_sql ...

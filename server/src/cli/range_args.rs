@@ -4,22 +4,21 @@ use clap::{Args, Subcommand};
 
 use super::args::ContactArguments;
 
-/// What to do with the ranges of a cluster.
+/// The commands of `pontoon range`.
 #[derive(Args, Debug)]
 pub(crate) struct RangeCommand {
-    /// How it is asked.
+    /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
-    /// What to do.
+    /// The command.
     #[command(subcommand)]
     pub(crate) what: RangeAction,
 }
 
-/// What to do with the ranges of a cluster.
+/// The commands of `pontoon range`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RangeAction {
-    /// List the ranges: their keys, the tables in them, how large and how much used they are, and
-    /// where they are.
+    /// List the ranges with their keys, tables, size, load and replicas.
     Ls {
         /// Only those with rows or index entries of this table.
         #[arg(long, value_name = "TABLE")]
@@ -30,30 +29,29 @@ pub(crate) enum RangeAction {
         /// The number of the range, as `pontoon range ls` shows it.
         range: u64,
     },
-    /// Have ranges begin at rows of a table, or at entries of an index, and stay however small they
-    /// are.
+    /// Split a table or an index at given keys, and pin the splits against merges.
     Split {
-        /// Of what.
+        /// The table or index.
         #[command(flatten)]
         of: Splittable,
-        /// Where: values of the first columns of its key, as in SQL ("17", or "'a', 3"). It may be
+        /// The split key: values of the first columns of its key, as in SQL ("17", or "'a', 3"). It may be
         /// given several times.
         #[arg(long, value_name = "VALUES", required = true)]
         at: Vec<String>,
     },
-    /// Let ranges that were wanted by a split become parts of their neighbours, at once if they can.
+    /// Unpin splits, and merge their ranges at once where possible.
     Unsplit {
-        /// Of what.
+        /// The table or index.
         #[command(flatten)]
         of: Splittable,
-        /// Where, as for split.
+        /// The key, as for split.
         #[arg(long, value_name = "VALUES", required_unless_present = "all")]
         at: Vec<String>,
-        /// Wherever it was split.
+        /// Unpin all splits of the table or index.
         #[arg(long, conflicts_with = "at")]
         all: bool,
     },
-    /// Have a range become a part of the one before it.
+    /// Merge a range into its left neighbour.
     Merge {
         /// The number of the range.
         range: u64,
@@ -62,14 +60,14 @@ pub(crate) enum RangeAction {
     Move {
         /// The number of the range.
         range: u64,
-        /// The node that has it, as in `n2`.
+        /// The source node, as in `n2`.
         #[arg(long, value_name = "NODE")]
         from: String,
-        /// The node that shall have it.
+        /// The target node.
         #[arg(long, value_name = "NODE")]
         to: String,
     },
-    /// Have the replica on a node lead its range.
+    /// Transfer the leadership of a range to a node.
     Lead {
         /// The number of the range.
         range: u64,

@@ -17,13 +17,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) enum Isolation {
     /// As if transactions ran one after the other, in the order of time.
     Serializable,
-    /// Each transaction sees one state.
+    /// Each transaction reads one snapshot.
     RepeatableRead,
-    /// Each statement does.
+    /// Each statement reads one snapshot.
     ReadCommitted,
 }
 
-/// What is to be verified.
+/// Flags of `pontoon verify`.
 #[derive(Args, Debug)]
 pub(crate) struct VerifyCommand {
     /// The --listen-sql of a node; give all of them to have clients at each.
@@ -34,10 +34,10 @@ pub(crate) struct VerifyCommand {
         default_value = "127.0.0.1:5432"
     )]
     host: Vec<String>,
-    /// How long.
+    /// Duration of the run.
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// At which level the transactions run, and are judged.
+    /// The isolation level to run at and to check.
     #[arg(long, value_enum, default_value_t = Isolation::Serializable)]
     isolation: Isolation,
     /// Clients of each checker.
