@@ -10,7 +10,11 @@
     clippy::all,
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    missing_docs
+    missing_docs,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a benchmark, which stops at any failure"
 )]
 
 use std::error::Error;

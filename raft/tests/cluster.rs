@@ -1,5 +1,7 @@
 //! Three replicas in one process on a simulated clock, network and disk.
 
+#![cfg(test)]
+
 mod support;
 
 use std::collections::BTreeSet;

@@ -1,5 +1,7 @@
 //! Links that fail in one direction, with production timers.
 
+#![cfg(test)]
+
 mod support;
 
 use std::time::Duration;

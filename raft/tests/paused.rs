@@ -1,5 +1,7 @@
 //! A follower that takes no entries, as on a full disk.
 
+#![cfg(test)]
+
 mod support;
 
 use std::time::Duration;

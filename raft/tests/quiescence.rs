@@ -1,5 +1,7 @@
 //! Idle groups quiesce, and wake on demand.
 
+#![cfg(test)]
+
 mod support;
 
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! High-latency links between members, with production timers.
 
+#![cfg(test)]
+
 mod support;
 
 use std::time::Duration;

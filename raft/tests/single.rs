@@ -1,5 +1,7 @@
 //! Single-replica mode: acknowledged writes survive a restart on a real disk, and a simulated power failure.
 
+#![cfg(test)]
+
 mod support;
 
 use std::sync::Arc;

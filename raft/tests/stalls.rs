@@ -1,5 +1,7 @@
 //! A store that stalls apply, on a multi-threaded runtime as in production.
 
+#![cfg(test)]
+
 mod support;
 
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //! those of Kleppmann's "Hermitage"), each as a script of two or three sessions, at each level, on
 //! PostgreSQL and on Pontoon: nothing that PostgreSQL prevents is let through.
 
+#![cfg(test)]
+
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;

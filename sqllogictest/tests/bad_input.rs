@@ -3,6 +3,8 @@
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
+#![cfg(test)]
+
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Several nodes on one machine: they join by themselves, any of them answers, and none matters.
 
+#![cfg(test)]
+
 #[path = "cluster/advisory.rs"]
 mod advisory;
 #[path = "cluster/bad_days.rs"]

@@ -1,6 +1,8 @@
 //! More connections than the process may have open files: the store keeps what it needs, the surplus
 //! is refused, and an operator gets in.
 
+#![cfg(test)]
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 

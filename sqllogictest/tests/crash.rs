@@ -1,5 +1,7 @@
 //! kill -9 in the middle of inserts: every acknowledged row is there afterwards, none half.
 
+#![cfg(test)]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;

@@ -7,6 +7,8 @@
 //! What was written last is not looked at: a frame of the log that is damaged with nothing valid
 //! behind it is one that was being written when the power failed, of which nobody was told.
 
+#![cfg(test)]
+
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};

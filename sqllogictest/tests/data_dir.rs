@@ -1,5 +1,7 @@
 //! Data directories that must be refused, and a disk that fills up under a running node.
 
+#![cfg(test)]
+
 use std::fs;
 use std::time::{Duration, Instant};
 

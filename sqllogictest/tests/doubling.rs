@@ -1,6 +1,8 @@
 //! Short statements whose trees or values double at each level of nesting: a few levels are answered, and
 //! many are answered or refused without filling the memory. Likewise flat lists that become deep trees.
 
+#![cfg(test)]
+
 use std::time::Duration;
 
 use pontoon_sqllogictest::server::PontoonNode;

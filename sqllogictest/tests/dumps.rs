@@ -2,6 +2,8 @@
 //!
 //! PostgreSQL judges: what comes back to it must dump as the original does.
 
+#![cfg(test)]
+
 use std::process::Command;
 
 use pontoon_sqllogictest::server::{Engine, Server, postgres_program};

@@ -5,6 +5,8 @@
 //! test also judges how long honest statements take: on a machine of its own, with an optimised binary
 //! (`PONTOON_BIN`).
 
+#![cfg(test)]
+
 #[path = "extremes/statements.rs"]
 mod statements;
 

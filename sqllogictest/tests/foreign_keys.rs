@@ -2,6 +2,8 @@
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
+#![cfg(test)]
+
 use std::thread;
 use std::time::Duration;
 

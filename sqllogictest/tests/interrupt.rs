@@ -1,6 +1,8 @@
 //! Statements that compute for much longer than their time, each at another place: all of them end.
 //! PostgreSQL goes on with some of them, such as LIKE, so this is for Pontoon alone.
 
+#![cfg(test)]
+
 use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::server::PontoonNode;

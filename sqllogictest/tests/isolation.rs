@@ -2,6 +2,8 @@
 //!
 //! Runs against PostgreSQL at serializable with `PONTOON_TEST_ENGINE=postgres`.
 
+#![cfg(test)]
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};

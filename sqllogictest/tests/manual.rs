@@ -1,5 +1,7 @@
 //! Checks that the links and source paths in the manual exist.
 
+#![cfg(test)]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

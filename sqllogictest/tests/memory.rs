@@ -1,5 +1,7 @@
 //! A node with little memory: what does not fit is refused, what fits is done, and it is given back.
 
+#![cfg(test)]
+
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};

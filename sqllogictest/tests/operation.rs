@@ -1,6 +1,8 @@
 //! What those rely on who run a node: TLS, shutdown, limits, memory of idle sessions, the log, where
 //! tables are.
 
+#![cfg(test)]
+
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::thread;

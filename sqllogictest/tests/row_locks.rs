@@ -2,6 +2,8 @@
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
+#![cfg(test)]
+
 use std::thread;
 
 use pontoon_sqllogictest::server::{Engine, Server};

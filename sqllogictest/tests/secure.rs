@@ -1,6 +1,8 @@
 //! Nodes that talk by certificates, as processes: they join by tokens, and who may not join is told
 //! so and what to do.
 
+#![cfg(test)]
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;

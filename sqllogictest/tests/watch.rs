@@ -2,6 +2,8 @@
 //! whoever watches goes on over the loss of the coordinator, missing nothing and hearing nothing
 //! twice.
 
+#![cfg(test)]
+
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};

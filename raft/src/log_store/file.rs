@@ -181,7 +181,8 @@ impl DiskFile for RealFile {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::io::IoSliceMut;
 

@@ -5,6 +5,7 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use pontoon_sql::engine::SessionStart;
@@ -209,7 +210,7 @@ async fn session<S: Stream>(
         Ok((session, secret, place)) => {
             drop(starting);
             front.metrics.sessions_started.add();
-            let connection = Connection::new(io, session, place, front.metrics.clone());
+            let connection = Connection::new(io, session, place, Arc::clone(&front.metrics));
             let hung_up = Box::new(move || line.is_hung_up());
             connection.cancel.watch_client(hung_up);
             let registration = front

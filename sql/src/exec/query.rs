@@ -127,7 +127,7 @@ pub async fn run(
         &cx,
     )?;
     let tag = RowsTag::Counted("SELECT");
-    let columns = query.output.clone();
+    let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
     if is_large(&plan, &cx.runtime) && !query.takes_locks {
         let executor = Executor::new(cx.clone());

@@ -28,7 +28,10 @@ fn find(tokens: &[Lexed]) -> Option<(usize, bool)> {
             // OF is rare, so testing for it first costs one comparison per token.
             Token::Word(_) if at > 0 && word(at) == Some(WORDS[1]) => {
                 let begin = at - 1;
-                if (0..WORDS.len()).all(|i| word(begin + i) == Some(WORDS[i])) {
+                if (begin..)
+                    .zip(WORDS)
+                    .all(|(at, wanted)| word(at) == Some(wanted))
+                {
                     return Some((begin, depth > 0));
                 }
             }

@@ -90,20 +90,20 @@ fn truncated(sql: &str, lexed: &Lexed) -> Option<SqlError> {
 pub fn expression(sql: &str) -> Result<Expr, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
-    run(sql, &tokens, |p| super::expr::expr(p))
+    run(sql, &tokens, super::expr::expr)
 }
 
 /// Parses a standalone query, such as a view's.
 pub fn query_text(sql: &str) -> Result<Box<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
-    run(sql, &tokens, |p| super::query::query(p))
+    run(sql, &tokens, super::query::query)
 }
 
 /// Parses a standalone type name, such as `regtype` input.
 pub fn type_text(sql: &str) -> Result<sqlparser::ast::DataType, SqlError> {
     let tokens = lex(sql)?;
-    run(sql, &tokens, |p| super::type_name::type_name(p))
+    run(sql, &tokens, super::type_name::type_name)
 }
 
 /// Runs a parser over all tokens of one statement.

@@ -9,6 +9,11 @@
 //! such as the order without ORDER BY or which of several equal values min returns, is kept out here
 //! and never forgiven by the comparison. An expression has no errors that a plan may or may not meet.
 
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexes into constant tables, or below a length just read"
+)]
+
 mod dice;
 mod difference;
 mod expression;

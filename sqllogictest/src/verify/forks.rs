@@ -1,5 +1,7 @@
 //! Two rows that two clients write: no two readers may each miss the one that the other has seen.
 
+#![expect(clippy::indexing_slicing, reason = "a permutation of two indexes")]
+
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -162,7 +162,7 @@ fn select(query: &BoundQuery) -> Option<PointPlan> {
         read,
         exprs,
         plain,
-        output: query.output.clone(),
+        output: Arc::clone(&query.output),
         limit: limit.clone(),
     })
 }

@@ -148,7 +148,9 @@ pub(super) fn decode_batches(
     }
     let batches = reader.map(|batch| {
         let batch = batch.map_err(from_arrow)?;
-        batch.with_schema(schema.clone()).map_err(from_arrow)
+        batch
+            .with_schema(SchemaRef::clone(schema))
+            .map_err(from_arrow)
     });
     batches.collect()
 }

@@ -203,7 +203,7 @@ async fn show(outcome: Outcome) -> Result<Shown, SqlError> {
                 .iter()
                 .map(|c| Column {
                     id: ColId(0),
-                    name: c.name.clone(),
+                    name: Arc::clone(&c.name),
                     ty: c.ty,
                 })
                 .collect();
@@ -350,7 +350,7 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
         output: columns
             .iter()
             .map(|c| OutputColumn {
-                name: c.name.clone(),
+                name: Arc::clone(&c.name),
                 ty: c.ty,
                 origin: None,
             })

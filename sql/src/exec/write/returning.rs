@@ -1,5 +1,7 @@
 //! The result of a write: its row count and RETURNING rows.
 
+use std::sync::Arc;
+
 use crate::bind::tree::Returning;
 use crate::error::SqlError;
 use crate::exec::query::Materialised;
@@ -23,7 +25,7 @@ pub fn outcome(
 ) -> Result<Outcome, SqlError> {
     Ok(match returning {
         Some(returning) => Outcome::Rows {
-            columns: returning.output.clone(),
+            columns: Arc::clone(&returning.output),
             source: Box::new(Materialised::new(returned.rows)),
             tag: RowsTag::Counted(tag),
         },

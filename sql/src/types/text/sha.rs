@@ -1,5 +1,10 @@
 //! The SHA-2 family (FIPS 180-4), for the SQL functions of those names.
 
+#![expect(
+    clippy::indexing_slicing,
+    reason = "the indexes are fixed by the algorithm"
+)]
+
 const K: [u64; 80] = [
     0x428a2f98d728ae22,
     0x7137449123ef65cd,
