@@ -2,7 +2,7 @@
 //! execution with DataFusion, sessions.
 //!
 //! The life of a statement: `parse` builds a syntax tree, `bind` resolves names and types by PostgreSQL's
-//! rules into the tree of [`bind::tree`], and that is run either by `point` (compiled key access) or by
+//! rules into the tree of [`bind::tree`], and that is run either by `exec::point` (compiled key access) or by
 //! `plan` and `exec` (DataFusion). `session` owns transactions, prepared statements and portals, and is the
 //! server's entry point.
 

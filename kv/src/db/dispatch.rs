@@ -48,8 +48,8 @@ impl Node {
             }
             Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
             Call::PassedOn(report) => self.coordinator.receive_report(report).map(Answer::View),
-            Call::Open(opening) => {
-                let opened = self.store.open_member(&opening).await?;
+            Call::Open(request) => {
+                let opened = self.store.open_member(&request).await?;
                 Ok(opened.map_or(Answer::Closed, Answer::Opened))
             }
             Call::Close {

@@ -55,13 +55,13 @@ impl Node {
         parts.engine = Arc::new(RowCache::over(parts.engine));
         let runtime = Runtime::current()?;
         let (news, events) = tokio::sync::mpsc::unbounded_channel();
-        let opening = parts.open_storage(&runtime, news).await?;
-        let (ranges, closed) = opening
+        let opener = parts.open_storage(&runtime, news).await?;
+        let (ranges, closed) = opener
             .open_stored(&*parts.log, parts.initial_ranges())
             .await?;
         let oracle = OracleService::new(ranges.of(SYSTEM_RANGE), Arc::clone(&parts.clock));
         let router = parts.router(&runtime, ranges, &oracle);
-        let store = parts.store(&router, opening, oracle);
+        let store = parts.store(&router, opener, oracle);
         let node = Arc::new(Self {
             tasks: Mutex::default(),
             coordinator: Coordinator::new(&store, parts.cluster),
@@ -99,27 +99,14 @@ impl Node {
 
     /// Metrics of this node's store.
     pub fn stats(&self) -> DataStats {
+        let replicas = self.router.replicas();
+        let states = || replicas.iter().map(|replica| replica.state());
         DataStats {
             disk_bytes: self.engine.disk_bytes(),
             active_txns: self.gateway.active.len(),
-            locked_rows: self
-                .router
-                .replicas()
-                .iter()
-                .map(|r| r.state().locks.len())
-                .sum(),
-            intents: self
-                .router
-                .replicas()
-                .iter()
-                .map(|r| r.state().intents.len())
-                .sum(),
-            latched_requests: self
-                .router
-                .replicas()
-                .iter()
-                .map(|r| r.state().latches.len())
-                .sum(),
+            locked_rows: states().map(|state| state.locks.len()).sum(),
+            intents: states().map(|state| state.intents.len()).sum(),
+            latched_requests: states().map(|state| state.latches.len()).sum(),
         }
     }
 

@@ -175,7 +175,7 @@ impl NodeParts {
     pub(super) fn store(
         &self,
         router: &Arc<Router>,
-        opening: ReplicaOpener,
+        opener: ReplicaOpener,
         oracle: Arc<OracleService>,
     ) -> Arc<Store> {
         let volume_bytes = self
@@ -187,15 +187,15 @@ impl NodeParts {
             router: Arc::clone(router),
             gateway: Gateway::new(router, Arc::clone(&self.engine), Arc::clone(&self.scratch)),
             metadata: MetadataWatch::new(router),
-            host: opening.host.clone(),
+            host: opener.host.clone(),
             oracle,
             volume_bytes: volume_bytes.unwrap_or_default(),
             events: Arc::clone(&self.events),
             log: Arc::clone(&self.log),
-            room: Arc::clone(&opening.room),
+            room: Arc::clone(&opener.room),
             reclaim: Arc::default(),
             full_nodes: FullNodes::default(),
-            opening,
+            opener,
             changing: tokio::sync::Mutex::default(),
             engine: Arc::clone(&self.engine),
         })

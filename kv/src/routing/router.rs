@@ -30,7 +30,7 @@ pub struct Router {
     pub(crate) stopping: AtomicBool,
     pub(crate) peers: Option<Arc<dyn Peers>>,
     pub(crate) ranges: LocalReplicas,
-    /// The range cache: addresses of remote ranges that have been looked up.
+    /// Addresses of remote ranges that have been looked up.
     pub(crate) range_cache: RangeCache,
     pub(crate) view_cache: Arc<ViewCache>,
     pub(crate) coordinator_hint: Arc<CoordinatorHint>,

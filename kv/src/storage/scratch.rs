@@ -1,4 +1,4 @@
-//! [`Scratch`]: temporary disk space for data that spills from memory.
+//! [`MemoryScratch`]: temporary files for a store in memory.
 
 use std::io;
 

@@ -34,7 +34,7 @@ pub struct Store {
     pub(crate) room: Arc<DiskBudget>,
     pub(crate) reclaim: Arc<Reclaim>,
     pub(crate) full_nodes: FullNodes,
-    pub(crate) opening: ReplicaOpener,
+    pub(crate) opener: ReplicaOpener,
     /// Held while a replica is opened or closed.
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.

@@ -226,7 +226,7 @@ impl Store {
         // Otherwise a power failure could leave a log without the underlying rows, and the parent
         // might catch up by a later snapshot instead of replaying the split.
         self.sync_engine().await?;
-        match open(&self.opening, InitialState::Empty(child)).await? {
+        match open(&self.opener, InitialState::Empty(child)).await? {
             Some(opened) => self.router.ranges.insert(opened),
             None => self.clear_store(range).await?,
         }
@@ -283,7 +283,7 @@ impl Store {
         // The id must be durable before the replica votes or acknowledges entries.
         self.sync_engine().await?;
         let beginning = InitialState::Awaits(descriptor.clone());
-        if let Some(opened) = open(&self.opening, beginning).await? {
+        if let Some(opened) = open(&self.opener, beginning).await? {
             tracing::debug!(range, %replica, "holds a new replica");
             self.register_system_range(&opened);
             self.router.ranges.insert(opened);

@@ -1,4 +1,4 @@
-//! [`RangeMetrics`]: metrics of a node's ranges.
+//! What a node reports of its ranges: the payload of its heartbeat, and [`RangeMetrics`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
