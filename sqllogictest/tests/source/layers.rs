@@ -1,0 +1,100 @@
+//! The top-level modules of each crate form no import cycle.
+
+use std::collections::BTreeMap;
+
+use petgraph::algo::{astar, tarjan_scc};
+use petgraph::graph::DiGraph;
+
+use super::{CRATES, product_code};
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_')
+}
+
+/// The names that follow `prefix` in `code`, alone or in braces.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for rest in code.split(prefix).skip(1) {
+        let list = rest
+            .strip_prefix('{')
+            .and_then(|rest| rest.split(';').next());
+        let paths = list.map_or(vec![rest], |list| list.split(',').collect());
+        names.extend(
+            paths
+                .into_iter()
+                .filter_map(|path| words(path.trim_start()).next()),
+        );
+    }
+    names
+}
+
+/// The imports along a cycle, if there is one.
+fn cycle(files: &[(String, String)]) -> Option<Vec<String>> {
+    let mut graph = DiGraph::new();
+    let mut modules = BTreeMap::new();
+    for (path, _) in files {
+        modules
+            .entry(words(path).next()?)
+            .or_insert_with(|| graph.add_node(()));
+    }
+    // A name that the crate's root re-exports stands for its module.
+    let roots = files.iter().filter(|(path, _)| path == "lib.rs");
+    for export in roots.flat_map(|(_, code)| code.split("pub use ").skip(1)) {
+        let mut names = words(export.split(';').next()?);
+        if let Some(module) = modules.get(names.next()?).copied() {
+            for name in names {
+                modules.entry(name).or_insert(module);
+            }
+        }
+    }
+    for (path, code) in files {
+        let from = modules[words(path).next()?];
+        let up_to_root = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
+        for name in [names_after(code, "crate::"), names_after(code, &up_to_root)].concat() {
+            if let Some(to) = modules
+                .get(name)
+                .filter(|to| **to != from && !name.is_empty())
+            {
+                graph.update_edge(from, *to, format!("{path} imports {name}"));
+            }
+        }
+    }
+    let tangle = tarjan_scc(&graph)
+        .into_iter()
+        .find(|nodes| nodes.len() > 1)?;
+    let next = graph
+        .neighbors(tangle[0])
+        .find(|next| tangle.contains(next))?;
+    let (_, mut path) = astar(&graph, next, |node| node == tangle[0], |_| 1, |_| 0)?;
+    path.push(next);
+    path.windows(2)
+        .map(|pair| Some(graph[graph.find_edge(pair[0], pair[1])?].clone()))
+        .collect()
+}
+
+#[test]
+fn no_module_is_in_an_import_cycle() {
+    for name in CRATES {
+        assert_eq!(cycle(&product_code(name)), None, "a cycle in {name}");
+    }
+}
+
+#[test]
+fn a_cycle_is_found_through_braces_super_and_exports() {
+    let files = [
+        ("lib.rs", "pub use a::{First, Second};"),
+        ("a.rs", "use crate::{d, b::Item};"),
+        ("b/x.rs", "use super::super::c;"),
+        ("c/mod.rs", "fn f(_: crate::Second) {}"),
+    ];
+    let mut imports = cycle(&files.map(|(path, code)| (path.to_owned(), code.to_owned()))).unwrap();
+    imports.sort();
+    assert_eq!(
+        imports,
+        [
+            "a.rs imports b",
+            "b/x.rs imports c",
+            "c/mod.rs imports Second"
+        ]
+    );
+}
