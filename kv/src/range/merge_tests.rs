@@ -192,7 +192,7 @@ fn a_range_that_absorbs_another_has_all_of_it() {
         (3, put("p", "one", 40)),
     ]);
     assert_eq!(outcomes, [OtherBounds, Applied, OtherBounds, Applied]);
-    assert_eq!(left.told(), ["Absorbed(3)"]);
+    assert_eq!(left.told(), ["Merged(3)"]);
     for held in [&left, &Held::open(&engine, 2, "a", "m")] {
         let Descriptor {
             generation, span, ..
@@ -255,7 +255,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     batch.remove(Space::Kv, b"n".to_vec());
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
-    assert_eq!(left_behind.told(), ["Absorbed(3)", "Placed(2)"]);
+    assert_eq!(left_behind.told(), ["Merged(3)", "Placed(2)"]);
     assert_eq!(left_behind.get("n"), None);
     assert_eq!(left_behind.get("b").unwrap(), "left");
     assert!(left_behind.state.intents.has(b"q", Timestamp(20)).unwrap());
