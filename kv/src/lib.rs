@@ -4,6 +4,9 @@
 //! The layer above holds one [`Db`] per node and opens a [`Txn`] for each transaction. This crate
 //! knows nothing of SQL: keys and values are bytes.
 
+// Nested async state machines exceed the default recursion limit.
+#![recursion_limit = "256"]
+
 pub mod cluster;
 pub mod concurrency;
 mod config;
@@ -18,6 +21,7 @@ pub mod mvcc;
 pub mod oracle;
 pub mod placement;
 pub mod range;
+pub mod requests;
 pub mod routing;
 pub mod shell;
 #[cfg(test)]

@@ -8,13 +8,12 @@ use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, Membership, NodeId, Peer, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{
-    NodeRow, NodeState, Report, Request, Response, View, WatchRequest, WatchResponse,
-};
+use crate::cluster::{NodeRow, NodeState, Report, View, WatchRequest, WatchResponse};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
 use crate::oracle::Moment;
 use crate::range::{Descriptor, FrozenRange, RequestSource};
+use crate::requests::{Request, Response};
 use crate::timestamp::Timestamp;
 
 /// A request to a node. Append new variants at the end: the variant index is part of the encoding.

@@ -13,7 +13,7 @@
 
 mod coordinator_hint;
 mod message;
-mod request;
+mod peers;
 mod row;
 mod rule;
 mod view_cache;
@@ -31,5 +31,5 @@ pub use rule::{Constraint, NoConstraint, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 // Raft types that appear in reports and overviews.
+pub use peers::{PeerError, Peers, Recipient};
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};
-pub use request::{PeerError, Peers, Recipient, Request, Response};

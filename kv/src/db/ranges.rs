@@ -93,7 +93,10 @@ impl Db {
                 done => done.map(|_| ()),
             }
         };
-        node.router.while_ranges_move(merged).await.map_err(plain)
+        node.router
+            .while_ranges_move(&node.router.deadline(), merged)
+            .await
+            .map_err(plain)
     }
 }
 

@@ -133,12 +133,17 @@ impl Replica {
     /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::Elsewhere`] as soon as another
     /// leader is known.
     pub async fn lead(&self) -> Result<Leadership, Refusal> {
+        self.lead_within(self.time_limit).await
+    }
+
+    /// [`Self::lead`] with the time that is left of a request's deadline.
+    pub(crate) async fn lead_within(&self, timeout: Duration) -> Result<Leadership, Refusal> {
         if let Some(leadership) = self.leadership() {
             return Ok(leadership);
         }
         let waited = self
             .runtime
-            .timeout(self.time_limit, self.lead_when_elected())
+            .timeout(timeout, self.lead_when_elected())
             .await;
         waited.unwrap_or_else(|| {
             let message = match self.group.leader_hint() {

@@ -7,13 +7,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::keys::{Span, after};
+use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, plain};
-use crate::routing::Router;
+use crate::requests::{Decide, ProbeKey, PushTxn, RaiseMinCommit, RemoveRecord, ResolveIntents};
+use crate::routing::{Deadline, Router};
 use crate::timestamp::Timestamp;
 
 /// The maximum backoff between status checks of a blocking intent's transaction.
@@ -48,7 +50,10 @@ impl Router {
         let mut again = RETRY_BACKOFF_FIRST;
         loop {
             let routed = || async { self.route(&foreign.key) };
-            let route = self.while_ranges_move(routed).await.map_err(plain)?;
+            let route = self
+                .while_ranges_move(&self.deadline(), routed)
+                .await
+                .map_err(plain)?;
             // A follower's state may be stale.
             let leading = route.held().filter(|held| held.leadership().is_some());
             if let Some(held) = leading
@@ -102,21 +107,76 @@ impl Router {
             }
         };
         let Some(ending) = ending else {
-            let passed = self.pass(key, *start, wish.upto).await;
-            return passed.map(|()| true).map_err(certain);
+            let (start, at) = (*start, wish.upto);
+            let raised = self.send_to_key(key, RaiseMinCommit { start, at }).await;
+            return raised.map(|()| true).map_err(certain);
         };
-        let resolved = || async {
-            let route = self.route(key)?;
-            let from_here = Span {
+        let request = ResolveIntents {
+            primary: primary.clone(),
+            start: *start,
+            ending,
+            span: Span {
                 start: key.clone(),
-                end: route.span().end,
-            };
-            let what = (from_here, entries);
-            self.resolve(&route, (primary, *start), ending, what).await
+                end: keys::user_span().end,
+            },
+            entries,
         };
-        let resolved = self.while_ranges_move(resolved).await;
-        resolved.map_err(|refusal| certain(plain(refusal)))?;
+        self.resolve_first(&request).await.map_err(certain)?;
         Ok(true)
+    }
+
+    /// Pushes a transaction. Recovers the outcome of an async commit.
+    pub(crate) async fn push(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        push: Push,
+    ) -> Result<Status, Error> {
+        match self.push_primary(primary, start, push).await? {
+            Status::Scattered { from, others } => {
+                self.gather(primary, start, from, &others).boxed().await
+            }
+            status => Ok(status),
+        }
+    }
+
+    async fn push_primary(
+        &self,
+        primary: &Bytes,
+        start: Timestamp,
+        push: Push,
+    ) -> Result<Status, Error> {
+        let request = PushTxn {
+            primary: primary.clone(),
+            start,
+            push,
+        };
+        self.send_to_key(primary, request).await
+    }
+
+    async fn remove_record(&self, primary: &Bytes, start: Timestamp) -> Result<(), Error> {
+        let request = RemoveRecord {
+            primary: primary.clone(),
+            start,
+        };
+        self.send_to_key(primary, request).await
+    }
+
+    /// Resolves intents in the first range of the request's span; returns the key at which to resume.
+    async fn resolve_first(&self, request: &ResolveIntents) -> Result<Bytes, Error> {
+        let deadline = &self.deadline();
+        let resolve = || async {
+            let (route, span) = self.route_part(&request.span, false)?;
+            let end = span.end.clone();
+            let request = ResolveIntents {
+                span,
+                ..request.clone()
+            };
+            Ok(self.send(&route, request, deadline).await?.unwrap_or(end))
+        };
+        self.while_ranges_move(deadline, resolve)
+            .await
+            .map_err(plain)
     }
 
     /// Recovers an async commit: probes its keys to determine the outcome, and records that.
@@ -136,7 +196,11 @@ impl Router {
             false => others,
         };
         for key in others {
-            match self.probe(key, start).await? {
+            let request = ProbeKey {
+                key: key.clone(),
+                start,
+            };
+            match self.send_to_key(key, request).await? {
                 Probe::Intent(from) => commit = commit.max(from),
                 Probe::Committed(at) => {
                     commit = at;
@@ -169,10 +233,11 @@ impl Router {
     pub(crate) async fn record_commit(
         &self,
         primary: &Bytes,
-        at: (Timestamp, Timestamp),
+        (start, commit): (Timestamp, Timestamp),
         home: &Arc<[Bytes]>,
         spans: &[Span],
     ) -> Result<Ending, Error> {
+        let deadline = &self.deadline();
         let decided = || async {
             let route = self.route(primary)?;
             let (here, ends) = (route.span(), home.first().zip(home.last()));
@@ -182,9 +247,18 @@ impl Router {
                 true => Arc::clone(home),
                 false => Arc::from([primary.clone()]),
             };
-            self.decide(&route, primary, at, keys, spans.to_vec()).await
+            let request = Decide {
+                primary: primary.clone(),
+                start,
+                commit,
+                keys,
+                spans: spans.to_vec(),
+            };
+            self.send(&route, request, deadline).await
         };
-        self.while_ranges_move(decided).await.map_err(plain)
+        self.while_ranges_move(deadline, decided)
+            .await
+            .map_err(plain)
     }
 
     /// Retries `what` while ranges move, or while it is blocked by intents of transactions that may
@@ -192,21 +266,22 @@ impl Router {
     pub(crate) async fn settling<T, F>(
         &self,
         upto: Timestamp,
+        deadline: &Deadline,
         mut what: impl FnMut() -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let mut until = None;
         loop {
             match what().await {
                 Ok(done) => return Ok(done),
                 Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
-                    self.wait_for_ranges(&mut until).await?;
+                    self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = false;
                     self.settle(&foreign, PushPolicy { upto, force }).await?;
+                    deadline.reset();
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -225,22 +300,26 @@ impl Router {
         force: bool,
     ) -> Result<(), Error> {
         let mut left: Vec<ReadEntry> = reads.to_vec();
-        let mut until = None;
+        let deadline = &self.deadline();
         while let Some(next) = left.first() {
             let Ok(route) = self.route(next.span.first_key()) else {
-                self.wait_for_ranges(&mut until).await?;
+                self.wait_for_ranges(deadline).await?;
                 continue;
             };
             let (here, elsewhere) = part(left.clone(), &route.span());
-            match self.validate_in(&route, &here, own, upto).await {
-                Ok(()) if here.is_empty() => self.wait_for_ranges(&mut until).await?,
-                Ok(()) => left = elsewhere,
+            match self.validate_in(&route, &here, own, upto, deadline).await {
+                Ok(()) if here.is_empty() => self.wait_for_ranges(deadline).await?,
+                Ok(()) => {
+                    left = elsewhere;
+                    deadline.reset();
+                }
                 Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
-                    self.wait_for_ranges(&mut until).await?;
+                    self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = force && own < foreign.start;
                     self.settle(&foreign, PushPolicy { upto, force }).await?;
+                    deadline.reset();
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -266,19 +345,19 @@ impl Router {
             },
         };
         for span in spans {
-            let mut left = span.clone();
-            while left.start < left.end {
-                let resolved = || async {
-                    let (route, here) = self.route_part(&left, false)?;
-                    let (end, what) = (here.end.clone(), (here, ENTRIES_AT_ONCE));
-                    let next = self.resolve(&route, (primary, start), ending, what);
-                    Ok(next.await?.unwrap_or(end))
-                };
-                left.start = self.while_ranges_move(resolved).await.map_err(plain)?;
+            let mut request = ResolveIntents {
+                primary: primary.clone(),
+                start,
+                ending,
+                span: span.clone(),
+                entries: ENTRIES_AT_ONCE,
+            };
+            while request.span.start < request.span.end {
+                request.span.start = self.resolve_first(&request).await?;
             }
         }
         if let Ending::Committed(_) = ending {
-            self.forget(primary, start).await?;
+            self.remove_record(primary, start).await?;
         }
         Ok(())
     }
@@ -327,7 +406,9 @@ impl Router {
                         .await?;
                 }
                 // Below the safe point late intents are rejected even without the record.
-                Ending::RolledBack if start < safe_point => self.forget(&primary, start).await?,
+                Ending::RolledBack if start < safe_point => {
+                    self.remove_record(&primary, start).await?
+                }
                 _ => {}
             }
         }

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! Txn --get, scan, commit, ...--> Router        -- leads here --> Replica
-//!                                     \--ask--> Peers (network) --> serve() of another node
+//!                                     \--send--> Peers (network) --> serve() of another node
 //! ```
 //!
 //! A call goes directly to the local replica if that leads. Otherwise it is sent as a [`Request`] to the
-//! presumed leader and retried until a response or the timeout. Requests may be lost, delayed or duplicated,
+//! presumed leader and retried until a response or its [`Deadline`]. Requests may be lost, delayed or duplicated,
 //! so all are safe to retry; those that must take effect only once are marked as retries
-//! ([`Request::repeat`]).
+//! ([`Request::mark_retry`]).
 //!
 //! A range without a usable local replica is looked up in the system range and cached until it moves
 //! ([`Address`]).
@@ -16,11 +16,13 @@
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases the locks of a dead gateway.
 
-mod calls;
+mod deadline;
+mod direct;
 mod dispatch;
 #[cfg(test)]
 mod dispatch_tests;
 mod intents;
+mod lookup;
 mod nodes;
 mod range_cache;
 mod router;
@@ -28,7 +30,8 @@ mod rows;
 mod timestamps;
 mod voters;
 
-pub(crate) use calls::mismatch;
+pub(crate) use deadline::Deadline;
+pub(crate) use dispatch::mismatch;
 pub(crate) use intents::{PushPolicy, SweepTimes, certain};
 pub(crate) use nodes::CallHandler;
 pub(crate) use range_cache::{RangeCache, Route};

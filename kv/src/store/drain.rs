@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use pontoon_raft::{MembershipError, ReplicaId};
 
-use crate::cluster::{Call, Request};
+use crate::cluster::Call;
 use crate::range::{Replica, Unlock};
+use crate::requests::ReleaseLocks;
 use crate::routing::Route;
 use crate::store::Store;
 
@@ -70,7 +71,8 @@ impl Store {
         for txn in given.difference(&table.all().owners()) {
             let (txn, what) = (*txn, Unlock::All);
             let route = Route::Local(Arc::clone(replica));
-            self.router.tell(&route, Request::Unlock { txn, what });
+            self.router
+                .send_in_background(&route, ReleaseLocks { txn, what }.into());
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use crate::range::{
     AbortMerge, Descriptor, Frozen, FrozenRange, MergeOutcome, Refusal, Replica, SYSTEM_RANGE,
     plain,
 };
+use crate::requests::{DecideMerge, Freeze, Thaw};
 use crate::routing::Route;
 use crate::store::Store;
 
@@ -91,7 +92,10 @@ impl Store {
         };
         let route = Route::Local(other);
         // The freeze may take effect although its response is lost; the range then unfreezes itself.
-        let frozen_range = self.router.freeze(&route, &frozen).await?;
+        let frozen_range = self
+            .router
+            .send(&route, Freeze(frozen), &self.router.deadline())
+            .await?;
         let absorbed = self.merge_frozen(left, &frozen_range, &members, position);
         let absorbed = absorbed.await;
         if let (Err(_), Some(attempt)) = (&absorbed, attempt(&frozen_range.descriptor())) {
@@ -157,13 +161,19 @@ impl Store {
         Ok(self.sync_engine().await?)
     }
 
+    async fn merge_outcome(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Error> {
+        let request = DecideMerge(attempt.clone());
+        self.router.send_to_key(&attempt.start, request).await
+    }
+
     /// Determines the outcome of a frozen range's merge, and unfreezes the range if the merge is
     /// aborted.
     async fn decide_on(&self, route: &Route, attempt: &AbortMerge) -> Result<MergeOutcome, Error> {
-        let merge_outcome = self.router.merge_outcome(attempt).await?;
+        let merge_outcome = self.merge_outcome(attempt).await?;
         if merge_outcome == MergeOutcome::MergeAborted {
             // Invariant: a range is unfrozen only after its merge was aborted.
-            let thawed = self.router.thaw(route, attempt.generation).await;
+            let (generation, deadline) = (attempt.generation, &self.router.deadline());
+            let thawed = self.router.send(route, Thaw { generation }, deadline).await;
             thawed.map_err(plain)?;
         }
         Ok(merge_outcome)
@@ -175,7 +185,7 @@ impl Store {
             return Ok(());
         };
         if !replica.leads() {
-            if self.router.merge_outcome(&attempt).await? == MergeOutcome::Merged
+            if self.merge_outcome(&attempt).await? == MergeOutcome::Merged
                 && self.router.ranges.of(frozen.into).is_none()
             {
                 // The local replica of the left range, which would have applied the merge, was removed.

@@ -9,6 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::error::Error;
 use crate::keys;
 use crate::range::{Descriptor, Replica, ReplicaEvent, plain};
+use crate::requests::SplitRange;
 use crate::store::Store;
 
 /// The retry delay after a failure to open or close a range.
@@ -55,6 +56,7 @@ impl Store {
     /// [`Error::KeyTooLong`]
     pub(crate) async fn split_at(&self, key: &Bytes) -> Result<(), Error> {
         keys::check_room(key)?;
+        let deadline = &self.router.deadline();
         let split = || async {
             let route = self.router.route(key)?;
             if route.span().start == *key {
@@ -65,10 +67,15 @@ impl Store {
             let child = self
                 .gateway
                 .next_number(keys::next_range_key(), founded + 1);
-            let child = child.await?;
-            self.router.split(&route, key, child).await
+            let (key, child) = (key.clone(), child.await?);
+            self.router
+                .send(&route, SplitRange { key, child }, deadline)
+                .await
         };
-        self.router.while_ranges_move(split).await.map_err(plain)
+        self.router
+            .while_ranges_move(deadline, split)
+            .await
+            .map_err(plain)
     }
 
     /// Campaigns in a range that was split off from one that this node leads, so that requests need

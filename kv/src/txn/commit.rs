@@ -7,7 +7,7 @@ use futures::FutureExt;
 use crate::error::Error;
 use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
-use crate::routing::{PushPolicy, Route};
+use crate::routing::{Deadline, PushPolicy, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::api::CommitInfo;
@@ -120,8 +120,10 @@ impl Txn {
             return Ok(CommitInfo { timestamp: read });
         }
         let _timer = CommitTimer::start(&self.inner.gateway);
+        let router = &self.inner.gateway.router;
+        let deadline = &router.deadline();
         let timestamp = match self.sole_range(&request)? {
-            Some(route) => match self.inner.gateway.router.commit(&route, &request).await {
+            Some(route) => match router.commit(&route, &request, deadline).await {
                 Ok(committed) => {
                     if committed.unlocked {
                         locks.ended_in(route.range());
@@ -130,7 +132,7 @@ impl Txn {
                 }
                 Err(Refusal::Error(error)) => return Err(error),
                 Err(refused) => {
-                    let again = self.commit_again(request, dependencies, refused);
+                    let again = self.commit_again(request, dependencies, refused, deadline);
                     again.boxed().await?
                 }
             },
@@ -193,15 +195,15 @@ impl Txn {
         &self,
         mut request: CommitRequest,
         mut dependencies: Option<CatalogDependencies>,
-        refused: Refusal,
+        mut refused: Refusal,
+        deadline: &Deadline,
     ) -> Result<Timestamp, Error> {
         let gateway = &self.inner.gateway;
-        let (mut refused, mut until) = (refused, None);
         loop {
             match refused {
                 Refusal::Error(error) => return Err(error),
                 Refusal::Moved | Refusal::Elsewhere(_) => {
-                    gateway.router.wait_for_ranges(&mut until).await?
+                    gateway.router.wait_for_ranges(deadline).await?
                 }
                 Refusal::Intent(foreign) => {
                     let wish = PushPolicy {
@@ -209,6 +211,7 @@ impl Txn {
                         force: self.inner.start < foreign.start,
                     };
                     gateway.router.settle(&foreign, wish).await?;
+                    deadline.reset();
                 }
                 Refusal::Announced => {
                     request.catalog_at = None;
@@ -221,7 +224,7 @@ impl Txn {
             let Some(replica) = self.sole_range(&request)? else {
                 return self.commit_multi_range(request, dependencies).await;
             };
-            match gateway.router.commit(&replica, &request).await {
+            match gateway.router.commit(&replica, &request, deadline).await {
                 Ok(committed) => return Ok(committed.timestamp),
                 Err(again) => refused = again,
             }
@@ -241,18 +244,6 @@ impl Txn {
         } = request;
         let written = WriteSet::Small(writes);
         multi_range::commit(&self.inner.gateway, start, &written, &reads, dependencies).await
-    }
-
-    /// Retries `what`, waiting for or resolving blocking intents that may have committed at or below `upto`.
-    pub(super) async fn settling<T, F>(
-        &self,
-        upto: Timestamp,
-        what: impl FnMut() -> F,
-    ) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Refusal>>,
-    {
-        self.inner.gateway.router.settling(upto, what).await
     }
 
     /// The range that holds every key written and all that is to be validated, if there is one.

@@ -22,10 +22,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Blocked, Call, Request, Response};
+use crate::cluster::{Answer, Blocked, Call};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::error::Error;
 use crate::keys::session_lock_name;
+use crate::requests::ListBlockers;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 
@@ -121,12 +122,11 @@ impl Gateway {
             let by = replica.state().locks.blockers(txn, &key);
             return Some(Blocked { waiter, by });
         }
-        let request = Request::Blockers { txn, key };
-        let asked = self.router.ask_once(&route, &request, RPC_TIMEOUT);
-        match self.runtime.timeout(RPC_TIMEOUT, asked).await {
-            Some(Ok(Response::Blockers(by))) => Some(Blocked { waiter, by }),
-            _ => None,
-        }
+        let sent = self
+            .router
+            .send_once(&route, ListBlockers { txn, key }, RPC_TIMEOUT);
+        let by = sent.await?;
+        Some(Blocked { waiter, by })
     }
 
     /// Releases the locks of remote transactions that have finished or whose node does not respond,

@@ -64,15 +64,21 @@ impl Commit {
 
     async fn prewrite_piece(&self, piece: Writes) -> Result<(), Error> {
         let piece = Arc::new(piece);
+        let deadline = &self.gateway.router.deadline();
         let prewritten = || async {
             let parts = parts(&self.gateway, &piece)?;
             self.note(&parts);
             for part in &parts {
-                self.prewrite(part, &DecidedBy::RecordLater).await?;
+                self.prewrite(part, &DecidedBy::RecordLater, deadline)
+                    .await?;
             }
             Ok(())
         };
-        let prewritten = self.gateway.router.while_ranges_move(prewritten).await;
+        let prewritten = self
+            .gateway
+            .router
+            .while_ranges_move(deadline, prewritten)
+            .await;
         prewritten.map_err(plain).map_err(certain)
     }
 }

@@ -9,13 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 
-use crate::cluster::Request;
 use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::Key;
 use crate::oracle::Moment;
 use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, plain};
+use crate::requests::ReleaseLocks;
+use crate::routing::Deadline;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::api::IsolationLevel;
@@ -83,7 +84,7 @@ impl Inner {
         let txn = self.holder;
         self.gateway
             .router
-            .tell(route, Request::Unlock { txn, what });
+            .send_in_background(route, ReleaseLocks { txn, what }.into());
     }
 
     /// Releases the compressed locks taken on this node.
@@ -277,22 +278,26 @@ impl Txn {
         let Some(first) = keys.first() else {
             return Ok(0);
         };
-        let mut until = None;
+        let deadline = &gateway.router.deadline();
         loop {
             let locked = match gateway.router.route(first) {
                 Err(refusal) => Err(refusal),
                 Ok(route) => match route.held().filter(|replica| gateway.router.leads(replica)) {
-                    Some(replica) => self.lock_here(replica, first, wish).await.map(|locked| {
-                        held.extend(locked.then(|| (first.clone(), None)));
-                        1
-                    }),
-                    None => self.lock_remote(&route, keys, wish, held).await,
+                    Some(replica) => {
+                        self.lock_here(replica, first, wish, deadline)
+                            .await
+                            .map(|locked| {
+                                held.extend(locked.then(|| (first.clone(), None)));
+                                1
+                            })
+                    }
+                    None => self.lock_remote(&route, keys, wish, held, deadline).await,
                 },
             };
             match locked {
                 Ok(done) => return Ok(done),
                 Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
-                    gateway.router.wait_for_ranges(&mut until).await?;
+                    gateway.router.wait_for_ranges(deadline).await?;
                 }
                 Err(refusal) => return Err(plain(refusal)),
             }
@@ -305,6 +310,7 @@ impl Txn {
         replica: &Replica,
         key: &Key,
         wish: LockPolicy,
+        deadline: &Deadline,
     ) -> Result<bool, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         if replica.leadership().is_none() {
@@ -321,6 +327,7 @@ impl Txn {
             Err(Error::LockNotAvailable) if wish.wait == LockWait::SkipLocked => return Ok(false),
             Err(error) => return Err(error.into()),
         };
+        deadline.reset();
         let _waiting = gateway.waits.begin(owner, key.clone());
         let until = wish.until(gateway.runtime.monotonic());
         let mut timer = self.time_wait(key, wish.strength);
@@ -358,6 +365,7 @@ impl Txn {
         keys: &[Key],
         wish: LockPolicy,
         held: &mut Vec<LockedRow>,
+        deadline: &Deadline,
     ) -> Result<usize, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         let span = route.span();
@@ -393,7 +401,8 @@ impl Txn {
                 strength: wish.strength,
                 wait,
             };
-            let locked = gateway.router.lock_rows(route, request).await?;
+            let locked = gateway.router.send(route, request, deadline).await?;
+            deadline.reset();
             let none = locked.is_empty();
             if let Some(timer) = timer.take_if(|_| !none) {
                 self.note_granted(&timer);

@@ -1,5 +1,7 @@
 //! Multi-key reads. Keys that cannot be read immediately are batched by range and requested concurrently.
 
+use std::sync::Arc;
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -7,6 +9,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use crate::error::Error;
 use crate::keys::{Key, Value};
 use crate::range::Refusal;
+use crate::routing::Deadline;
 use crate::routing::{Route, mismatch};
 use crate::timestamp::Timestamp;
 use crate::txn::transaction::Txn;
@@ -30,11 +33,14 @@ impl Txn {
             }
         }
         if !left.is_empty() {
-            let ask = |route: Route, keys: Vec<Key>| {
+            let ask = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
                 async move {
                     let gateway = self.gateway();
-                    self.prepare_follower_read(&route, read).await;
-                    let values = gateway.router.get_many(&route, keys.clone(), read).await?;
+                    self.prepare_follower_read(&route, read, &deadline).await;
+                    let values = gateway
+                        .router
+                        .get_many(&route, keys.clone(), read, &deadline)
+                        .await?;
                     self.note_values(&keys, &values);
                     Ok(values)
                 }
@@ -75,12 +81,12 @@ impl Txn {
         if left.is_empty() {
             return Ok(found);
         }
-        let ask = |route: Route, keys: Vec<Key>| {
+        let ask = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
             async move {
                 let gateway = self.gateway();
                 gateway
                     .router
-                    .last_written(&route, keys, Timestamp::MAX)
+                    .last_written(&route, keys, Timestamp::MAX, &deadline)
                     .await
             }
             .boxed()
@@ -100,7 +106,7 @@ impl Txn {
         keys: &'a [Key],
         mut left: Vec<usize>,
         upto: Timestamp,
-        ask: impl Fn(Route, Vec<Key>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
+        ask: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
         + Copy
         + Send
         + Sync
@@ -140,7 +146,7 @@ impl Txn {
         keys: &'a [Key],
         batch: Vec<usize>,
         upto: Timestamp,
-        ask: impl Fn(Route, Vec<Key>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
+        ask: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
         + Copy
         + Send
         + Sync
@@ -149,17 +155,19 @@ impl Txn {
         let mut answered = Vec::with_capacity(batch.len());
         while let Some(left) = batch.get(answered.len()..).filter(|left| !left.is_empty()) {
             let wanted: Vec<&Key> = left.iter().filter_map(|number| keys.get(*number)).collect();
+            let router = &self.gateway().router;
+            let deadline = Arc::new(router.deadline());
             let asked = || async {
                 let Some(first) = wanted.first() else {
                     return Ok(Vec::new());
                 };
-                let route = self.gateway().router.route(first)?;
+                let route = router.route(first)?;
                 let span = route.span();
                 let here = wanted.iter().take_while(|key| span.contains(key));
                 let here: Vec<Key> = here.map(|key| (*key).clone()).collect();
-                ask(route, here).await
+                ask(route, here, Arc::clone(&deadline)).await
             };
-            let answers = self.settling(upto, asked).await?;
+            let answers = router.settling(upto, &deadline, asked).await?;
             if answers.is_empty() || answers.len() > left.len() {
                 return Err(crate::range::plain(mismatch()));
             }

@@ -37,7 +37,8 @@ use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_moment, plain,
 };
-use crate::routing::{PushPolicy, Route, certain};
+use crate::requests::{FinishPrewrites, HeartbeatTxn};
+use crate::routing::{Deadline, PushPolicy, Route, certain};
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::buffer::WriteView;
@@ -250,9 +251,7 @@ impl Commit {
             others: others.cloned().collect(),
             catalog_at: dependencies.map(|dependencies| dependencies.at),
         };
-        let prewritten = || self.prewrite_all(writes, &by);
-        let prewritten = self.gateway.router.while_ranges_move(prewritten).await;
-        prewritten.map(Ending::Committed).map_err(plain)
+        self.prewrite_all(writes, &by).await.map(Ending::Committed)
     }
 
     async fn prewrite_and_decide(
@@ -261,72 +260,76 @@ impl Commit {
         reads: &[ReadEntry],
         dependencies: Option<&CatalogDependencies>,
     ) -> Result<Ending, Error> {
-        let gateway = &self.gateway;
-        let early = match gateway.router.planted.has(Fault::EarlyTimestamps) {
-            true => Some(gateway.router.timestamps.now().await?),
+        let router = &self.gateway.router;
+        let early = match router.planted.has(Fault::EarlyTimestamps) {
+            true => Some(router.timestamps.now().await?),
             false => None,
         };
         // No error before the decision is ambiguous: the transaction can still be rolled back.
         match written {
             WriteSet::Small(writes) => {
-                let prewritten = || self.prewrite_all(writes, &DecidedBy::Record);
-                let prewritten = gateway.router.while_ranges_move(prewritten).await;
-                prewritten.map_err(plain).map_err(certain)?;
+                let prewritten = self.prewrite_all(writes, &DecidedBy::Record).await;
+                prewritten.map_err(certain)?;
             }
             WriteSet::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
-                let closes = !gateway.router.planted.has(Fault::StaysOpen);
+                let closes = !router.planted.has(Fault::StaysOpen);
                 if closes {
-                    let closed = gateway.router.close_open(&self.primary, self.start).await;
-                    closed.map_err(certain)?;
+                    let (primary, start) = (self.primary.clone(), self.start);
+                    let finished =
+                        router.send_to_key(&self.primary, FinishPrewrites { primary, start });
+                    finished.await.map_err(certain)?;
                 }
             }
         }
         // Invariant: the commit timestamp is taken only after all intents are written.
-        let moment = commit_moment(written.changes_catalog()?, &*gateway.router.timestamps).await?;
+        let moment = commit_moment(written.changes_catalog()?, &*router.timestamps).await?;
         let commit = moment.at;
         let commit = early.unwrap_or(commit);
         debug_assert!(
             self.start < commit && reads.iter().all(|read| read.at < commit),
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
-        let valid = gateway
-            .router
-            .validate(reads, self.start, commit, true)
-            .await;
+        let valid = router.validate(reads, self.start, commit, true).await;
         valid.map_err(certain)?;
         if let Some(dependencies) = dependencies
             && !moment.is_quiet_since(dependencies.at)
         {
             let reads = dependencies.reads();
-            let valid = gateway
-                .router
-                .validate(&reads, self.start, commit, true)
-                .await;
+            let valid = router.validate(&reads, self.start, commit, true).await;
             valid.map_err(certain)?;
         }
         #[cfg(test)]
-        if let late_ms @ 1.. = gateway
-            .router
-            .planted
-            .decides_late_ms
-            .load(Ordering::Relaxed)
-        {
-            gateway
+        if let late_ms @ 1.. = router.planted.decides_late_ms.load(Ordering::Relaxed) {
+            router
                 .runtime
                 .sleep(std::time::Duration::from_millis(late_ms))
                 .await;
         }
         let home = Arc::clone(&self.home.lock());
         let at = (self.start, commit);
-        gateway
-            .router
+        router
             .record_commit(&self.primary, at, &home, &self.spans())
             .await
     }
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.
-    async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Refusal> {
+    async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Error> {
+        let router = &self.gateway.router;
+        let deadline = &router.deadline();
+        let attempt = || self.try_prewrite_all(writes, by, deadline);
+        router
+            .while_ranges_move(deadline, attempt)
+            .await
+            .map_err(plain)
+    }
+
+    async fn try_prewrite_all(
+        &self,
+        writes: &Writes,
+        by: &DecidedBy,
+        deadline: &Deadline,
+    ) -> Result<Timestamp, Refusal> {
         let mut parts = parts(&self.gateway, writes)?;
         self.note(&parts);
         let home = parts
@@ -336,7 +339,9 @@ impl Commit {
         if self.gateway.router.planted.has(Fault::DecidesEarly) {
             parts.retain(|part| part.writes.contains_key(&self.primary));
         }
-        let prewrites = parts.iter().map(|part| self.prewrite(part, by).boxed());
+        let prewrites = parts
+            .iter()
+            .map(|part| self.prewrite(part, by, deadline).boxed());
         let timestamps = try_join_all(prewrites).await?;
         Ok(timestamps.into_iter().max().unwrap_or_default())
     }
@@ -362,6 +367,7 @@ impl Commit {
         &self,
         part: &RangeWrites,
         by: &DecidedBy,
+        deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
         let request = PrewriteRequest {
             start: self.start,
@@ -370,7 +376,12 @@ impl Commit {
             by: by.clone(),
         };
         loop {
-            match self.gateway.router.prewrite(&part.route, &request).await? {
+            match self
+                .gateway
+                .router
+                .send(&part.route, request.clone(), deadline)
+                .await?
+            {
                 Prewritten::There(at) => return Ok(at),
                 Prewritten::Blocked(foreign) => {
                     let wish = PushPolicy {
@@ -378,6 +389,7 @@ impl Commit {
                         force: self.start < foreign.start,
                     };
                     self.gateway.router.settle(&foreign, wish).await?;
+                    deadline.reset();
                 }
             }
         }
@@ -406,7 +418,12 @@ enum Never {}
 async fn send_txn_heartbeats(gateway: &Gateway, primary: &Bytes, start: Timestamp) -> Never {
     loop {
         gateway.runtime.sleep(HEARTBEAT_INTERVAL).await;
-        gateway.router.heartbeat(primary, start).await;
+        let request = HeartbeatTxn {
+            primary: primary.clone(),
+            start,
+        };
+        // A lost heartbeat risks only a rollback.
+        let _ = gateway.router.send_to_key(primary, request).await;
     }
 }
 

@@ -434,7 +434,15 @@ async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() 
     let reader = begin(&db).await;
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
     assert_eq!(began.elapsed(), Duration::ZERO, "who reads does not wait");
-    db.node().router.close_open(&key("a"), start).await.unwrap();
+    let request = crate::requests::FinishPrewrites {
+        primary: key("a"),
+        start,
+    };
+    db.node()
+        .router
+        .send_to_key(&key("a"), request)
+        .await
+        .unwrap();
     let later = begin(&db).await;
     let waits = tokio::time::timeout(Duration::from_millis(500), get(&later, "x"));
     assert!(waits.await.is_err(), "it may have committed by then");

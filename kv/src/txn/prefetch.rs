@@ -134,9 +134,9 @@ impl Txn {
             // Register first, so that the locks are released even if the call fails or is cancelled.
             self.inner.state.lock().note_remote(&route);
         }
-        let read = request.at;
+        let (read, router) = (request.at, &self.gateway().router);
         // Errors are ignored: the statement that needs a row requests it again and gets the error.
-        if let Ok(found) = self.gateway().router.prefetch(&route, request).await {
+        if let Ok(found) = router.send(&route, request, &router.deadline()).await {
             self.inner.state.lock().ahead.note(read, weakest, found);
         }
     }

@@ -7,6 +7,7 @@ use pontoon_raft::NodeId;
 use crate::error::Error;
 use crate::keys::{Key, Span, Value};
 use crate::range::{ReadEntry, Refusal, Watch};
+use crate::routing::Deadline;
 use crate::routing::{Route, ScannedRows};
 use crate::timestamp::Timestamp;
 use crate::txn::api::{LeaderSpan, ScanOptions};
@@ -48,12 +49,13 @@ impl Txn {
         }
         // The slow path is boxed, so that the callers' futures stay small.
         let gateway = &self.inner.gateway;
+        let deadline = &gateway.router.deadline();
         let found = || async {
             let route = gateway.router.route(key)?;
-            self.prepare_follower_read(&route, read).await;
-            gateway.router.get(&route, key, read).await
+            self.prepare_follower_read(&route, read, deadline).await;
+            gateway.router.get(&route, key, read, deadline).await
         };
-        let value = self.settling(read, found).boxed().await;
+        let value = gateway.router.settling(read, deadline, found).boxed().await;
         if self.inner.asked.are_wanted() {
             let found = value.as_ref().ok().and_then(Option::as_ref);
             self.note_asked(key, |remote| {
@@ -65,12 +67,17 @@ impl Txn {
     }
 
     /// Prepares a follower read if this is a historical transaction.
-    pub(super) async fn prepare_follower_read(&self, route: &Route, at: Timestamp) {
+    pub(super) async fn prepare_follower_read(
+        &self,
+        route: &Route,
+        at: Timestamp,
+        deadline: &Deadline,
+    ) {
         if self.inner.reads_past {
             self.inner
                 .gateway
                 .router
-                .prepare_follower_read(route, at)
+                .prepare_follower_read(route, at, deadline)
                 .await;
         }
     }
@@ -267,7 +274,9 @@ impl Txn {
                 other => other,
             }
         };
-        let Some(mut keys) = self.settling(read, written).boxed().await? else {
+        let router = &self.inner.gateway.router;
+        let deadline = &router.deadline();
+        let Some(mut keys) = router.settling(read, deadline, written).boxed().await? else {
             return Ok(None);
         };
         if own.touches(within) {
@@ -294,12 +303,16 @@ impl Txn {
             return Err(Error::Finished);
         }
         let gateway = &self.inner.gateway;
+        let deadline = &gateway.router.deadline();
         let opened = || async {
             let (route, part) = gateway.router.route_part(span, reverse)?;
-            self.prepare_follower_read(&route, at).await;
-            gateway.router.scan(&route, part, reverse, at).await
+            self.prepare_follower_read(&route, at, deadline).await;
+            gateway
+                .router
+                .scan(&route, part, reverse, at, deadline)
+                .await
         };
-        let opened = self.settling(at, opened).await?;
+        let opened = gateway.router.settling(at, deadline, opened).await?;
         if self.inner.asked.are_wanted() {
             let (rows, part) = &opened;
             self.note_asked(&part.start, |_| rows.received());

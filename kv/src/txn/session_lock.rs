@@ -22,11 +22,12 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Request, decode_row, encode_row};
+use crate::cluster::{decode_row, encode_row};
 use crate::concurrency::{LockInfo, LockStrength, LockWait, Owner};
 use crate::error::Error;
 use crate::keys::{self, Key};
 use crate::range::Unlock;
+use crate::requests::ReleaseLocks;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::api::{ScanOptions, TxnOptions};
@@ -166,13 +167,9 @@ impl SessionLock {
         let (gateway, txn) = (self.txn.gateway(), self.txn.start_timestamp());
         for route in self.txn.remote_ranges() {
             let what = Unlock::All;
-            let request = Request::Unlock { txn, what };
+            let request = ReleaseLocks { txn, what };
             // If the request is lost, the leader finds out later that the transaction has ended.
-            let _ = gateway
-                .router
-                .ask_once(&route, &request, RPC_TIMEOUT)
-                .boxed()
-                .await;
+            gateway.router.send_once(&route, request, RPC_TIMEOUT).await;
         }
     }
 }

@@ -1,0 +1,70 @@
+//! Requests that split and merge ranges.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::range::{AbortMerge, Frozen, FrozenRange, MergeOutcome, Refusal};
+use crate::requests::{Evaluate, Leader};
+
+/// Splits off a new range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SplitRange {
+    /// Its first key.
+    pub(crate) key: Bytes,
+    /// Its id.
+    pub(crate) child: u64,
+}
+
+impl Evaluate for SplitRange {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        // The split may already have happened.
+        if leader.replica.state().descriptor().span.start != self.key {
+            leader.replica.lead().await?;
+            leader.replica.split(&self.key, self.child).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Freezes the range for a merge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Freeze(pub(crate) Frozen);
+
+impl Evaluate for Freeze {
+    type Reply = FrozenRange;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.freeze(&self.0).await
+    }
+}
+
+/// Queries the outcome of a merge, and aborts the merge if it is undecided.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DecideMerge(pub(crate) AbortMerge);
+
+impl Evaluate for DecideMerge {
+    type Reply = MergeOutcome;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.merge_outcome(&self.0).await
+    }
+}
+
+/// Unfreezes the range after an aborted merge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Thaw {
+    /// The generation at which it was frozen.
+    pub(crate) generation: u64,
+}
+
+impl Evaluate for Thaw {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.lead().await?;
+        leader.replica.thaw(self.generation).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! Requests that commit a transaction or determine its outcome.
+//!
+//! A transaction is identified by its `start` timestamp. The range of its `primary` key holds its record.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::keys::Span;
+use crate::mvcc::Outcome as Ending;
+use crate::range::{CommitRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status};
+use crate::requests::{Evaluate, Leader};
+use crate::timestamp::Timestamp;
+
+/// Commits a single-range transaction and releases its row locks; replies with the commit timestamp.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommitInRange {
+    pub(crate) request: CommitRequest,
+    /// It was sent before, and may have taken effect.
+    pub(crate) is_retry: bool,
+}
+
+impl Evaluate for CommitInRange {
+    type Reply = Timestamp;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let Leader {
+            replica,
+            timestamps,
+        } = leader;
+        let commit = replica
+            .commit(&self.request, self.is_retry, timestamps)
+            .await?;
+        if let Some(locks) = replica.row_locks() {
+            locks.dismiss(self.request.start);
+        }
+        Ok(commit)
+    }
+}
+
+impl Evaluate for PrewriteRequest {
+    type Reply = Prewritten;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.prewrite(&self, leader.timestamps).await
+    }
+}
+
+/// Commits a multi-range transaction by writing its record, unless it was rolled back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Decide {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+    pub(crate) commit: Timestamp,
+    /// Its keys in this range, resolved together with the decision.
+    pub(crate) keys: Arc<[Bytes]>,
+    /// Spans that cover its other intents.
+    pub(crate) spans: Vec<Span>,
+}
+
+impl Evaluate for Decide {
+    type Reply = Ending;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let (keys, spans) = (&self.keys, &self.spans);
+        leader
+            .replica
+            .decide(&self.primary, self.start, self.commit, keys, spans)
+            .await
+    }
+}
+
+/// Queries a transaction's status, and may roll it back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PushTxn {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+    pub(crate) push: Push,
+}
+
+impl Evaluate for PushTxn {
+    type Reply = Status;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader
+            .replica
+            .push(&self.primary, self.start, self.push)
+            .await
+    }
+}
+
+/// Looks for the intent of an async commit on one key, and blocks it if it is missing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProbeKey {
+    pub(crate) key: Bytes,
+    pub(crate) start: Timestamp,
+}
+
+impl Evaluate for ProbeKey {
+    type Reply = Probe;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.probe(&self.key, self.start).await
+    }
+}
+
+/// Records that a large transaction has written all intents and is about to take its commit timestamp.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FinishPrewrites {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+}
+
+impl Evaluate for FinishPrewrites {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.close_open(&self.primary, self.start).await
+    }
+}
+
+/// Reports that a transaction can only commit above `at`, so that reads up to `at` skip its intents.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RaiseMinCommit {
+    pub(crate) start: Timestamp,
+    pub(crate) at: Timestamp,
+}
+
+impl Evaluate for RaiseMinCommit {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.state().intents.pass(self.start, self.at);
+        Ok(())
+    }
+}
+
+/// Reports that a transaction's gateway is alive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HeartbeatTxn {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+}
+
+impl Evaluate for HeartbeatTxn {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.heartbeat(&self.primary, self.start);
+        Ok(())
+    }
+}
+
+/// Resolves a finished transaction's intents in a span; replies with the resume key if some remain.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ResolveIntents {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+    pub(crate) ending: Ending,
+    pub(crate) span: Span,
+    /// The maximum number of log entries to propose.
+    pub(crate) entries: usize,
+}
+
+impl Evaluate for ResolveIntents {
+    type Reply = Option<Bytes>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let (primary, span) = (&self.primary, &self.span);
+        leader
+            .replica
+            .resolve(primary, self.start, self.ending, span, self.entries)
+            .await
+    }
+}
+
+/// Removes a transaction record that is no longer needed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemoveRecord {
+    pub(crate) primary: Bytes,
+    pub(crate) start: Timestamp,
+}
+
+impl Evaluate for RemoveRecord {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.forget(&self.primary, self.start).await
+    }
+}

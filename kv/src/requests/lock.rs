@@ -1,0 +1,55 @@
+//! Requests to a range's table of row locks.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::concurrency::Owner;
+use crate::range::{AheadRequest, LockRequest, Locked, Refusal, RowAhead, Unlock};
+use crate::requests::{Evaluate, Leader};
+use crate::timestamp::Timestamp;
+
+impl Evaluate for LockRequest {
+    type Reply = Vec<Locked>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.lock_for_another(&self).await
+    }
+}
+
+impl Evaluate for AheadRequest {
+    type Reply = Vec<RowAhead>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.read_ahead(&self).await
+    }
+}
+
+/// Releases row locks of a transaction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReleaseLocks {
+    pub(crate) txn: Timestamp,
+    pub(crate) what: Unlock,
+}
+
+impl Evaluate for ReleaseLocks {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.unlock_for_another(self.txn, &self.what)
+    }
+}
+
+/// Lists the transactions that block a lock request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListBlockers {
+    pub(crate) txn: Timestamp,
+    pub(crate) key: Bytes,
+}
+
+impl Evaluate for ListBlockers {
+    type Reply = Vec<Owner>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        Ok(leader.replica.state().locks.blockers(self.txn, &self.key))
+    }
+}

@@ -1,0 +1,184 @@
+//! The wire form of range requests and their replies. New variants go last: they are encoded by position.
+
+use bytes::Bytes;
+use pontoon_raft::LogPosition;
+use serde::{Deserialize, Serialize};
+
+use crate::concurrency::Owner;
+use crate::mvcc::Outcome as Ending;
+use crate::oracle::TimestampSource;
+use crate::range::{
+    AheadRequest, FrozenRange, LockRequest, Locked, MergeOutcome, PrewriteRequest, Prewritten,
+    Probe, Refusal, Replica, RowAhead, Status, StoredBytes,
+};
+use crate::requests::{
+    CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
+    HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn, RaiseMinCommit,
+    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange, Thaw, Validate,
+};
+use crate::timestamp::Timestamp;
+
+/// The replica that evaluates a request, with its node's source of timestamps.
+#[derive(Clone, Copy)]
+pub(crate) struct Leader<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) timestamps: &'a dyn TimestampSource,
+}
+
+/// What a request does. It may be evaluated twice, and after its sender has given up.
+pub(crate) trait Evaluate {
+    type Reply;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal>;
+}
+
+/// A request with a wire form.
+pub(crate) trait RangeRequest: Evaluate + Into<Request> {
+    /// The reply in `response`; `None` if it has another type.
+    fn reply(response: Response) -> Option<Self::Reply>;
+}
+
+/// Any request to a range.
+#[expect(missing_docs, reason = "the payloads are documented")]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Request {
+    Get(Get),
+    GetMany(GetMany),
+    ScanPage(ScanPage),
+    Validate(Validate),
+    LastWritten(LastWritten),
+    Commit(CommitInRange),
+    Prewrite(PrewriteRequest),
+    Decide(Decide),
+    PushTxn(PushTxn),
+    ProbeKey(ProbeKey),
+    FinishPrewrites(FinishPrewrites),
+    CloseTimestamp(CloseTimestamp),
+    RaiseMinCommit(RaiseMinCommit),
+    HeartbeatTxn(HeartbeatTxn),
+    ResolveIntents(ResolveIntents),
+    RemoveRecord(RemoveRecord),
+    SplitRange(SplitRange),
+    Freeze(Freeze),
+    DecideMerge(DecideMerge),
+    Thaw(Thaw),
+    Lock(LockRequest),
+    Prefetch(AheadRequest),
+    ReleaseLocks(ReleaseLocks),
+    ListBlockers(ListBlockers),
+    MeasureSpan(MeasureSpan),
+}
+
+/// Any reply of a range.
+#[expect(missing_docs, reason = "the requests document their replies")]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Response {
+    Value(Option<Bytes>),
+    Rows(RowPage),
+    Values(Vec<Option<Bytes>>),
+    Timestamps(Vec<Option<Timestamp>>),
+    Committed(Timestamp),
+    Prewritten(Prewritten),
+    Ending(Ending),
+    Status(Status),
+    Probe(Probe),
+    Closed((Timestamp, Option<LogPosition>)),
+    Resolved(Option<Bytes>),
+    Done(()),
+    Frozen(FrozenRange),
+    MergeOutcome(MergeOutcome),
+    Locked(Vec<Locked>),
+    Prefetched(Vec<RowAhead>),
+    Blockers(Vec<Owner>),
+    Stored(StoredBytes),
+}
+
+/// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
+macro_rules! replies {
+    ($($variant:ident($request:ty) -> $response:ident,)*) => {
+        impl Request {
+            /// Evaluates the request.
+            pub(crate) async fn evaluate(self, leader: Leader<'_>) -> Result<Response, Refusal> {
+                Ok(match self {
+                    $(Self::$variant(request) => Response::$response(request.evaluate(leader).await?),)*
+                })
+            }
+        }
+
+        $(impl From<$request> for Request {
+            fn from(request: $request) -> Self {
+                Self::$variant(request)
+            }
+        }
+
+        impl RangeRequest for $request {
+            fn reply(response: Response) -> Option<Self::Reply> {
+                match response {
+                    Response::$response(reply) => Some(reply),
+                    _ => None,
+                }
+            }
+        })*
+    };
+}
+
+replies! {
+    Get(Get) -> Value,
+    GetMany(GetMany) -> Values,
+    ScanPage(ScanPage) -> Rows,
+    Validate(Validate) -> Done,
+    LastWritten(LastWritten) -> Timestamps,
+    Commit(CommitInRange) -> Committed,
+    Prewrite(PrewriteRequest) -> Prewritten,
+    Decide(Decide) -> Ending,
+    PushTxn(PushTxn) -> Status,
+    ProbeKey(ProbeKey) -> Probe,
+    FinishPrewrites(FinishPrewrites) -> Done,
+    CloseTimestamp(CloseTimestamp) -> Closed,
+    RaiseMinCommit(RaiseMinCommit) -> Done,
+    HeartbeatTxn(HeartbeatTxn) -> Done,
+    ResolveIntents(ResolveIntents) -> Resolved,
+    RemoveRecord(RemoveRecord) -> Done,
+    SplitRange(SplitRange) -> Done,
+    Freeze(Freeze) -> Frozen,
+    DecideMerge(DecideMerge) -> MergeOutcome,
+    Thaw(Thaw) -> Done,
+    Lock(LockRequest) -> Locked,
+    Prefetch(AheadRequest) -> Prefetched,
+    ReleaseLocks(ReleaseLocks) -> Done,
+    ListBlockers(ListBlockers) -> Blockers,
+    MeasureSpan(MeasureSpan) -> Stored,
+}
+
+impl Request {
+    /// Marks the request as a retry of an attempt that may have been executed.
+    pub(crate) fn mark_retry(&mut self) {
+        if let Self::Commit(commit) = self {
+            commit.is_retry = true;
+        }
+    }
+
+    /// The number of requests that it counts as in the range's load.
+    pub(crate) fn load(&self) -> u64 {
+        match self {
+            Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) => 1,
+            Self::Commit(_) | Self::Prewrite(_) => 1,
+            Self::Prefetch(request) => request.rows.len() as u64,
+            _ => 0,
+        }
+    }
+
+    /// Approximate bytes that it writes.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        match self {
+            Self::Commit(commit) => commit.request.bytes(),
+            Self::Prewrite(request) => request.bytes(),
+            _ => 0,
+        }
+    }
+
+    /// Whether it commits a transaction, so that an unknown outcome must be reported as ambiguous.
+    pub(crate) fn decides(&self) -> bool {
+        matches!(self, Self::Commit(_) | Self::Decide(_))
+    }
+}

@@ -1,0 +1,153 @@
+//! Requests that read a range. Each `at` is a read timestamp.
+
+use bytes::Bytes;
+use pontoon_raft::LogPosition;
+use serde::{Deserialize, Serialize};
+
+use crate::keys::Span;
+use crate::range::{ReadEntry, Refusal, StoredBytes};
+use crate::requests::{Evaluate, Leader};
+use crate::timestamp::Timestamp;
+
+/// Reads one key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Get {
+    pub(crate) key: Bytes,
+    pub(crate) at: Timestamp,
+}
+
+impl Evaluate for Get {
+    type Reply = Option<Bytes>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.get(&self.key, self.at).await
+    }
+}
+
+/// Reads a prefix of `keys`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GetMany {
+    pub(crate) keys: Vec<Bytes>,
+    pub(crate) at: Timestamp,
+    /// The reply ends once the values reach this size.
+    pub(crate) bytes_max: usize,
+}
+
+impl Evaluate for GetMany {
+    type Reply = Vec<Option<Bytes>>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader
+            .replica
+            .get_many(&self.keys, self.at, self.bytes_max)
+            .await
+    }
+}
+
+/// The reply to a [`ScanPage`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RowPage {
+    /// Keys and values in scan order.
+    pub(crate) rows: Vec<(Bytes, Bytes)>,
+    /// A scanned key has a version above the read timestamp.
+    pub(crate) met_newer: bool,
+    /// More rows may follow.
+    pub(crate) more: bool,
+}
+
+/// Reads the first rows of a span that the range holds; in reverse, the last ones.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ScanPage {
+    pub(crate) span: Span,
+    pub(crate) reverse: bool,
+    pub(crate) at: Timestamp,
+    pub(crate) rows_max: u64,
+    /// The reply ends once the rows reach this size.
+    pub(crate) bytes_max: usize,
+}
+
+impl Evaluate for ScanPage {
+    type Reply = RowPage;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let mut scan = leader
+            .replica
+            .scan(&self.span, self.reverse, self.at)
+            .await?;
+        let (mut page, mut bytes) = (RowPage::default(), 0);
+        while !page.more
+            && let Some((key, value)) = scan.next()?
+        {
+            bytes += key.len() + value.len();
+            page.rows.push((key, value));
+            page.more = page.rows.len() as u64 >= self.rows_max || bytes >= self.bytes_max;
+        }
+        page.met_newer = scan.met_newer();
+        Ok(page)
+    }
+}
+
+/// Checks that no span of a read set was written since it was read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Validate {
+    pub(crate) reads: Vec<ReadEntry>,
+    /// The transaction, whose own intents are ignored.
+    pub(crate) own: Timestamp,
+    /// Commits at or below it are waited for.
+    pub(crate) upto: Timestamp,
+}
+
+impl Evaluate for Validate {
+    type Reply = ();
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let Self { reads, own, upto } = self;
+        leader
+            .replica
+            .validate(&reads, own, upto, leader.timestamps)
+            .await
+    }
+}
+
+/// Reads the last commit timestamps of a prefix of `keys`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LastWritten {
+    pub(crate) keys: Vec<Bytes>,
+    /// Commits at or below it are waited for.
+    pub(crate) upto: Timestamp,
+}
+
+impl Evaluate for LastWritten {
+    type Reply = Vec<Option<Timestamp>>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader
+            .replica
+            .last_written_many(&self.keys, self.upto)
+            .await
+    }
+}
+
+/// Closes a timestamp for follower reads; replies with it and the entry that a follower must have applied.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CloseTimestamp;
+
+impl Evaluate for CloseTimestamp {
+    type Reply = (Timestamp, Option<LogPosition>);
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.close_upto(leader.timestamps).await
+    }
+}
+
+/// Estimates the storage size of a span.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MeasureSpan(pub(crate) Span);
+
+impl Evaluate for MeasureSpan {
+    type Reply = StoredBytes;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        leader.replica.stored_bytes(self.0).await
+    }
+}

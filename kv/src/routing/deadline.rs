@@ -1,0 +1,42 @@
+//! [`Deadline`]: the one clock that all retry loops of a request share.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// An attempt gets at least this fraction of the timeout, so that the last one can succeed.
+const ATTEMPT_SHARE: u32 = 10;
+
+/// Bounds the time for which a request finds no leader that answers. It runs from the start of the first failed
+/// attempt. Times are those of [`crate::shell::Runtime::monotonic`].
+#[derive(Debug)]
+pub(crate) struct Deadline {
+    timeout: Duration,
+    ends_at: Mutex<Option<Duration>>,
+}
+
+impl Deadline {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ends_at: Mutex::new(None),
+        }
+    }
+
+    /// Records that an attempt that `began` then has failed, and returns the time at which retries end.
+    pub(super) fn after_failure(&self, began: Duration) -> Duration {
+        *self.ends_at.lock().get_or_insert(began + self.timeout)
+    }
+
+    /// The timeout of an attempt that starts `now`.
+    pub(super) fn attempt_timeout(&self, now: Duration) -> Duration {
+        let left = |end: Duration| end.saturating_sub(now).max(self.timeout / ATTEMPT_SHARE);
+        self.ends_at.lock().map_or(self.timeout, left)
+    }
+
+    /// Stops the clock after progress. A wait for another transaction counts as progress: `lock_timeout` and
+    /// `statement_timeout` bound that.
+    pub(crate) fn reset(&self) {
+        *self.ends_at.lock() = None;
+    }
+}

@@ -1,0 +1,232 @@
+//! Reads and single-range commits: the requests that call a local replica directly, without a message.
+
+use bytes::Bytes;
+use futures::FutureExt;
+
+use crate::error::Error;
+use crate::keys::{Span, after};
+use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, plain};
+use crate::requests::{
+    CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, RowPage, ScanPage,
+    Validate,
+};
+use crate::routing::dispatch::is_permanent;
+use crate::routing::{Deadline, Route, Router, ScannedRows};
+use crate::timestamp::Timestamp;
+
+/// Rows in a page that another node sends.
+const PAGE_ROWS: u64 = 4_096;
+/// Bytes after which a page ends.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The result of a single-range commit.
+pub(crate) struct Committed {
+    pub(crate) timestamp: Timestamp,
+    /// Whether the leader also released the row locks, as it does for a commit sent as a request.
+    pub(crate) unlocked: bool,
+}
+
+impl Router {
+    /// Prepares a follower read at `at` on the local replica, if any, by requesting a closed timestamp from
+    /// the leader. If that fails, reads go to the leader.
+    pub(crate) async fn prepare_follower_read(
+        &self,
+        route: &Route,
+        at: Timestamp,
+        deadline: &Deadline,
+    ) {
+        let Some(replica) = route.held() else { return };
+        if self.leads(replica) || at <= replica.state().closed() {
+            return;
+        }
+        if let Ok((upto, entry)) = self.send(route, CloseTimestamp, deadline).await {
+            replica.close(upto, entry).await;
+        }
+    }
+
+    /// [`Get`], or a follower read.
+    pub(crate) async fn get(
+        &self,
+        route: &Route,
+        key: &[u8],
+        at: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<Option<Bytes>, Refusal> {
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            return replica.get(key, at).await;
+        }
+        if let Some(value) = route.held().and_then(|held| held.get_closed(key, at)) {
+            return value.map_err(Refusal::from);
+        }
+        let key = Bytes::copy_from_slice(key);
+        self.send(route, Get { key, at }, deadline).await
+    }
+
+    /// [`GetMany`], or a follower read.
+    pub(crate) async fn get_many(
+        &self,
+        route: &Route,
+        keys: Vec<Bytes>,
+        at: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<Vec<Option<Bytes>>, Refusal> {
+        let bytes_max = PAGE_BYTES;
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            return replica.get_many(&keys, at, bytes_max).await;
+        }
+        if let Some(held) = route.held() {
+            let here = keys.iter().map_while(|key| held.get_closed(key, at));
+            let here: Vec<_> = here.collect::<Result<_, _>>()?;
+            if !here.is_empty() {
+                return Ok(here);
+            }
+        }
+        let request = GetMany {
+            keys,
+            at,
+            bytes_max,
+        };
+        self.send(route, request, deadline).await
+    }
+
+    /// Scans the first part of `span` in scan order; also returns that part.
+    pub(crate) async fn scan(
+        &self,
+        route: &Route,
+        span: Span,
+        reverse: bool,
+        at: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<(ScannedRows, Span), Refusal> {
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            let rows = replica.scan(&span, reverse, at).await?;
+            return Ok((ScannedRows::Store(rows), span));
+        }
+        let held = route.held();
+        if let Some(rows) = held.and_then(|held| held.scan_closed(&span, reverse, at)) {
+            return Ok((ScannedRows::Store(rows?), span));
+        }
+        let request = ScanPage {
+            span: span.clone(),
+            reverse,
+            at,
+            rows_max: PAGE_ROWS,
+            bytes_max: PAGE_BYTES,
+        };
+        let RowPage {
+            rows,
+            met_newer,
+            more,
+        } = self.send(route, request, deadline).await?;
+        let mut part = span;
+        match rows.last() {
+            Some((last, _)) if more && reverse => part.start = last.clone(),
+            Some((last, _)) if more => part.end = after(last),
+            _ => {}
+        }
+        let rows = rows.into_iter();
+        Ok((ScannedRows::Page { rows, met_newer }, part))
+    }
+
+    /// [`Validate`].
+    pub(crate) async fn validate_in(
+        &self,
+        route: &Route,
+        reads: &[ReadEntry],
+        own: Timestamp,
+        upto: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<(), Refusal> {
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            let timestamps = &*self.timestamps;
+            return replica.validate(reads, own, upto, timestamps).await;
+        }
+        let reads = reads.to_vec();
+        self.send(route, Validate { reads, own, upto }, deadline)
+            .await
+    }
+
+    /// [`LastWritten`].
+    pub(crate) async fn last_written(
+        &self,
+        route: &Route,
+        keys: Vec<Bytes>,
+        upto: Timestamp,
+        deadline: &Deadline,
+    ) -> Result<Vec<Option<Timestamp>>, Refusal> {
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            return replica.last_written_many(&keys, upto).await;
+        }
+        self.send(route, LastWritten { keys, upto }, deadline).await
+    }
+
+    /// [`CommitInRange`].
+    pub(crate) async fn commit(
+        &self,
+        route: &Route,
+        request: &CommitRequest,
+        deadline: &Deadline,
+    ) -> Result<Committed, Refusal> {
+        if let Some(replica) = self.local_leader(route, deadline).await? {
+            let timestamp = match replica.commit(request, false, &*self.timestamps).await {
+                Err(Refusal::Error(Error::Ambiguous)) if self.elsewhere(replica).is_some() => {
+                    self.commit_at_successor(route, request, deadline)
+                        .boxed()
+                        .await?
+                }
+                committed => committed?,
+            };
+            return Ok(Committed {
+                timestamp,
+                unlocked: false,
+            });
+        }
+        let request = CommitInRange {
+            request: request.clone(),
+            is_retry: false,
+        };
+        Ok(Committed {
+            timestamp: self.send(route, request, deadline).await?,
+            unlocked: true,
+        })
+    }
+
+    /// Repeats at the next leader a commit that the replica on this node has proposed without learning
+    /// the outcome.
+    async fn commit_at_successor(
+        &self,
+        route: &Route,
+        request: &CommitRequest,
+        deadline: &Deadline,
+    ) -> Result<Timestamp, Refusal> {
+        let request = CommitInRange {
+            request: request.clone(),
+            is_retry: true,
+        };
+        match self.send(route, request, deadline).await {
+            Ok(timestamp) => Ok(timestamp),
+            Err(refusal) if is_permanent(&refusal) => Err(refusal),
+            _ => Err(Error::Ambiguous.into()),
+        }
+    }
+
+    /// The storage size of a span on the leaders of its ranges.
+    pub async fn stored_bytes(&self, mut left: Span) -> Result<StoredBytes, Error> {
+        let mut sum = StoredBytes::default();
+        while left.start < left.end {
+            let deadline = &self.deadline();
+            let first = || async {
+                let (route, part) = self.route_part(&left, false)?;
+                let end = part.end.clone();
+                Ok((self.send(&route, MeasureSpan(part), deadline).await?, end))
+            };
+            let (bytes, end) = self
+                .while_ranges_move(deadline, first)
+                .await
+                .map_err(plain)?;
+            sum += bytes;
+            left.start = end;
+        }
+        Ok(sum)
+    }
+}

@@ -1,0 +1,162 @@
+//! Finds the range of a key, among the local replicas, in the range cache, or in the system range.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use pontoon_raft::NodeId;
+
+use crate::cluster::{Address, decode_row};
+use crate::keys::{self, Span, after};
+use crate::range::{Descriptor, Refusal, Replica, SYSTEM_RANGE};
+use crate::requests::{RowPage, ScanPage};
+use crate::routing::Router;
+use crate::routing::range_cache::{RemoteRange, Route};
+
+/// Range addresses per response.
+const ADDRESSES_AT_ONCE: u64 = 1_024;
+
+/// Whether the range cache was found to be newer than this replica.
+fn is_outdated(replica: &Replica) -> bool {
+    replica.state().outdated.load(Ordering::Relaxed)
+}
+
+impl Router {
+    /// The range that holds `key`.
+    pub(crate) fn route(&self, key: &[u8]) -> Result<Route, Refusal> {
+        let held = self.ranges.at(key);
+        let trusted = |held: &&Arc<Replica>| !self.is_left_behind(held) && !is_outdated(held);
+        if let Some(replica) = held.as_ref().filter(trusted) {
+            return Ok(Route::Local(Arc::clone(replica)));
+        }
+        let system = keys::system_span();
+        let away = match system.contains(key) {
+            true => self.system_address(),
+            false => self.range_cache.at(key),
+        };
+        match (away, held) {
+            (Some(away), Some(held)) if !away.is_newer_than(&held) => {
+                held.state().outdated.store(false, Ordering::Relaxed);
+                Ok(Route::Local(held))
+            }
+            (Some(away), _) => Ok(Route::Remote(away)),
+            (None, Some(held)) => Ok(Route::Local(held)),
+            (None, None) => Err(Refusal::Moved),
+        }
+    }
+
+    /// Caches a range address. A local replica with older information is no longer used for routing: a
+    /// lagging follower may have bounds from before a split.
+    pub(crate) fn learn_address(&self, address: Address) {
+        let held = self.ranges.at(&address.descriptor.span.start);
+        let held = held.filter(|held| RemoteRange::new(address.clone()).is_newer_than(held));
+        self.range_cache.learn(address);
+        if let Some(held) = held {
+            held.state().outdated.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a replica knows no leader, as when it has missed its own removal from the range.
+    pub(super) fn is_left_behind(&self, replica: &Replica) -> bool {
+        self.peers.is_some()
+            && replica.leadership().is_none()
+            && replica.group().leader_hint().is_none()
+    }
+
+    /// The range that holds the first keys of `span`, or, in reverse, the last ones; with the part
+    /// of the span that it holds.
+    pub(crate) fn route_part(&self, span: &Span, reverse: bool) -> Result<(Route, Span), Refusal> {
+        let found = if reverse {
+            let held = self.ranges.before(&span.end);
+            let away = || self.range_cache.before(&span.end);
+            match held {
+                Some(held) if self.is_left_behind(&held) || is_outdated(&held) => match away() {
+                    Some(away) if away.is_newer_than(&held) => Some(Route::Remote(away)),
+                    _ => Some(Route::Local(held)),
+                },
+                Some(held) => Some(Route::Local(held)),
+                None => away().map(Route::Remote),
+            }
+        } else {
+            self.route(&span.start).ok()
+        };
+        let part = found.and_then(|route| {
+            let part = route.span().common(span)?;
+            Some((route, part))
+        });
+        part.ok_or(Refusal::Moved)
+    }
+
+    /// The replica on this node that holds all of `span`, if there is one.
+    pub(crate) fn held_whole(&self, span: &Span) -> Option<Arc<Replica>> {
+        let replica = self.ranges.at(&span.start)?;
+        (span.end <= replica.state().descriptor().span.end).then_some(replica)
+    }
+
+    /// The address of range 1, as reported by the coordinator.
+    fn system_address(&self) -> Option<Arc<RemoteRange>> {
+        let members = self.view_cache.system();
+        if members.is_empty() {
+            return None;
+        }
+        let address = Address {
+            descriptor: Descriptor {
+                range: SYSTEM_RANGE,
+                generation: 1,
+                span: keys::system_span(),
+                frozen: None,
+            },
+            members,
+            position: self.view_cache.system_position(),
+        };
+        let away = RemoteRange::new(address);
+        away.ask_another(self.view_cache.coordinator());
+        Some(Arc::new(away))
+    }
+
+    /// The presumed leader of a replica's range, if that is another node.
+    pub(super) fn elsewhere(&self, replica: &Replica) -> Option<NodeId> {
+        self.peers.as_ref()?;
+        if replica.leadership().is_some() {
+            return None;
+        }
+        let leader = replica.group().leader_hint()?.place.node;
+        (leader != self.me.place.node).then_some(leader)
+    }
+
+    /// The node that leads a range, as far as is known here.
+    pub(crate) fn led_by(&self, route: &Route) -> Option<NodeId> {
+        match route {
+            Route::Local(replica) if replica.leadership().is_some() => Some(self.me.place.node),
+            Route::Local(replica) => replica.group().leader_hint().map(|peer| peer.place.node),
+            Route::Remote(away) => away.leader(),
+        }
+    }
+
+    /// Reloads all range addresses into the range cache.
+    pub(super) async fn look_up_ranges(&self) -> Result<(), Refusal> {
+        if self.peers.is_none() {
+            return Ok(());
+        }
+        let mut left = keys::address_span();
+        let at = self.timestamps.now().await?;
+        while left.start < left.end {
+            let route = self.route(&left.start)?;
+            let request = ScanPage {
+                span: left.clone(),
+                reverse: false,
+                at,
+                rows_max: ADDRESSES_AT_ONCE,
+                bytes_max: usize::MAX,
+            };
+            let RowPage { rows, more, .. } = self.send(&route, request, &self.deadline()).await?;
+            for (_, stored) in &rows {
+                self.learn_address(decode_row::<Address>(stored)?);
+            }
+            match rows.last() {
+                Some((last, _)) if more => left.start = after(last),
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+}
