@@ -27,6 +27,7 @@ mod error;
 mod group;
 mod host;
 pub mod ids;
+pub mod invariant;
 pub mod log_store;
 mod membership;
 mod memory_network;

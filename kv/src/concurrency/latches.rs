@@ -20,6 +20,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
@@ -535,5 +537,41 @@ impl Drop for LatchGuard {
             let mut table = self.latches.table.lock();
             self.latches.complete_locked(&mut table, self.id);
         }
+    }
+}
+
+#[cfg(test)]
+impl Latches {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        let table = self.table.lock();
+        ensure(
+            self.len() == table.requests.len(),
+            "the count of latch requests is exact",
+        )?;
+        let points = table
+            .write_points
+            .values()
+            .chain(table.read_points.values());
+        let mut indexed = points
+            .flatten()
+            .chain(&table.write_big)
+            .chain(table.read_ranges.iter().map(|(id, _)| id));
+        ensure(
+            indexed.all(|id| table.requests.contains_key(id)),
+            "a completed request holds no latch",
+        )?;
+        for (id, request) in &table.requests {
+            let conflicts = table.conflicts(&request.writes, &request.reads).0;
+            ensure(
+                request.blockers == conflicts.range(..id).count(),
+                "a request waits for exactly the earlier ones that conflict with it",
+            )?;
+            ensure(
+                request.blockers == 0 || request.term.is_none() && request.commit.is_none(),
+                "a request takes its timestamp and is proposed under its latches",
+            )?;
+        }
+        Ok(())
     }
 }

@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
@@ -650,4 +652,35 @@ pub enum LockWait {
     NoWait,
     /// Leave the key out.
     SkipLocked,
+}
+
+#[cfg(test)]
+impl LockTable {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        let table = self.rows.lock();
+        ensure(
+            self.len() == table.rows.len(),
+            "the count of locked rows is exact",
+        )?;
+        let contended = table.rows.iter().filter(|(_, row)| !row.queue.is_empty());
+        ensure(
+            contended.map(|(key, _)| key).eq(&table.contended),
+            "the contended rows are those with waiters",
+        )?;
+        for row in table.rows.values() {
+            ensure(!row.holders.is_empty(), "a locked row has a holder")?;
+            ensure(
+                row.held()
+                    .all(|(owner, strength)| row.admits(owner.txn, strength, 0)),
+                "the holders of a row are compatible",
+            )?;
+            let mut waiters = row.waiting(usize::MAX).enumerate();
+            ensure(
+                !waiters.any(|(ahead, (owner, strength))| row.admits(owner.txn, strength, ahead)),
+                "every waiter is blocked",
+            )?;
+        }
+        Ok(())
+    }
 }

@@ -38,6 +38,8 @@ pub use gc::{GcProgress, collect};
 pub use intent::{Intent, Mark, Outcome, Record};
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored};
 pub use scan::VersionScan;
+#[cfg(test)]
+pub(crate) use version::decode_history_key;
 pub(crate) use version::history_bound;
 pub use version::{HEADER_LEN, Header, Version, encode_version, history_key};
 pub use write::{Replaced, Write, stage};

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 
 use super::Moment;
 use crate::fault::{Fault, Planted};
@@ -118,6 +120,22 @@ impl Window {
     /// The last timestamp handed out here.
     pub fn last(&self) -> Timestamp {
         Timestamp(self.last.load(Ordering::SeqCst))
+    }
+}
+
+#[cfg(test)]
+impl Window {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self, replicated: Option<u64>) -> Result<(), Violation> {
+        let limit = self.limit.load(Ordering::SeqCst);
+        ensure(
+            limit == 0 || self.last().0 < limit,
+            "timestamps stay below the window's bound",
+        )?;
+        ensure(
+            replicated.is_none_or(|bound| limit <= bound),
+            "the window's bound is replicated",
+        )
     }
 }
 

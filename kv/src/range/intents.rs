@@ -17,6 +17,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -537,5 +539,40 @@ impl IntentIndex {
                 "Invariant: a key has one intent"
             );
         }
+    }
+}
+
+#[cfg(test)]
+impl Intents {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self, span: &Span) -> Result<(), Violation> {
+        let index = self.known.read();
+        let runs = || index.key_runs.values().map(|runs| &runs.by_first);
+        ensure(
+            runs().all(|runs| {
+                runs.iter()
+                    .is_sorted_by(|(_, run), (next, _)| run.last < **next)
+            }),
+            "the intent runs of a transaction do not overlap",
+        )?;
+        let compressed: usize = runs().flatten().map(|(_, run)| run.left).sum();
+        let (mut stored, mut are_indexed) = (0, true);
+        self.visit(span, |key, Intent { start, .. }| {
+            stored += 1;
+            are_indexed = index
+                .by_key
+                .get(&key)
+                .is_some_and(|header| header.start == start)
+                || index
+                    .key_runs
+                    .get(&start)
+                    .is_some_and(|runs| runs.around(&key).is_some());
+            are_indexed
+        })?;
+        ensure(are_indexed, "every stored intent is indexed")?;
+        ensure(
+            [index.by_key.len() + compressed, index.len(), self.len()] == [stored; 3],
+            "each intent is counted once",
+        )
     }
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 
 use crate::keys::Span;
 use crate::range::descriptor::Descriptor;
@@ -96,5 +98,26 @@ impl LocalReplicas {
     /// All replicas, by range id.
     pub fn all(&self) -> Vec<Arc<Replica>> {
         self.held.read().by_range.values().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+impl LocalReplicas {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        // A merged range stays frozen until it is closed.
+        let live = self
+            .all()
+            .into_iter()
+            .filter(|replica| !replica.state().is_frozen());
+        let mut spans: Vec<Span> = live
+            .map(|replica| replica.state().claims())
+            .filter(|span| span.start < span.end)
+            .collect();
+        spans.sort_by(|a, b| a.start.cmp(&b.start));
+        ensure(
+            spans.is_sorted_by(|a, b| a.end <= b.start),
+            "the replicas of a node do not overlap",
+        )
     }
 }

@@ -9,6 +9,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+#[cfg(test)]
+use pontoon_raft::invariant::{Violation, ensure};
 
 use crate::concurrency::ReadSpan;
 use crate::keys::TABLE;
@@ -192,6 +194,26 @@ impl RecentWrites {
     /// Resets the cache, after a snapshot or a merge.
     pub(crate) fn forget(&mut self) {
         *self = Self::default();
+    }
+}
+
+#[cfg(test)]
+impl RecentWrites {
+    /// Verifies the invariants.
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        let mut newest = Timestamp::ZERO;
+        for write in &self.order {
+            newest = newest.max(write.commit);
+            ensure(
+                newest <= write.ceiling && write.ceiling <= self.last,
+                "a ceiling bounds all earlier writes",
+            )?;
+        }
+        let bytes: usize = self.order.iter().map(|write| write.key.len()).sum();
+        ensure(
+            bytes == self.bytes && self.sorted <= self.order.len(),
+            "the counts of recent writes are exact",
+        )
     }
 }
 

@@ -12,6 +12,7 @@
 //!   commits before the catalog changes;
 //! * metadata watches agree with scans, on every node;
 //! * a client's cached rows, updated by a span watch, agree with a scan;
+//! * the invariants of each state hold whenever they are sampled;
 //! * in the end the replicas hold the same rows;
 //! * no replica has died, and none refuses to start;
 //! * no task has panicked, including detached ones.
@@ -33,6 +34,8 @@ mod bounds;
 mod check;
 mod clients;
 mod cluster;
+mod deadline;
+mod invariants;
 mod kept;
 mod locks;
 mod panics;

@@ -14,6 +14,7 @@ use crate::keys::{self, Span};
 use crate::sim::check::check;
 use crate::sim::clients::{Client, End, History, REGISTERS, What, later_splits, splits};
 use crate::sim::cluster::{Bug, Cluster, Shape, Stress};
+use crate::sim::invariants::check_cluster;
 use crate::sim::panics::Panics;
 use crate::sim::watcher::{Watcher, tinker};
 use crate::storage::Space;
@@ -37,12 +38,18 @@ pub(super) struct Report {
     pub(super) watched: usize,
 }
 
-/// The interval at which quiescent replicas are counted.
+/// The interval at which the nodes are sampled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Counts quiescent replicas for as long as it is polled.
-async fn watch_rest(cluster: &Cluster, rested: &mut usize) {
-    loop {
+/// Every nth sample also scans the stores.
+const SAMPLES_PER_SCAN: u64 = 8;
+
+/// Checks invariants and counts quiescent replicas for as long as it is polled.
+async fn sample(cluster: &Cluster, rested: &mut usize) {
+    for number in 1_u64.. {
+        if let Err(violation) = check_cluster(cluster, number.is_multiple_of(SAMPLES_PER_SCAN)) {
+            cluster.fail(violation);
+        }
         let nodes = (0..cluster.nodes()).filter_map(|node| cluster.db(node));
         let replicas = nodes.flat_map(|db| db.node().router.replicas());
         let rest = replicas.filter(|replica| replica.group().is_quiescent());
@@ -123,7 +130,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     let tinker = tokio::spawn(tinker(cluster.clone(), seed, until));
     let mut rested = 0;
     {
-        let watched = std::pin::pin!(watch_rest(&cluster, &mut rested));
+        let watched = std::pin::pin!(sample(&cluster, &mut rested));
         let faults = std::pin::pin!(faults(&cluster, seed, until));
         futures::future::select(faults, watched).await;
     }
@@ -152,6 +159,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     last?;
     let watched = watched?;
     agreed?;
+    check_cluster(&cluster, true)?;
     let mut hasher = std::hash::DefaultHasher::new();
     let lines: Vec<String> = records.iter().map(|record| format!("{record:?}")).collect();
     lines.hash(&mut hasher);

@@ -11,6 +11,7 @@
 
 mod acknowledged;
 mod applier;
+mod check;
 mod convert;
 mod core;
 mod handle;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::error::OpenError;
 use crate::ids::{GroupId, LogPosition, ReplicaId};
+use crate::invariant::Violation;
 use crate::state_machine::{Entry, StorageError};
 use crate::transport::Vote;
 
@@ -90,6 +91,11 @@ pub trait GroupLog: Send + Sync + 'static {
 
     /// The position of the entry at `index`, when the log holds it.
     fn position(&self, index: u64) -> Option<LogPosition>;
+
+    /// Verifies the invariants of the log's index, if it has one.
+    fn check(&self) -> Result<(), Violation> {
+        Ok(())
+    }
 }
 
 /// The vote and bounds of a group's log.

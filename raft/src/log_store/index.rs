@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::engine::LogState;
 use super::record::{GroupMeta, entry_length};
 use crate::ids::LogPosition;
+use crate::invariant::{Violation, ensure};
 use crate::state_machine::{Entry, EntryPayload, StorageError};
 
 /// The location of a record on disk.
@@ -102,6 +103,33 @@ impl GroupIndex {
     fn slot_mut(&mut self, index: u64) -> Option<&mut Slot> {
         self.slots
             .get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let purged = self.meta.purged;
+        ensure(
+            self.first == purged.map_or(0, |at| at.index) + 1,
+            "the log starts after the purged entry",
+        )?;
+        let terms = purged
+            .iter()
+            .map(|at| at.term)
+            .chain(self.slots.iter().map(|slot| slot.term));
+        ensure(terms.is_sorted(), "terms do not decrease along the log")?;
+        let (mut bytes, mut cached) = (0, 0);
+        for (index, slot) in (self.first..).zip(&self.slots) {
+            bytes += u64::from(slot.length);
+            if slot.payload.is_some() {
+                cached += slot.length as usize;
+                ensure(index >= self.cached_from, "eviction reaches every payload")?;
+            } else {
+                ensure(slot.location.is_some(), "an evicted entry is on disk")?;
+            }
+        }
+        ensure(
+            (bytes, cached) == (self.bytes, self.cached),
+            "the log's byte counts are exact",
+        )
     }
 
     pub(super) fn state(&self) -> LogState {

@@ -15,6 +15,7 @@ use super::index::{Dropped, EntrySource, GroupIndex, Location};
 use super::record::{self, Record};
 use super::store::Command;
 use crate::ids::{GroupId, LogPosition, StoreId};
+use crate::invariant::Violation;
 use crate::state_machine::{Entry, StorageError};
 use crate::transport::Vote;
 
@@ -302,6 +303,10 @@ impl WalGroup {
 }
 
 impl GroupLog for WalGroup {
+    fn check(&self) -> Result<(), Violation> {
+        self.index.lock().check()
+    }
+
     fn state(&self) -> LogState {
         self.index.lock().state()
     }

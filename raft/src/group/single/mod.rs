@@ -44,6 +44,7 @@ use crate::group::handle::{Committed, GroupStatus, Proposed};
 use crate::group::leadership::LeaderCell;
 use crate::group::proposal::{Proposal, ProposalEvent, ProposalResponder, Proposer};
 use crate::ids::{LogPosition, ReplicaId};
+use crate::invariant::{Violation, ensure};
 use crate::log_store::GroupLog;
 use crate::membership::{Membership, Peer};
 use crate::state_machine::{Entry, EntryPayload, StorageError};
@@ -221,6 +222,21 @@ impl SingleReplica {
 
     pub(in crate::group) fn applier(&self) -> &Applier {
         &self.shared.applier
+    }
+
+    pub(in crate::group) fn check(&self) -> Result<(), Violation> {
+        let next = *self.shared.next.lock();
+        let queue = self.shared.queue.lock();
+        let pending = queue
+            .pending
+            .iter()
+            .rev()
+            .map(|pending| pending.entry.position.index);
+        ensure(
+            pending.eq((0..next).rev().take(queue.pending.len())),
+            "the pending entries are the end of the log",
+        )?;
+        ensure(queue.synced < next, "only appended entries are synced")
     }
 
     pub(in crate::group) fn status(&self, me: Peer) -> GroupStatus {

@@ -1,0 +1,70 @@
+//! The retry loops of a request share one deadline, which a wait for another transaction does not use up.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::range::Refusal;
+use crate::sim::locks::{rows, well};
+use crate::{Error, LockStrength, LockWait, TxnOptions};
+
+#[test]
+fn a_moved_range_and_then_a_lost_majority_take_one_timeout() {
+    well(1, |cluster| async move {
+        let (key, _) = rows();
+        let follows = |node: &usize| {
+            !cluster
+                .db(*node)
+                .unwrap()
+                .node()
+                .router
+                .ranges
+                .at(&key)
+                .unwrap()
+                .leads()
+        };
+        let node = (0..cluster.nodes()).find(follows).unwrap();
+        let db = cluster.db(node).unwrap();
+        let (router, at) = (&db.node().router, db.now().await.unwrap());
+        let timeout = Duration::from_millis(router.config.request_timeout_ms);
+        let (began, deadline) = (Instant::now(), &router.deadline());
+        let read = || async {
+            if began.elapsed() < timeout * 3 / 4 {
+                return Err(Refusal::Moved);
+            }
+            cluster.isolate(node);
+            router.get(&router.route(&key)?, &key, at, deadline).await
+        };
+        let read = router.settling(at, deadline, read).await;
+        assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
+        let waited = began.elapsed();
+        assert!(timeout <= waited && waited < timeout * 3 / 2, "{waited:?}");
+    });
+}
+
+#[test]
+fn a_lock_wait_outlasts_splits_that_are_further_apart_than_the_timeout() {
+    for node in 0..3 {
+        well(1, |cluster| async move {
+            let key = |suffix: &[u8]| crate::Key::from([&rows().0[..], suffix].concat());
+            let (db, row) = (cluster.db(node).unwrap(), [key(b"z")]);
+            let timeout = Duration::from_millis(db.node().router.config.request_timeout_ms);
+            let lock = || async {
+                let txn = db.begin(TxnOptions::default()).await?;
+                txn.lock(&row, LockStrength::Update, LockWait::Wait(None))
+                    .await?;
+                Ok::<_, Error>(txn)
+            };
+            let holder = lock().await.unwrap();
+            let splits = async {
+                for at in [b"a", b"b", b"c"] {
+                    cluster.split(&key(at));
+                    sleep(timeout * 3).await;
+                }
+                holder.rollback();
+            };
+            let (waiter, ()) = futures::join!(lock(), splits);
+            assert_eq!(waiter.err().map(|error| error.to_string()), None);
+        });
+    }
+}
