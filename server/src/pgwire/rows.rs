@@ -194,7 +194,9 @@ impl RowEncoder {
                 (Typed::F32(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
                 (Typed::F64(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
                 (_, ColumnEncoding::Fixed | ColumnEncoding::Binary) => {
-                    sized(out, |o| io::wire_binary_at(raw.as_ref(), row, ty, o))?;
+                    sized(out, |o| {
+                        io::wire_binary_at(raw.as_ref(), row, ty, self.context.types(), o)
+                    })?;
                 }
                 _ => sized(out, |o| {
                     io::wire_text_at(raw.as_ref(), row, ty, &*self.context, o)
@@ -295,7 +297,7 @@ fn datum(
         (ColumnEncoding::Fixed, Datum::Float4(v)) => value(out, &v.to_be_bytes()),
         (ColumnEncoding::Fixed, Datum::Float8(v)) => value(out, &v.to_be_bytes()),
         (ColumnEncoding::Fixed | ColumnEncoding::Binary, _) => {
-            sized(out, |o| io::wire_binary(d, ty, o))
+            sized(out, |o| io::wire_binary(d, ty, context.types(), o))
         }
         (
             ColumnEncoding::Chars

@@ -84,7 +84,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_FUNCTION,
                 format!(
                     "could not identify an ordering operator for type {}",
-                    crate::types::format_type(ty)
+                    crate::types::format_type(ty, self)
                 ),
             )
             .with_hint("Use an explicit ordering operator or modify the query.")
@@ -100,7 +100,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_FUNCTION,
                 format!(
                     "could not identify an equality operator for type {}",
-                    crate::types::format_type(ty)
+                    crate::types::format_type(ty, self)
                 ),
             )
             .at(position));
@@ -300,13 +300,13 @@ impl Binder<'_> {
     ) -> Result<(Found, Vec<Expr>, PgType), SqlError> {
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         let Meaning::Function(found) = self.function(name, &types, variadic, position)? else {
-            return Err(no_function(name, &types, position));
+            return Err(no_function(name, &types, position, self));
         };
         if !matches!(
             found.function.body,
             FunctionBody::Aggregate(_) | FunctionBody::Window { .. }
         ) {
-            return Err(no_function(name, &types, position));
+            return Err(no_function(name, &types, position, self));
         }
         let (args, ty) = self.arguments(name, &found, args, positions, position)?;
         Ok((found, args, ty))

@@ -13,6 +13,7 @@ use super::position_of;
 use super::resolve::Meaning;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::registry::{FunctionBody, registry};
 use crate::types::{Datum, OWN_BLANKS, Oid, PgType};
 
@@ -46,13 +47,13 @@ pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
         Some("C" | "POSIX" | "default" | "ucs_basic" | "C.UTF-8" | "C.utf8") => Ok(()),
         Some(other) if is_locale(other) => {
             Err(SqlError::unsupported(format!("collation \"{other}\""))
-                .at(last.map_or(0, |i| i.span.start.line as usize)))
+                .at(last.map_or(0, |i| char_position(i.span.start))))
         }
         Some(other) => Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,
             format!("collation \"{other}\" for encoding \"UTF8\" does not exist"),
         )
-        .at(last.map_or(0, |i| i.span.start.line as usize))),
+        .at(last.map_or(0, |i| char_position(i.span.start)))),
         None => Err(SqlError::unsupported("this collation")),
     }
 }
@@ -78,7 +79,7 @@ fn type_of(arg: &Expr) -> Expr {
 /// The function's folded name as the registry has it, and its position.
 pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlError> {
     let parts: Vec<_> = name.0.iter().filter_map(|p| p.as_ident()).collect();
-    let position = parts.first().map_or(0, |i| i.span.start.line as usize);
+    let position = parts.first().map_or(0, |i| char_position(i.span.start));
     match parts.as_slice() {
         [n] => Ok((n.value.clone(), position)),
         [s, n] if s.value == "pg_catalog" || s.value == "information_schema" => {

@@ -3,6 +3,7 @@
 use super::context::Binder;
 use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
+use crate::types::UserTypes;
 use crate::types::registry::{CastContext, CastMethod, registry};
 use crate::types::{Datum, OWN_BLANKS, Oid, PgType, format_type, io, typmod};
 
@@ -160,7 +161,7 @@ impl Binder<'_> {
             e if from.oid == Oid::UNKNOWN => self.cast(e, CastKind::InOut, target.oid, explicit),
             e => {
                 let Some(kind) = pathway(from.oid, target.oid, context) else {
-                    return Err(cannot_cast(from.oid, target.oid, position));
+                    return Err(cannot_cast(from.oid, target.oid, position, self));
                 };
                 match (target.oid, target.typmod, context) {
                     (Oid::BPCHAR, -1, Context::Explicit) if matches!(kind, CastKind::Binary) => {
@@ -196,13 +197,13 @@ impl Binder<'_> {
             let message = match column {
                 Some(c) => format!(
                     "column \"{c}\" is of type {} but expression is of type {}",
-                    format_type(PgType::new(target.oid)),
-                    format_type(PgType::new(from))
+                    format_type(PgType::new(target.oid), self),
+                    format_type(PgType::new(from), self)
                 ),
                 None => format!(
                     "default expression is of type {}, not {}",
-                    format_type(PgType::new(from)),
-                    format_type(PgType::new(target.oid))
+                    format_type(PgType::new(from), self),
+                    format_type(PgType::new(target.oid), self)
                 ),
             };
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
@@ -277,7 +278,7 @@ impl Binder<'_> {
         if is_polymorphic(target.oid) || registry().type_info(target.oid).is_none() {
             return Err(SqlError::unsupported(format!(
                 "a constant of type {}",
-                format_type(target)
+                format_type(target, self)
             )));
         }
         // Only an interval is parsed with its typmod, which gives the unit of a bare number.
@@ -286,6 +287,7 @@ impl Binder<'_> {
             oid => PgType::new(oid),
         };
         let value = io::input(text, read_as, self.cx.eval).map_err(|e| e.at(position))?;
+        self.note_constant(text, &value, target);
         if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value) {
             self.note_named_relation(*relation, text, position);
         }
@@ -321,8 +323,8 @@ impl Binder<'_> {
             )
             .with_detail(format!(
                 "{} versus {}",
-                format_type(PgType::new(*known)),
-                format_type(PgType::new(ty))
+                format_type(PgType::new(*known), self),
+                format_type(PgType::new(ty), self)
             ))
             .at(position)),
             None => Ok(()),
@@ -349,8 +351,8 @@ impl Binder<'_> {
                 SqlState::DATATYPE_MISMATCH,
                 format!(
                     "{what} types {} and {} cannot be matched",
-                    format_type(PgType::new(a)),
-                    format_type(PgType::new(b))
+                    format_type(PgType::new(a), self),
+                    format_type(PgType::new(b), self)
                 ),
             )
             .at(position)
@@ -475,13 +477,13 @@ fn fits_polymorphic(from: Oid, to: Oid) -> bool {
 }
 
 /// `42846`
-pub(crate) fn cannot_cast(from: Oid, to: Oid, position: usize) -> SqlError {
+pub(crate) fn cannot_cast(from: Oid, to: Oid, position: usize, scope: &dyn UserTypes) -> SqlError {
     SqlError::new(
         SqlState::CANNOT_COERCE,
         format!(
             "cannot cast type {} to {}",
-            format_type(PgType::new(from)),
-            format_type(PgType::new(to))
+            format_type(PgType::new(from), scope),
+            format_type(PgType::new(to), scope)
         ),
     )
     .at(position)

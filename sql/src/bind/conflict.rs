@@ -11,6 +11,7 @@ use super::tree::{Column, ConflictUpdate, Expr, OnConflict};
 use super::write::seen_as;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::parse::statement::{ConflictTarget, OnConflict as AstConflict};
 
 impl Binder<'_> {
@@ -120,7 +121,7 @@ impl Binder<'_> {
                                     SqlState::UNDEFINED_COLUMN,
                                     format!("column \"{}\" does not exist", i.value),
                                 )
-                                .at(i.span.start.line as usize));
+                                .at(char_position(i.span.start)));
                             };
                             if !positions.contains(&p) {
                                 positions.push(p);

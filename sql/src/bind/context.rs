@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use sqlparser::ast;
+use sqlparser::tokenizer::Span;
 
 use super::coerce::Context;
 use super::lock::LockedItems;
@@ -13,6 +14,7 @@ use super::presence::Presences;
 use super::table_oid::TableOids;
 use super::tree::{BoundStatement, ColId, Column, Expr, SubqueryId};
 use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::type_scope::TypeScope;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
@@ -82,6 +84,16 @@ pub struct Binder<'a> {
     pub(crate) named: RefCell<Option<BTreeSet<Oid>>>,
     /// The indexes of the primary keys that let a column stay out of GROUP BY.
     pub(crate) grouped_keys: BTreeSet<Oid>,
+    /// The user-defined types of the statement's casts.
+    pub(crate) named_types: BTreeSet<Oid>,
+    /// The string literals of a view's query, with their positions.
+    pub(crate) strings: Vec<(Arc<str>, Span)>,
+}
+
+impl TypeScope for Binder<'_> {
+    fn scope(&self) -> (&CatalogSnapshot, &[String]) {
+        (self.cx.catalog, self.cx.search_path)
+    }
 }
 
 impl<'a> Binder<'a> {
@@ -94,6 +106,8 @@ impl<'a> Binder<'a> {
             next_subquery: 0,
             next_cte: 0,
             grouped_keys: BTreeSet::new(),
+            named_types: BTreeSet::new(),
+            strings: Vec::new(),
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
             fold: true,
@@ -228,7 +242,7 @@ impl<'a> Binder<'a> {
                 SqlState::DATATYPE_MISMATCH,
                 format!(
                     "argument of {what} must be type boolean, not type {}",
-                    crate::types::format_type(PgType::new(from))
+                    crate::types::format_type(PgType::new(from), self)
                 ),
             )
             .at(position));

@@ -13,6 +13,7 @@ use super::query::{BoundSubquery, exact};
 use super::tree::{Column, Expr, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::{PgType, format_type};
 
 /// A common table expression in scope.
@@ -94,7 +95,7 @@ impl Binder<'_> {
                     SqlState::DUPLICATE_ALIAS,
                     format!("WITH query name \"{name}\" specified more than once"),
                 )
-                .at(cte.alias.name.span.start.line as usize));
+                .at(char_position(cte.alias.name.span.start)));
             }
             if let Err(e) = self.bind_cte(cte, *recursive, parent) {
                 let len = self.ctes.len().saturating_sub(i);
@@ -147,7 +148,7 @@ impl Binder<'_> {
                         names.len()
                     ),
                 )
-                .at(name.span.start.line as usize));
+                .at(char_position(name.span.start)));
             }
             Ok(bound
                 .columns
@@ -192,8 +193,8 @@ impl Binder<'_> {
                              but type {} overall",
                             name.value,
                             i + 1,
-                            format_type(c.ty),
-                            format_type(PgType::new(common))
+                            format_type(c.ty, self),
+                            format_type(PgType::new(common), self)
                         ),
                     )
                     .with_hint("Cast the output of the non-recursive term to the correct type."));

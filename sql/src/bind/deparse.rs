@@ -8,7 +8,7 @@ use super::tree::{CastKind, ColId, Expr};
 use crate::error::SqlError;
 use crate::parse::keywords;
 use crate::types::registry::{EvalContext, Function, registry};
-use crate::types::{Datum, Oid, PgType, format_type, io};
+use crate::types::{Datum, Oid, PgType, io, reference};
 
 /// An identifier, quoted if it must be.
 pub fn identifier(name: &str) -> String {
@@ -160,7 +160,7 @@ impl Printer<'_> {
                 )
             }
             Expr::Array { items, ty } if items.is_empty() => {
-                format!("ARRAY[]::{}", format_type(*ty))
+                format!("ARRAY[]::{}", reference::type_name(*ty))
             }
             Expr::Array { items, .. } => format!("ARRAY[{}]", self.list(items, ", ")?),
             Expr::Subscript {
@@ -210,7 +210,10 @@ impl Printer<'_> {
         } else {
             name
         };
-        Ok(format!("{name}({})", self.list(args, ", ")?))
+        Ok(format!(
+            "{name}({})",
+            self.list(function.written_args(args), ", ")?
+        ))
     }
 
     fn cast(
@@ -243,9 +246,9 @@ impl Printer<'_> {
             // A constant with a typmod cast prints its type once.
             let mut text = String::new();
             io::output(datum, *from, self.cx, &mut text);
-            return Ok(format!("{}::{}", literal(&text), format_type(ty)));
+            return Ok(format!("{}::{}", literal(&text), reference::type_name(ty)));
         }
-        let ty = format_type(ty);
+        let ty = reference::type_name(ty);
         Ok(match inner {
             Expr::Const(Datum::Text(s), t) if t.oid == Oid::UNKNOWN => {
                 format!("{}::{ty}", literal(s))
@@ -256,13 +259,16 @@ impl Printer<'_> {
     }
 
     fn constant(&self, datum: &Datum, ty: PgType) -> Result<String, SqlError> {
-        let name = format_type(ty);
+        let name = reference::type_name(ty);
         if datum.is_null() {
             return Ok(if ty.oid == Oid::UNKNOWN {
                 "NULL".into()
             } else {
                 format!("NULL::{name}")
             });
+        }
+        if ty.oid.user_element().is_some() {
+            return Ok(reference::constant(datum, ty, self.cx));
         }
         let mut text = String::new();
         io::output(datum, ty, self.cx, &mut text);

@@ -10,16 +10,12 @@ use super::names::Level;
 use super::position::bare;
 use super::position_of;
 use super::tree::Expr;
-use super::type_name::resolve_type;
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
+use crate::parse::lexer::char_position;
+use crate::types::NoUserTypes;
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType, check_dimensions, format_type};
-
-/// A literal of unknown type.
-pub(crate) fn unknown(text: &str) -> Expr {
-    Expr::Const(Datum::text(text), PgType::new(Oid::UNKNOWN))
-}
 
 impl Binder<'_> {
     /// Binds an expression.
@@ -47,7 +43,7 @@ impl Binder<'_> {
             Ast::BinaryOp { left, op, right } => self.binary(e, left, op, right, level),
             Ast::Prefixed { prefix, value } => {
                 let right = self.expr(value, level)?;
-                let at = prefix.span.start.line as usize;
+                let at = char_position(prefix.span.start);
                 self.apply_operator(&prefix.value, None, right, [at, at, position_of(value)])
             }
             Ast::UnaryOp {
@@ -110,24 +106,8 @@ impl Binder<'_> {
                 data_type,
                 array: false,
                 format: None,
-            } => {
-                let target = resolve_type(data_type)?;
-                // ARRAY[...]::type[] gives its elements the type.
-                if let (Ast::Array(a), Some(element)) = (&**expr, element_of(target.oid))
-                    && category(target.oid) == 'A'
-                {
-                    let element = PgType::with_typmod(element, target.typmod);
-                    return self.array(&a.elem, Some(element), position_of(expr), level);
-                }
-                let inner = self.expr(expr, level)?;
-                self.coerce(inner, target, Context::Explicit, position_of(expr))
-            }
-            Ast::TypedString(t) => {
-                let target = resolve_type(&t.data_type)?;
-                let at = t.value.span.start.line as usize;
-                let text = self.value(&t.value)?;
-                self.coerce(text, target, Context::Explicit, at)
-            }
+            } => self.written_cast(expr, data_type, level),
+            Ast::TypedString(t) => self.typed_string(&t.data_type, &t.value),
             Ast::Collate { expr, collation } => {
                 let inner = self.expr(expr, level)?;
                 super::call::check_collation(collation)?;
@@ -136,7 +116,7 @@ impl Binder<'_> {
                         SqlState::DATATYPE_MISMATCH,
                         format!(
                             "collations are not supported by type {}",
-                            format_type(inner.ty())
+                            format_type(inner.ty(), self)
                         ),
                     )
                     .at(position()));
@@ -183,11 +163,11 @@ impl Binder<'_> {
     }
 
     pub(crate) fn value(&mut self, v: &ValueWithSpan) -> Result<Expr, SqlError> {
-        let position = v.span.start.line as usize;
+        let position = char_position(v.span.start);
         match &v.value {
             Value::Null => Ok(Expr::Const(Datum::Null, PgType::new(Oid::UNKNOWN))),
             Value::Boolean(b) => Ok(Expr::Const(Datum::Bool(*b), PgType::new(Oid::BOOL))),
-            Value::SingleQuotedString(s) => Ok(unknown(s)),
+            Value::SingleQuotedString(s) => Ok(self.string(s, v.span)),
             Value::Placeholder(p) => self.parameter(p, position),
             Value::Number(n, _) => self.number(n, position),
             Value::SingleQuotedByteStringLiteral(_) | Value::HexStringLiteral(_) => {
@@ -446,7 +426,7 @@ impl Binder<'_> {
         })
     }
 
-    fn array(
+    pub(super) fn array(
         &mut self,
         items: &[Ast],
         element: Option<PgType>,
@@ -509,7 +489,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_OBJECT,
                 format!(
                     "could not find array type for data type {}",
-                    format_type(PgType::new(element))
+                    format_type(PgType::new(element), self)
                 ),
             )
             .at(at)),
@@ -573,7 +553,7 @@ impl Binder<'_> {
                 SqlState::DATATYPE_MISMATCH,
                 format!(
                     "cannot subscript type {} because it does not support subscripting",
-                    format_type(PgType::new(ty))
+                    format_type(PgType::new(ty), self)
                 ),
             )
             .at(at));
@@ -636,7 +616,7 @@ impl Binder<'_> {
             let ty = key.ty();
             let fits = |to| self.can_coerce(ty.oid, to, Context::Implicit);
             if !fits(Oid::TEXT) && !fits(Oid::INT4) {
-                let message = format!("subscript type {} is not supported", format_type(ty));
+                let message = format!("subscript type {} is not supported", format_type(ty, self));
                 let hint = "jsonb subscript must be coercible to either integer or text.";
                 return Err(mismatch(message).with_hint(hint).at(position_of(index)));
             }
@@ -695,7 +675,7 @@ impl Binder<'_> {
         name: &ast::Ident,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let at = name.span.start.line as usize;
+        let at = char_position(name.span.start);
         // The row of a table, by its alias.
         let table = match root {
             Ast::Nested(inner) => match &**inner {
@@ -758,7 +738,7 @@ impl Binder<'_> {
             format!(
                 "column notation .{} applied to type {}, which is not a composite type",
                 name.value,
-                format_type(value.ty())
+                format_type(value.ty(), self)
             )
         };
         let state = if value.ty().oid == Oid::RECORD {
@@ -775,7 +755,7 @@ pub(super) fn refuse_vector(ty: Oid, at: usize) -> Result<(), SqlError> {
     if !matches!(ty, Oid::INT2VECTOR | Oid::OIDVECTOR) {
         return Ok(());
     }
-    let name = format_type(PgType::new(ty));
+    let name = format_type(PgType::new(ty), &NoUserTypes);
     Err(SqlError::unsupported(format!("an array of {name}")).at(at))
 }
 

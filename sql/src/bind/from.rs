@@ -16,6 +16,7 @@ use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::TEMPORARY_ALIAS;
+use crate::parse::lexer::char_position;
 use crate::types::{OWN_BLANKS, Oid, PgType};
 
 /// Maximum nesting depth of views.
@@ -199,7 +200,7 @@ impl Binder<'_> {
         right: Namespace,
     ) -> Result<(Option<Expr>, Namespace), SqlError> {
         let find = |ns: &Namespace, name: &Ident, side: &str| -> Result<NamedColumn, SqlError> {
-            let at = name.span.start.line as usize;
+            let at = char_position(name.span.start);
             let mut found = ns.columns.iter().filter(|c| *c.name == name.value);
             match (found.next(), found.next()) {
                 (Some(c), None) => Ok(c.clone()),
@@ -224,7 +225,7 @@ impl Binder<'_> {
         let mut tests = Vec::new();
         let mut merged = Vec::new();
         for (i, name) in names.iter().enumerate() {
-            let at = name.span.start.line as usize;
+            let at = char_position(name.span.start);
             if names.iter().take(i).any(|n| n.value == name.value) {
                 return Err(SqlError::new(
                     SqlState::DUPLICATE_COLUMN,
@@ -354,12 +355,12 @@ impl Binder<'_> {
     /// The relation of that name on the search path.
     pub(crate) fn relation(&self, name: &ObjectName) -> Result<Relation, SqlError> {
         let (schema, table) = name_parts(name)?;
-        let at = table.span.start.line as usize;
+        let at = char_position(table.span.start);
         let first_at = name
             .0
             .first()
             .and_then(|p| p.as_ident())
-            .map_or(at, |i| i.span.start.line as usize);
+            .map_or(at, |i| char_position(i.span.start));
         let catalog = self.cx.catalog;
         if let ([database, _, _], Some(schema)) = (name.0.as_slice(), schema) {
             let database = database.as_ident().map_or("", |ident| &ident.value);
@@ -426,7 +427,7 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
     ) -> Result<Item, SqlError> {
         let (schema, table) = name_parts(name)?;
-        let at = table.span.start.line as usize;
+        let at = char_position(table.span.start);
         if schema.is_none()
             && let Some((rel, columns)) = self.cte_use(&table.value, at)?
         {
@@ -445,8 +446,8 @@ impl Binder<'_> {
                 .0
                 .first()
                 .and_then(|p| p.as_ident())
-                .map_or(0, |i| i.span.start.line as usize);
-            let end = table.span.end.line as usize;
+                .map_or(0, |i| char_position(i.span.start));
+            let end = char_position(table.span.end);
             let text = format!(
                 "{}.{}",
                 super::deparse::identifier(schema),
@@ -657,7 +658,7 @@ pub(super) fn named(
                     names.len()
                 ),
             )
-            .at(name.span.start.line as usize));
+            .at(char_position(name.span.start)));
         }
         for (c, n) in columns.iter_mut().zip(names) {
             if n.data_type.is_some() {

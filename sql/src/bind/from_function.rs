@@ -137,7 +137,7 @@ impl Binder<'_> {
     ) -> Result<(Rel, Vec<NamedColumn>, bool), SqlError> {
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         let Meaning::Function(found) = self.function(name, &types, false, position)? else {
-            return Err(super::resolve::no_function(name, &types, position));
+            return Err(super::resolve::no_function(name, &types, position, self));
         };
         let (args, ty) = self.arguments(name, &found, args, positions, position)?;
         let FunctionBody::Set {

@@ -11,6 +11,7 @@ use super::tree::{BoundInsert, Column, Expr, Rel};
 use super::write::{column, column_position, is_default, seen_as};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::parse::statement::{Insert, Overriding};
 use crate::types::{Datum, Oid, PgType};
 
@@ -36,7 +37,7 @@ impl Binder<'_> {
                     SqlState::DUPLICATE_COLUMN,
                     format!("column \"{}\" specified more than once", name.value),
                 )
-                .at(name.span.start.line as usize));
+                .at(char_position(name.span.start)));
             }
             targets.push(position);
         }

@@ -14,6 +14,7 @@ use super::query::Tail;
 use super::tree::{Column, Expr, RowLock};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 
 /// A stored table and the columns that hold the key of its rows.
 pub(crate) type TableKey = (Arc<TableDesc>, Vec<Column>);
@@ -59,7 +60,7 @@ fn covered<'l>(clause: &LockClause, level: &'l Level<'_>) -> Result<Vec<&'l Name
     let Some(name) = name_of(clause) else {
         return Ok(level.ns.tables.iter().collect());
     };
-    let position = name.span.start.line as usize;
+    let position = char_position(name.span.start);
     match level.ns.tables.iter().find(|t| t.alias == name.value) {
         Some(item) if item.keys.is_empty() => {
             Err(SqlError::unsupported("FOR UPDATE of an item without a table").at(position))

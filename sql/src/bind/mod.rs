@@ -3,6 +3,7 @@
 
 mod aggregate;
 mod call;
+mod cast;
 mod coerce;
 mod conflict;
 mod context;
@@ -40,6 +41,7 @@ pub use deparse::{deparse, identifier, literal};
 pub use key_values::KeyColumn;
 pub use stored::{StoredKind, canonical, default_value, expression_text, storable, view_text};
 pub use type_name::resolve_type;
+pub(crate) use type_name::type_named;
 
 /// Position of an expression in the statement, from 1; 0 if unknown.
 pub(crate) fn position_of(e: &sqlparser::ast::Expr) -> usize {

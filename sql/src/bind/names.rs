@@ -12,6 +12,7 @@ use super::table_oid::{TABLEOID, TableOid};
 use super::tree::{AggCall, ColId, Column, Expr, WindowCall};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::Oid;
 use crate::types::registry::Function;
 
@@ -307,7 +308,7 @@ impl<'p> Level<'p> {
 
     /// Resolves an unqualified column name in this level or an enclosing one.
     pub(crate) fn column(&self, ident: &Ident) -> Result<Expr, SqlError> {
-        let position = ident.span.start.line as usize;
+        let position = char_position(ident.span.start);
         let mut level = Some(self);
         while let Some(l) = level {
             if let Some(e) = l.find(&ident.value, position)? {
@@ -357,7 +358,7 @@ impl<'p> Level<'p> {
                 ));
             }
         };
-        let position = parts.first().map_or(0, |i| i.span.start.line as usize);
+        let position = parts.first().map_or(0, |i| char_position(i.span.start));
         let mut level = Some(self);
         while let Some(l) = level {
             if let Some(t) = l.table(schema, &table.value).map_err(|e| e.at(position))? {
@@ -417,7 +418,7 @@ impl<'p> Level<'p> {
     ) -> Result<Vec<NamedColumn>, SqlError> {
         let (level, table) = self.starred(schema, alias)?;
         for column in &table.columns {
-            let _ = level.take(column, alias.span.start.line as usize);
+            let _ = level.take(column, char_position(alias.span.start));
         }
         Ok(table.columns.clone())
     }
@@ -425,7 +426,7 @@ impl<'p> Level<'p> {
     /// `alias.*` as one value, which is NULL where an outer join has found no row.
     pub(crate) fn star_row(&self, schema: Option<&str>, alias: &Ident) -> Result<Expr, SqlError> {
         let (level, table) = self.starred(schema, alias)?;
-        Ok(level.whole_row(table, alias.span.start.line as usize))
+        Ok(level.whole_row(table, char_position(alias.span.start)))
     }
 
     fn starred(
@@ -433,7 +434,7 @@ impl<'p> Level<'p> {
         schema: Option<&str>,
         alias: &Ident,
     ) -> Result<(&Level<'_>, &NamedTable), SqlError> {
-        let position = alias.span.start.line as usize;
+        let position = char_position(alias.span.start);
         let mut level = Some(self);
         while let Some(l) = level {
             if let Some(t) = l.table(schema, &alias.value).map_err(|e| e.at(position))? {

@@ -2,20 +2,22 @@
 
 use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Spanned};
 
+use crate::parse::lexer::char_position;
+
 /// The position, from 1; 0 if unknown.
 pub(crate) fn of(e: &Expr) -> usize {
     crate::parse::depth::with_stack(|| match e {
-        Expr::Identifier(i) => i.span.start.line as usize,
-        Expr::CompoundIdentifier(parts) => parts.first().map_or(0, |i| i.span.start.line as usize),
-        Expr::Value(v) => v.span.start.line as usize,
-        Expr::TypedString(t) => t.value.span.start.line as usize,
-        Expr::Prefixed { prefix, .. } => prefix.span.start.line as usize,
+        Expr::Identifier(i) => char_position(i.span.start),
+        Expr::CompoundIdentifier(parts) => parts.first().map_or(0, |i| char_position(i.span.start)),
+        Expr::Value(v) => char_position(v.span.start),
+        Expr::TypedString(t) => char_position(t.value.span.start),
+        Expr::Prefixed { prefix, .. } => char_position(prefix.span.start),
         Expr::Function(f) => f
             .name
             .0
             .iter()
             .map(|p| match p {
-                ObjectNamePart::Identifier(i) => i.span.start.line as usize,
+                ObjectNamePart::Identifier(i) => char_position(i.span.start),
                 ObjectNamePart::Function(_) => 0,
             })
             .next()
@@ -39,8 +41,8 @@ pub(crate) fn of(e: &Expr) -> usize {
             p => p,
         },
         Expr::Tuple(items) => items.first().map_or(0, of),
-        Expr::Case { case_token, .. } => case_token.0.span.start.line as usize,
-        other => other.span().start.line as usize,
+        Expr::Case { case_token, .. } => char_position(case_token.0.span.start),
+        other => char_position(other.span().start),
     })
 }
 

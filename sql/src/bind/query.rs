@@ -16,6 +16,7 @@ use super::position_of;
 use super::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
+use crate::parse::lexer::char_position;
 use crate::types::{OWN_BLANKS, Oid, PgType, format_type};
 
 /// A bound query within a statement.
@@ -471,7 +472,7 @@ impl Binder<'_> {
                 SqlState::DATATYPE_MISMATCH,
                 format!(
                     "argument of {what} must be type bigint, not type {}",
-                    format_type(bound.ty())
+                    format_type(bound.ty(), self)
                 ),
             )
             .at(at));
@@ -623,7 +624,7 @@ pub(crate) fn output_position(
         },
         _ => return Ok(None),
     };
-    let at = v.span.start.line as usize;
+    let at = char_position(v.span.start);
     match &v.value {
         Value::Number(n, _) => match n.parse::<i64>() {
             Ok(n) if negative => Err(SqlError::new(

@@ -7,6 +7,7 @@ use super::context::{Binder, RecordFields};
 use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
 use crate::place;
+use crate::types::UserTypes;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
 use crate::types::{Datum, Oid, PgType, call, format_type};
 
@@ -27,10 +28,10 @@ pub(crate) enum Meaning {
     Cast(Oid),
 }
 
-fn names(types: &[Oid]) -> String {
+fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
     types
         .iter()
-        .map(|t| format_type(PgType::new(*t)))
+        .map(|t| format_type(PgType::new(*t), scope))
         .collect::<Vec<_>>()
         .join(", ")
 }
@@ -214,7 +215,7 @@ impl Binder<'_> {
                 SqlState::AMBIGUOUS_FUNCTION,
                 format!(
                     "operator is not unique: {}",
-                    operator_text(name, left, right)
+                    operator_text(name, left, right, self)
                 ),
             )
             .with_hint(
@@ -237,7 +238,7 @@ impl Binder<'_> {
             .map_err(|e| e.at(position))?
         {
             Some(o) => Ok(o),
-            None => Err(no_operator(name, left, right, position)),
+            None => Err(no_operator(name, left, right, position, self)),
         }
     }
 
@@ -436,13 +437,13 @@ impl Binder<'_> {
             .cloned()
             .collect();
         if fitting.is_empty() {
-            return Err(no_function(name, types, position));
+            return Err(no_function(name, types, position, self));
         }
         match self.best_candidate(types, fitting, |f| f.declared.clone()) {
             Some(found) => Ok(Meaning::Function(found)),
             None => Err(SqlError::new(
                 SqlState::AMBIGUOUS_FUNCTION,
-                format!("function {name}({}) is not unique", names(types)),
+                format!("function {name}({}) is not unique", type_list(types, self)),
             )
             .with_hint(
                 "Could not choose a best candidate function. You might need to add explicit type \
@@ -473,7 +474,7 @@ impl Binder<'_> {
                         "could not determine polymorphic type because input has type unknown",
                     )
                 } else {
-                    no_function(name, &actual, position)
+                    no_function(name, &actual, position, self)
                 },
             );
         };
@@ -495,6 +496,9 @@ impl Binder<'_> {
             out.push(arg);
         }
         let result = PgType::made_of(result, out.iter().map(Expr::ty));
+        if let Some(ty) = targets.first().filter(|_| found.function.takes_type()) {
+            out.push(Expr::Const(Datum::Oid(*ty), PgType::new(Oid::REGTYPE)));
+        }
         Ok((out, result))
     }
 
@@ -549,7 +553,7 @@ impl Binder<'_> {
             // Keep input errors of constants; report a failed match as an undefined operator.
             return match self.arguments(name, &found, args, &places, at) {
                 Err(e) if e.state == SqlState::UNDEFINED_FUNCTION => {
-                    Err(no_operator(name, l, r, at))
+                    Err(no_operator(name, l, r, at, self))
                 }
                 other => other.map(|_| Expr::Const(Datum::Null, PgType::new(Oid::UNKNOWN))),
             };
@@ -632,21 +636,27 @@ fn cast_type(name: &str) -> Option<Oid> {
         .map(|t| t.oid)
 }
 
-fn operator_text(name: &str, left: Oid, right: Oid) -> String {
-    let r = format_type(PgType::new(right));
+fn operator_text(name: &str, left: Oid, right: Oid, scope: &dyn UserTypes) -> String {
+    let r = format_type(PgType::new(right), scope);
     if left == Oid::INVALID {
         format!("{name} {r}")
     } else {
-        format!("{} {name} {r}", format_type(PgType::new(left)))
+        format!("{} {name} {r}", format_type(PgType::new(left), scope))
     }
 }
 
-fn no_operator(name: &str, left: Oid, right: Oid, position: usize) -> SqlError {
+fn no_operator(
+    name: &str,
+    left: Oid,
+    right: Oid,
+    position: usize,
+    scope: &dyn UserTypes,
+) -> SqlError {
     SqlError::new(
         SqlState::UNDEFINED_FUNCTION,
         format!(
             "operator does not exist: {}",
-            operator_text(name, left, right)
+            operator_text(name, left, right, scope)
         ),
     )
     .with_hint(if left == Oid::INVALID {
@@ -660,13 +670,21 @@ fn no_operator(name: &str, left: Oid, right: Oid, position: usize) -> SqlError {
 }
 
 /// `42883`
-pub(crate) fn no_function(name: &str, types: &[Oid], position: usize) -> SqlError {
+pub(crate) fn no_function(
+    name: &str,
+    types: &[Oid],
+    position: usize,
+    scope: &dyn UserTypes,
+) -> SqlError {
     if registry().lacks_function(name) {
         return SqlError::unsupported(format!("function {name}")).at(position);
     }
     SqlError::new(
         SqlState::UNDEFINED_FUNCTION,
-        format!("function {name}({}) does not exist", names(types)),
+        format!(
+            "function {name}({}) does not exist",
+            type_list(types, scope)
+        ),
     )
     .with_hint(
         "No function matches the given name and argument types. You might need to add explicit \

@@ -20,6 +20,7 @@ use super::same::same;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::registry::Function;
 use crate::types::{Oid, PgType, RowNames};
 
@@ -276,8 +277,8 @@ impl Binder<'_> {
                 SelectItem::Wildcard(options) => {
                     let span = options.wildcard_token.0.span;
                     self.note_star(
-                        span.start.line as usize,
-                        span.end.line as usize,
+                        char_position(span.start),
+                        char_position(span.end),
                         &level.ns.columns,
                         level,
                     );
@@ -309,8 +310,8 @@ impl Binder<'_> {
                         .0
                         .first()
                         .and_then(|p| p.as_ident())
-                        .map_or(0, |i| i.span.start.line as usize);
-                    let end = options.wildcard_token.0.span.end.line as usize;
+                        .map_or(0, |i| char_position(i.span.start));
+                    let end = char_position(options.wildcard_token.0.span.end);
                     self.note_star(start, end, &columns, level);
                     for c in columns {
                         out.push(Item {
@@ -425,7 +426,7 @@ impl Binder<'_> {
                 SqlState::WRONG_OBJECT_TYPE,
                 format!(
                     "type {} is not composite",
-                    crate::types::format_type(value.ty())
+                    crate::types::format_type(value.ty(), self)
                 ),
             )
             .at(position));
@@ -501,7 +502,7 @@ impl Binder<'_> {
                             SqlState::AMBIGUOUS_COLUMN,
                             format!("{clause} \"{}\" is ambiguous", name.value),
                         )
-                        .at(name.span.start.line as usize));
+                        .at(char_position(name.span.start)));
                     }
                     _ => found = Some(item),
                 }

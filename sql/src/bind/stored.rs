@@ -9,6 +9,7 @@ use super::tree::{Column, Expr};
 use crate::catalog::desc::{CatalogSnapshot, Relation};
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
+use crate::types::NoUserTypes;
 use crate::types::{Oid, PgType};
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table, which
@@ -133,6 +134,12 @@ fn immutable(e: &Expr) -> bool {
             kind: super::tree::CastKind::Function(f),
             ..
         } => f.volatility == Volatility::Immutable,
+        // Labels can be renamed.
+        Expr::Cast { arg, ty, .. } => ty
+            .oid
+            .user_element()
+            .or(arg.ty().oid.user_element())
+            .is_none(),
         _ => true,
     };
     let mut all = own;
@@ -148,7 +155,10 @@ pub fn storable(ty: PgType) -> Result<(), SqlError> {
     if pseudo || ty.oid == Oid::UNKNOWN {
         return Err(SqlError::new(
             SqlState::INVALID_TABLE_DEFINITION,
-            format!("column has pseudo-type {}", crate::types::format_type(ty)),
+            format!(
+                "column has pseudo-type {}",
+                crate::types::format_type(ty, &NoUserTypes)
+            ),
         ));
     }
     Ok(())
@@ -208,7 +218,7 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
         }
     }
     notes.sort_by_key(|n| std::cmp::Reverse(n.0));
-    notes.dedup();
+    notes.dedup_by_key(|edit| edit.0);
     for (start, end, text) in notes {
         if start == 0 || end <= start || end - 1 > chars.len() {
             continue;

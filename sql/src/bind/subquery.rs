@@ -109,7 +109,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_OBJECT,
                 format!(
                     "could not find array type for data type {}",
-                    crate::types::format_type(column.ty)
+                    crate::types::format_type(column.ty, self)
                 ),
             ));
         };
@@ -150,7 +150,7 @@ impl Binder<'_> {
                     SqlState::DATATYPE_MISMATCH,
                     format!(
                         "row comparison operator must yield type boolean, not type {}",
-                        crate::types::format_type(PgType::new(op.function.result))
+                        crate::types::format_type(PgType::new(op.function.result), self)
                     ),
                 )
                 .at(at));
@@ -282,7 +282,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_OBJECT,
                 format!(
                     "could not find array type for data type {}",
-                    crate::types::format_type(PgType::new(rt))
+                    crate::types::format_type(PgType::new(rt), self)
                 ),
             )
             .at(at));

@@ -3,7 +3,10 @@
 use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 
 use super::coerce::array_of;
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
+use crate::types::UserTypes;
+use crate::types::reference;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType};
 
@@ -17,10 +20,10 @@ fn invalid(message: String) -> SqlError {
 }
 
 /// Resolves a parsed type name. `42704` if the type does not exist.
-pub fn resolve_type(ty: &DataType) -> Result<PgType, SqlError> {
+pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
-            let element = resolve_type(element)?;
+            let element = resolve_type(element, scope)?;
             // Arrays of arrays are arrays.
             if super::coerce::category(element.oid) == 'A' {
                 return Ok(element);
@@ -29,68 +32,83 @@ pub fn resolve_type(ty: &DataType) -> Result<PgType, SqlError> {
                 Some(array) => Ok(PgType::with_typmod(array, element.typmod)),
                 None => Err(SqlError::unsupported(format!(
                     "an array of {}",
-                    crate::types::format_type(element)
+                    crate::types::format_type(element, scope)
                 ))),
             }
         }
-        DataType::Custom(name, modifiers) => named(name, modifiers),
+        DataType::Custom(name, modifiers) => named(name, modifiers, scope),
         other => Err(SqlError::unsupported(format!("type {other}"))),
     }
 }
 
-fn named(name: &ObjectName, modifiers: &[String]) -> Result<PgType, SqlError> {
-    let parts = name
-        .0
-        .iter()
-        .filter_map(|p| p.as_ident())
-        .map(|i| (i.value.as_str(), i.span.start.line as usize))
-        .collect::<Vec<_>>();
-    let position = parts.first().map_or(0, |p| p.1);
-    let (schema, base) = match parts.as_slice() {
-        [(base, _)] => (None, *base),
-        [(schema, _), (base, _)] => (Some(*schema), *base),
-        _ => (None, ""),
+/// Types of PostgreSQL that are refused by name.
+const UNSUPPORTED: &[&str] = &[
+    "money",
+    "macaddr",
+    "macaddr8",
+    "bit",
+    "varbit",
+    "xml",
+    "point",
+    "line",
+    "lseg",
+    "box",
+    "path",
+    "polygon",
+    "circle",
+    "int4range",
+    "int8range",
+    "numrange",
+    "tsrange",
+    "tstzrange",
+    "daterange",
+    "jsonpath",
+];
+
+fn built_in(name: &str) -> Option<Oid> {
+    let find = |name: &str| {
+        registry()
+            .types()
+            .find(|ty| ty.name == name)
+            .map(|ty| ty.oid)
     };
-    let shown = parts.iter().map(|p| p.0).collect::<Vec<_>>().join(".");
-    let missing = || {
-        SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("type \"{shown}\" does not exist"),
-        )
-        .at(position)
-    };
-    if schema.is_some_and(|s| s != "pg_catalog") {
-        return Err(missing());
-    }
-    let oid = registry()
-        .types()
-        .find(|t| t.name == base)
-        .map(|t| t.oid)
-        .or_else(|| {
-            // `_int4` is the name of an array type.
-            let element = base.strip_prefix('_')?;
-            registry()
-                .types()
-                .find(|t| t.name == element)
-                .and_then(|t| array_of(t.oid))
-        });
-    let Some(oid) = oid else {
-        return match base {
-            "money" | "macaddr" | "macaddr8" | "bit" | "varbit" | "xml" | "point" | "line"
-            | "lseg" | "box" | "path" | "polygon" | "circle" | "int4range" | "int8range"
-            | "numrange" | "tsrange" | "tstzrange" | "daterange" | "timetz" | "jsonpath" => {
-                Err(SqlError::unsupported(format!("type {base}")).at(position))
-            }
-            _ => Err(missing()),
-        };
-    };
-    Ok(PgType::with_typmod(
-        oid,
-        modifier(oid, modifiers).map_err(|e| e.at(position))?,
-    ))
+    find(name).or_else(|| array_of(find(name.strip_prefix('_')?)?))
 }
 
-fn modifier(oid: Oid, modifiers: &[String]) -> Result<i32, SqlError> {
+/// The type of that name.
+pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid, SqlError> {
+    let idents = name.0.iter().filter_map(|part| part.as_ident());
+    let parts: Vec<&str> = idents.map(|ident| &*ident.value).collect();
+    let found = match parts[..] {
+        [name] | ["pg_catalog", name] if UNSUPPORTED.contains(&name) => {
+            return Err(SqlError::unsupported(format!("type {name}")));
+        }
+        ["pg_catalog", name] => built_in(name),
+        [name] => built_in(name).or_else(|| scope.user_type_named(None, name)),
+        [schema, number, ..] if let Some(oid) = reference::parse_name(schema, number) => oid
+            .user_element()
+            .and_then(|ty| scope.user_type(ty))
+            .map(|_| oid),
+        [schema, name] => scope.user_type_named(Some(schema), name),
+        _ => None,
+    };
+    found.ok_or_else(|| {
+        let message = format!("type \"{}\" does not exist", parts.join("."));
+        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+    })
+}
+
+fn named(
+    name: &ObjectName,
+    modifiers: &[String],
+    scope: &dyn UserTypes,
+) -> Result<PgType, SqlError> {
+    let resolved = type_named(name, scope)
+        .and_then(|oid| Ok(PgType::with_typmod(oid, modifier(oid, modifiers, scope)?)));
+    resolved.map_err(|error| error.at(names::position(name)))
+}
+
+fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32, SqlError> {
     if modifiers.is_empty() {
         return Ok(-1);
     }
@@ -164,7 +182,10 @@ fn modifier(oid: Oid, modifiers: &[String]) -> Result<i32, SqlError> {
             SqlState::SYNTAX_ERROR,
             format!(
                 "type modifier is not allowed for type \"{}\"",
-                registry().type_info(oid).map_or("", |t| t.name)
+                match scope.user_type(oid) {
+                    Some(ty) => &ty.name,
+                    None => registry().type_info(oid).map_or("", |t| t.name),
+                }
             ),
         )),
     }

@@ -14,6 +14,7 @@ use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel};
 use super::write::{column, column_position, is_default, seen_as};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::parse::statement::{Delete, SetClause, Update};
 use crate::types::Datum;
 
@@ -265,7 +266,7 @@ impl Binder<'_> {
 }
 
 fn only_default(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {
-    let at = name.span.start.line as usize;
+    let at = char_position(name.span.start);
     let message = || format!("column \"{}\" can only be updated to DEFAULT", c.name);
     if c.generated.is_some() {
         return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message())
@@ -295,7 +296,7 @@ fn push_assignment(
             SqlState::SYNTAX_ERROR,
             format!("multiple assignments to same column \"{}\"", c.name),
         )
-        .at(name.span.start.line as usize));
+        .at(char_position(name.span.start)));
     }
     out.push(value);
     Ok(())

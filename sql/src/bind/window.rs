@@ -12,6 +12,7 @@ use super::names::{Clause, Level};
 use super::position_of;
 use super::tree::{Expr, FrameBound, FrameUnit, SortKey, WindowCall};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::registry::FunctionBody;
 use crate::types::{Oid, PgType};
 
@@ -144,7 +145,7 @@ impl Binder<'_> {
         match over {
             WindowType::NamedWindow(name) => self.named_window(
                 &name.value,
-                name.span.start.line as usize,
+                char_position(name.span.start),
                 level,
                 level.windows,
             ),
@@ -193,7 +194,7 @@ impl Binder<'_> {
         } = spec;
         let mut out = Definition::default();
         if let Some(name) = window_name {
-            let position = name.span.start.line as usize;
+            let position = char_position(name.span.start);
             let refuse = |what: &str| {
                 Err(SqlError::new(SqlState::WINDOWING_ERROR, what.to_owned()).at(position))
             };
@@ -332,8 +333,8 @@ impl Binder<'_> {
                     format!(
                         "RANGE with offset PRECEDING/FOLLOWING is not supported for column type \
                          {} and offset type {}",
-                        crate::types::format_type(PgType::new(key)),
-                        crate::types::format_type(PgType::new(from))
+                        crate::types::format_type(PgType::new(key), self),
+                        crate::types::format_type(PgType::new(from), self)
                     ),
                 )
                 .at(at));
@@ -345,7 +346,7 @@ impl Binder<'_> {
                     SqlState::DATATYPE_MISMATCH,
                     format!(
                         "argument of {what} must be type bigint, not type {}",
-                        crate::types::format_type(bound.ty())
+                        crate::types::format_type(bound.ty(), self)
                     ),
                 )
                 .at(at));

@@ -15,6 +15,7 @@ use super::tree::{Column, Expr, OutputColumn, Returning};
 use super::walk::children_mut;
 use crate::catalog::desc::{ColumnDesc, RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType};
 
@@ -34,7 +35,7 @@ pub(super) fn column_position(t: &TableDesc, name: &Ident) -> Result<usize, SqlE
                     name.value, t.name
                 ),
             )
-            .at(name.span.start.line as usize)
+            .at(char_position(name.span.start))
         })
 }
 

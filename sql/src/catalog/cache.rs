@@ -5,19 +5,19 @@
 //! without read validation. Until the timestamp oracle signals a catalog change, nothing is read. After that,
 //! the version row is read, and the descriptors are scanned only if the version is new.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
-use pontoon_kv::{CatalogCacheEntry, Db, ScanOptions, Span, Txn, TxnOptions};
-use serde::de::DeserializeOwned;
+use pontoon_kv::{CatalogCacheEntry, Db, Txn, TxnOptions};
 
 use super::database::{Databases, POSTGRES_DATABASE, TEMPLATE0};
 use super::desc::{
     CatalogSnapshot, FIRST_USER_OID, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC,
     SchemaDesc,
 };
+use super::descriptor::{load_all, scan_into};
 use super::rows::{self, RowKind};
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
@@ -143,10 +143,7 @@ impl CatalogCache {
         if self.database != POSTGRES_DATABASE {
             snapshot.schemas = first_schemas().map(|s| (s.oid, Arc::new(s))).into();
         }
-        let span = |kind: RowKind| kind.span(self.database);
-        scan_into(&mut snapshot.schemas, txn, span(RowKind::Schema)).await?;
-        scan_into(&mut snapshot.tables, txn, span(RowKind::Table)).await?;
-        scan_into(&mut snapshot.sequences, txn, span(RowKind::Sequence)).await?;
+        load_all(&mut snapshot, txn).await?;
         snapshot.index_names();
         add_internal(&mut snapshot);
         Ok(snapshot)
@@ -170,26 +167,6 @@ impl CatalogCache {
         }
         Ok(databases)
     }
-}
-
-/// Merges the stored descriptors of a span into the built-in ones, and removes those marked as dropped.
-pub(super) async fn scan_into<T: DeserializeOwned>(
-    objects: &mut BTreeMap<Oid, Arc<T>>,
-    txn: &Txn,
-    span: Span,
-) -> Result<(), SqlError> {
-    let prefix = span.start.len();
-    let mut scan = txn.scan(span, ScanOptions::default());
-    while let Some(batch) = scan.next_batch().await? {
-        for (key, value) in batch.iter() {
-            let oid = Oid(rows::decode_u32(key.get(prefix..).unwrap_or_default())?);
-            match rows::decode(value)? {
-                Some(object) => objects.insert(oid, Arc::new(object)),
-                None => objects.remove(&oid),
-            };
-        }
-    }
-    Ok(())
 }
 
 /// The schemas of a new database. They are initially stored as rows only in `postgres`.

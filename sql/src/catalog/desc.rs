@@ -11,7 +11,7 @@ use super::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
-use crate::types::{Oid, PgType, SEQUENCE_COLUMNS};
+use crate::types::{Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
 
 /// OID of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
@@ -67,7 +67,7 @@ pub struct ColumnDesc {
     pub sequence: Option<Oid>,
     /// Dropped: no statement sees it, old rows may still hold it.
     pub dropped: bool,
-    /// The value of rows written before the column was added, as text output of the type.
+    /// The value of rows written before the column was added, as [`crate::types::reference::value_text`].
     pub missing: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,
@@ -399,6 +399,8 @@ pub struct CatalogSnapshot {
     pub tables: BTreeMap<Oid, Arc<TableDesc>>,
     /// Sequences by OID.
     pub sequences: BTreeMap<Oid, Arc<SequenceDesc>>,
+    /// User-defined types by OID.
+    pub types: BTreeMap<Oid, Arc<TypeDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: BTreeMap<(Oid, String), Oid>,
 }
@@ -472,6 +474,7 @@ impl CatalogSnapshot {
             schemas: BTreeMap::new(),
             tables: BTreeMap::new(),
             sequences: BTreeMap::new(),
+            types: BTreeMap::new(),
             names: BTreeMap::new(),
         }
     }

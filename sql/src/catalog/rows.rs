@@ -7,6 +7,7 @@
 //! catalog ‖ 'n' ‖ oid (4)       schema
 //! catalog ‖ 't' ‖ oid (4)       table or view, with its indexes and constraints
 //! catalog ‖ 's' ‖ oid (4)       sequence
+//! catalog ‖ 'y' ‖ oid (4)       type
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
@@ -14,8 +15,8 @@
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index that may still have old versions
 //! ```
 //!
-//! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`
-//! and `'s'` of the catalog, and `database (4)` follows the key of a dropped table. An object that exists
+//! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
+//! `'s'` and `'y'` of the catalog, and `database (4)` follows the key of a dropped table. An object that exists
 //! without a row is dropped by a row that holds `null`.
 //!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
@@ -57,6 +58,8 @@ pub(crate) enum RowKind {
     Table,
     /// Sequences.
     Sequence,
+    /// User-defined types.
+    Type,
 }
 
 impl RowKind {
@@ -66,6 +69,7 @@ impl RowKind {
             Self::Schema => b'n',
             Self::Table => b't',
             Self::Sequence => b's',
+            Self::Type => b'y',
         }
     }
 

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use pontoon_kv::{Key, PRIVATE_TABLES, Span, Txn, keys};
 
-use super::cache::{POSTGRES_ROLE, scan_into};
+use super::cache::POSTGRES_ROLE;
 use super::desc::{CatalogSnapshot, SchemaDesc};
+use super::descriptor::scan_into;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::parse::TEMPORARY_NAME;

@@ -91,7 +91,7 @@ impl CopyOut {
                     continue;
                 }
                 bytes.clear();
-                io::send(value, column.ty.oid, &mut bytes);
+                io::send(value, column.ty.oid, self.eval.types(), &mut bytes);
                 let length = i32::try_from(bytes.len()).map_err(|_| {
                     SqlError::new(
                         SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -12,7 +12,8 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
-use crate::types::{Datum, io};
+use crate::types::Datum;
+use crate::types::reference;
 
 /// Position of a live column, `42703` if there is none.
 pub(crate) fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
@@ -37,7 +38,9 @@ impl Ddl {
         alter: &AlterTable,
     ) -> Result<&'static str, SqlError> {
         let (tag, word) = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema => ("ALTER TABLE", "relation"),
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => {
+                ("ALTER TABLE", "relation")
+            }
             ObjectKind::View => ("ALTER VIEW", "relation"),
             ObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
             ObjectKind::Index => ("ALTER INDEX", "relation"),
@@ -55,7 +58,7 @@ impl Ddl {
             return Err(error);
         };
         let expected = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema => None,
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => None,
             ObjectKind::View => Some("view"),
             ObjectKind::MaterializedView => Some("materialized view"),
             ObjectKind::Index => Some("index"),
@@ -228,9 +231,7 @@ impl Ddl {
                 let eval = self.runner.eval(&catalog);
                 let value = eval::eval(&bound, &eval::NoRow, eval.as_ref(), &[])?;
                 if !matches!(value, Datum::Null) {
-                    let mut text = String::new();
-                    io::output(&value, column.ty, eval.as_ref(), &mut text);
-                    column.missing = Some(text);
+                    column.missing = Some(reference::value_text(&value, column.ty, eval.as_ref()));
                 }
             }
         } else {
@@ -300,12 +301,12 @@ impl Ddl {
         };
         Ok(format!(
             "CAST(({text}) AS {})",
-            crate::types::format_type(column.ty)
+            crate::types::format_type(column.ty, self)
         ))
     }
 
     /// DROP COLUMN.
-    async fn drop_column(
+    pub(super) async fn drop_column(
         &mut self,
         table: &Arc<TableDesc>,
         name: &Ident,

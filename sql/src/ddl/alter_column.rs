@@ -14,6 +14,8 @@ use crate::catalog::named_relations::to_show;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{IdentityDef, SequenceOptions};
+use crate::types::UserTypes;
+use crate::types::reference;
 use crate::types::registry::{CastContext, registry};
 use crate::types::{Oid, PgType, format_type};
 
@@ -52,8 +54,8 @@ fn is_assignable(from: Oid, to: Oid) -> bool {
         || cast().is_some_and(|c| c.context <= CastContext::Assignment)
 }
 
-fn no_way_to(ty: PgType, column: &str, using: bool) -> SqlError {
-    let shown = format_type(ty);
+fn no_way_to(ty: PgType, column: &str, using: bool, scope: &dyn UserTypes) -> SqlError {
+    let shown = format_type(ty, scope);
     if using {
         let message = format!(
             "result of USING clause for column \"{column}\" cannot be cast automatically to type {shown}"
@@ -183,7 +185,7 @@ impl Ddl {
         using: Option<&Expr>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
-        let (written, ty) = (ty, resolve_type(ty)?);
+        let (written, ty) = (ty, resolve_type(ty, self)?);
         check_column_type(&name.value, ty)?;
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("a column vanished"));
@@ -206,10 +208,16 @@ impl Ddl {
             ));
         }
         let mut new = TableDesc::clone(table);
-        let shown = format_type(ty);
+        let shown = format_type(ty, self);
         if let Some(text) = &old.default {
             // The default is cast to the new type, like the rows.
-            if !is_assignable(old.ty.oid, ty.oid) && !text.starts_with('\'') {
+            let is_user_defined = old
+                .ty
+                .oid
+                .user_element()
+                .or(ty.oid.user_element())
+                .is_some();
+            if !is_assignable(old.ty.oid, ty.oid) && (is_user_defined || !text.starts_with('\'')) {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
                     format!(
@@ -227,7 +235,7 @@ impl Ddl {
             None => (old.ty.oid, names::quote(&name.value)),
         };
         if !is_assignable(from, ty.oid) {
-            return Err(no_way_to(ty, &name.value, using.is_some()));
+            return Err(no_way_to(ty, &name.value, using.is_some(), self));
         }
         let in_place = using.is_none() && same_values(old.ty, ty);
         if let Some(column) = new.columns.get_mut(position) {
@@ -243,7 +251,10 @@ impl Ddl {
             return Ok(());
         }
         // Cast without the typmod, so that overlong values are rejected rather than truncated.
-        let cast = format!("CAST(({source}) AS {})", format_type(PgType::new(ty.oid)));
+        let cast = format!(
+            "CAST(({source}) AS {})",
+            reference::type_name(PgType::new(ty.oid))
+        );
         self.rewrite(table, new, &[(position, cast)]).await?;
         self.recheck_foreign_keys(table.oid, position).await
     }

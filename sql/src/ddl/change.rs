@@ -15,6 +15,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation, RelationKind,
     SchemaDesc, SequenceDesc, TableDesc,
 };
+use crate::catalog::descriptor::Descriptor;
 use crate::catalog::names;
 use crate::catalog::placement::rule_of;
 use crate::catalog::rows::{self, DroppedName, RowKind};
@@ -88,7 +89,23 @@ impl CatalogChange {
         }
     }
 
-    /// Returns the key of a table or sequence descriptor about to be written, and bumps the version.
+    /// Writes a new or changed object. Relations have wrappers that also maintain their names and storage.
+    pub(crate) fn put<D: Descriptor>(&mut self, object: D) -> Result<Arc<D>, SqlError> {
+        let row = self.row(D::KIND, object.schema(), object.oid())?;
+        self.txn.put(row, rows::encode(&object)?)?;
+        let object = Arc::new(object);
+        D::all_in(&mut self.snapshot).insert(object.oid(), Arc::clone(&object));
+        Ok(object)
+    }
+
+    /// Removes an object.
+    pub(crate) fn remove<D: Descriptor>(&mut self, object: &D) -> Result<(), SqlError> {
+        let row = self.row(D::KIND, object.schema(), object.oid())?;
+        D::all_in(&mut self.snapshot).remove(&object.oid());
+        Ok(self.txn.delete(row)?)
+    }
+
+    /// Returns the key of a descriptor about to be written, and bumps the version.
     fn row(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
         if schema != TEMPORARY {
             self.touch()?;
@@ -135,6 +152,9 @@ impl CatalogChange {
         for sequence in objects.sequences.values() {
             inside.remove_sequence(sequence)?;
         }
+        for ty in objects.types.values() {
+            inside.remove(&**ty)?;
+        }
         for schema in objects.schemas.keys().chain([&PUBLIC]) {
             self.txn.delete(inside.key(RowKind::Schema, *schema))?;
         }
@@ -180,14 +200,13 @@ impl CatalogChange {
 
     /// Writes a new or changed table or view and increments its version.
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
-        let row = self.row(RowKind::Table, table.schema, table.oid)?;
+        self.check_no_type(table.schema, &table.name)?;
         table.version += 1;
         table.children = self.children_of(&table);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
         table
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
-        self.txn.put(row, rows::encode(&table)?)?;
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.put_rule(old.as_deref(), Some(&table))?;
         if let Some(old) = &old {
@@ -203,8 +222,7 @@ impl CatalogChange {
                     .insert((table.schema, index.name.clone()), index.oid);
             }
         }
-        let table = Arc::new(table);
-        self.snapshot.tables.insert(table.oid, Arc::clone(&table));
+        let table = self.put(table)?;
         for version in old.iter().chain([&table]) {
             self.update_parents(version)?;
         }
@@ -288,11 +306,9 @@ impl CatalogChange {
 
     /// Removes the descriptor of a table or view; its storage is deleted after the commit.
     fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
-        let row = self.row(RowKind::Table, table.schema, table.oid)?;
-        self.txn.delete(row)?;
+        self.remove(table)?;
         self.put_rule(Some(table), None)?;
         self.remove_names(table);
-        self.snapshot.tables.remove(&table.oid);
         match table.kind {
             RelationKind::Table => self.drop_storage(table.storage),
             RelationKind::View => Ok(()),
@@ -333,8 +349,6 @@ impl CatalogChange {
 
     /// Writes a sequence, new or changed.
     pub(crate) fn put_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        let row = self.row(RowKind::Sequence, sequence.schema, sequence.oid)?;
-        self.txn.put(row, rows::encode(&sequence)?)?;
         if let Some(old) = self.snapshot.sequences.get(&sequence.oid).map(Arc::clone) {
             if old.storage != sequence.storage {
                 self.drop_sequence_storage(old.storage)?;
@@ -344,20 +358,15 @@ impl CatalogChange {
         self.snapshot
             .names
             .insert((sequence.schema, sequence.name.clone()), sequence.oid);
-        self.snapshot
-            .sequences
-            .insert(sequence.oid, Arc::new(sequence));
-        Ok(())
+        self.put(sequence).map(drop)
     }
 
     /// Removes a sequence; its counter is deleted after the commit.
     pub(crate) fn remove_sequence(&mut self, sequence: &SequenceDesc) -> Result<(), SqlError> {
-        let row = self.row(RowKind::Sequence, sequence.schema, sequence.oid)?;
-        self.txn.delete(row)?;
+        self.remove(sequence)?;
         self.snapshot
             .names
             .remove(&(sequence.schema, sequence.name.clone()));
-        self.snapshot.sequences.remove(&sequence.oid);
         self.drop_sequence_storage(sequence.storage)
     }
 
@@ -370,13 +379,7 @@ impl CatalogChange {
             )
             .with_detail("The schema is computed, not stored."));
         }
-        self.touch()?;
-        self.txn.put(
-            self.key(RowKind::Schema, schema.oid),
-            rows::encode(&schema)?,
-        )?;
-        self.snapshot.schemas.insert(schema.oid, Arc::new(schema));
-        Ok(())
+        self.put(schema).map(drop)
     }
 
     /// Removes a schema.
@@ -393,6 +396,20 @@ impl CatalogChange {
         self.snapshot
             .relation_in(schema, name)
             .and_then(|oid| self.snapshot.relation(oid))
+    }
+
+    /// Fails with 42710 if a type has the name of a table or view, which PostgreSQL gives a row type.
+    fn check_no_type(&self, schema: Oid, name: &str) -> Result<(), SqlError> {
+        if self.snapshot.type_in(schema, name).is_none() {
+            return Ok(());
+        }
+        let message = format!("type \"{name}\" already exists");
+        Err(
+            SqlError::new(SqlState::DUPLICATE_OBJECT, message).with_hint(
+                "A relation has an associated type of the same name, so you must use a name that \
+             doesn't conflict with any existing type.",
+            ),
+        )
     }
 
     /// Fails with 42P07 when the name of a relation is taken.

@@ -20,6 +20,11 @@ impl Ddl {
                 new.comment = text;
                 self.change.put_schema(new)?;
             }
+            CommentTarget::Object(ObjectKind::Type, name) => {
+                let mut new = self.named_type(name)?;
+                new.comment = text;
+                self.change.put(new)?;
+            }
             CommentTarget::Object(kind, name) => self.comment_relation(*kind, name, text)?,
             CommentTarget::Column(name) => {
                 let mut table = name.clone();
@@ -76,7 +81,7 @@ impl Ddl {
             ObjectKind::MaterializedView => "materialized view",
             ObjectKind::Index => "index",
             ObjectKind::Sequence => "sequence",
-            ObjectKind::Table | ObjectKind::Schema => "table",
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => "table",
         };
         let Some(relation) = self.find(name)? else {
             return Err(self.missing("relation", name));

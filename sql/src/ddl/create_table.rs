@@ -18,6 +18,7 @@ use crate::parse::statement::{
     ColumnDef, Constraint, ConstraintKind, CreateTable, Deferral, IdentityDef, LikeClause,
     SequenceOptions, TableElement,
 };
+use crate::types::NoUserTypes;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, Representation, format_type};
 
@@ -63,13 +64,16 @@ pub(crate) fn check_column_type(name: &str, ty: PgType) -> Result<(), SqlError> 
     if info.is_none_or(|i| i.kind == 'p') {
         return Err(SqlError::new(
             SqlState::INVALID_TABLE_DEFINITION,
-            format!("column \"{name}\" has pseudo-type {}", format_type(ty)),
+            format!(
+                "column \"{name}\" has pseudo-type {}",
+                format_type(ty, &NoUserTypes)
+            ),
         ));
     }
     if Representation::of_column(ty.oid).is_none() {
         return Err(SqlError::unsupported(format!(
             "a column of type {}",
-            format_type(ty)
+            format_type(ty, &NoUserTypes)
         )));
     }
     Ok(())
@@ -228,7 +232,7 @@ impl Ddl {
         let name = def.name.value.clone();
         let attnum = next_attnum(columns)?;
         check_column_name(columns, &def.name)?;
-        let ty = resolve_type(&def.ty)?;
+        let ty = resolve_type(&def.ty, self)?;
         check_column_type(&name, ty)?;
         def.collation.iter().try_for_each(check_collation)?;
         let is_identity = def.identity.is_some();

@@ -247,6 +247,9 @@ impl Ddl {
                 copy.put_schema(schema.as_ref().clone())?;
             }
         }
+        for ty in from.types.values() {
+            copy.put(ty.as_ref().clone())?;
+        }
         for old in from.tables.values() {
             let mut table = TableDesc::clone(old);
             if table.kind == RelationKind::Table {

@@ -25,6 +25,15 @@ fn still_needed(
     with_dependents(message, dependents)
 }
 
+/// The error for a DROP, without CASCADE, of objects that have dependents.
+pub(super) fn refuse_drop(dropped: &[String], dependents: Vec<(String, String)>) -> SqlError {
+    let several = "cannot drop desired object(s) because other objects depend on them";
+    match dropped {
+        [one] => still_needed(one, dependents),
+        _ => with_dependents(several.to_owned(), dependents),
+    }
+}
+
 fn with_dependents(
     message: String,
     dependents: impl IntoIterator<Item = (impl Display, impl Display)>,
@@ -47,10 +56,11 @@ impl Ddl {
             ObjectKind::Index => ("DROP INDEX", "index"),
             ObjectKind::Sequence => ("DROP SEQUENCE", "sequence"),
             ObjectKind::Schema => ("DROP SCHEMA", "schema"),
+            ObjectKind::Type => return self.drop_types(drop).await.map(|()| "DROP TYPE"),
         };
         if drop.kind == ObjectKind::Schema {
             for name in &drop.names {
-                self.drop_schema(name, drop.if_exists, drop.cascade)?;
+                self.drop_schema(name, drop.if_exists, drop.cascade).await?;
             }
             return Ok(tag);
         }
@@ -217,14 +227,11 @@ impl Ddl {
         }
         let (lines, views) = self.dependents(roots);
         if !lines.is_empty() && !cascade {
-            return Err(match roots {
-                [one] => still_needed(&format!("{} {}", one.word(), self.shown(one)), lines),
-                _ => {
-                    let message =
-                        "cannot drop desired object(s) because other objects depend on them";
-                    with_dependents(message.to_owned(), lines)
-                }
-            });
+            let dropped: Vec<_> = roots
+                .iter()
+                .map(|root| format!("{} {}", root.word(), self.shown(root)))
+                .collect();
+            return Err(refuse_drop(&dropped, lines));
         }
         self.cascade_notice(lines.iter().map(|(what, _)| what.clone()).collect());
         for view in views {
@@ -308,7 +315,7 @@ impl Ddl {
     }
 
     /// "drop cascades to ..."
-    fn cascade_notice(&mut self, what: Vec<String>) {
+    pub(super) fn cascade_notice(&mut self, what: Vec<String>) {
         match what.as_slice() {
             [] => {}
             [one] => {
@@ -388,7 +395,12 @@ impl Ddl {
         owned.map(Arc::clone).collect()
     }
 
-    fn drop_schema(&mut self, name: &Name, if_exists: bool, cascade: bool) -> Result<(), SqlError> {
+    async fn drop_schema(
+        &mut self,
+        name: &Name,
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
         let shown = names::parts(name).join(".");
         let Some(schema) = self.catalog().schema_named(&shown) else {
             let message = format!("schema \"{shown}\" does not exist");
@@ -410,26 +422,29 @@ impl Ddl {
                 format!("cannot drop schema {shown} because it is required by the database system"),
             ));
         }
-        let inside: Vec<Relation> = self
-            .catalog()
+        let catalog = self.catalog();
+        let tables = catalog
             .tables
             .values()
             .filter(|t| t.schema == schema)
-            .filter_map(|t| self.catalog().relation(t.oid))
-            .chain(
-                self.catalog()
-                    .sequences
-                    .values()
-                    .filter(|s| s.schema == schema && s.owned_by.is_none())
-                    .map(|s| Relation::Sequence(Arc::clone(s))),
-            )
-            .collect();
-        let (lines, views) = self.dependents(&inside);
-        let own: Vec<String> = inside
-            .iter()
-            .map(|r| format!("{} {}", r.word(), self.shown(r)))
-            .collect();
-        if !inside.is_empty() && !cascade {
+            .map(|t| t.oid);
+        let sequences = catalog
+            .sequences
+            .values()
+            .filter(|s| s.schema == schema && s.owned_by.is_none());
+        let inside = tables.chain(sequences.map(|s| s.oid));
+        let inside: Vec<Relation> = inside.filter_map(|oid| catalog.relation(oid)).collect();
+        let types = catalog.types.values().filter(|ty| ty.schema == schema);
+        let types: BTreeSet<Oid> = types.map(|ty| ty.oid).collect();
+        let (mut lines, views) = self.dependents(&inside);
+        lines.extend(self.type_dependents(&types, Some(schema)));
+        let mut own: Vec<String> = types.iter().map(|ty| self.type_text(*ty)).collect();
+        own.extend(
+            inside
+                .iter()
+                .map(|r| format!("{} {}", r.word(), self.shown(r))),
+        );
+        if !own.is_empty() && !cascade {
             let dropped = format!("schema {shown}");
             let own = own.into_iter().map(|what| (what, dropped.clone()));
             return Err(still_needed(&dropped, own.chain(lines)));
@@ -442,6 +457,7 @@ impl Ddl {
         for oid in views.into_iter().chain(inside.iter().map(Relation::oid)) {
             self.remove_relation(oid)?;
         }
+        self.remove_types(&types).await?;
         self.change.remove_schema(schema)
     }
 }

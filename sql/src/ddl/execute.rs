@@ -6,6 +6,7 @@ use super::change::CatalogChange;
 use super::temporary::is_about_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
+use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
 use crate::error::{Severity, SqlError, SqlState};
@@ -64,6 +65,8 @@ pub(crate) async fn execute(
         SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.to_owned(),
         SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
         SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
+        SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.to_owned(),
+        SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.to_owned(),
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
         SchemaChange::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
@@ -78,6 +81,12 @@ pub(crate) async fn execute(
         catalog: ddl.change.finish(),
         notices: ddl.notices,
     })
+}
+
+impl TypeScope for Ddl {
+    fn scope(&self) -> (&CatalogSnapshot, &[String]) {
+        (self.catalog(), self.search_path())
+    }
 }
 
 impl Ddl {

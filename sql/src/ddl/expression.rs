@@ -15,6 +15,7 @@ use crate::catalog::named_relations::to_store;
 use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
+use crate::types::UserTypes;
 use crate::types::registry::{EvalContext, Volatility};
 use crate::types::{Oid, PgType, format_type};
 
@@ -138,7 +139,7 @@ impl Ddl {
     ) -> Result<(String, Expr), SqlError> {
         let (bound, text) = self
             .bind_stored(expr, StoredKind::Default(ty), "", &[])
-            .map_err(|e| default_mismatch(e, column, ty))?;
+            .map_err(|e| default_mismatch(e, column, ty, self))?;
         Ok((to_store(&text, self.catalog(), self.search_path()), bound))
     }
 
@@ -216,7 +217,7 @@ impl Ddl {
     }
 }
 
-fn default_mismatch(error: SqlError, column: &str, ty: PgType) -> SqlError {
+fn default_mismatch(error: SqlError, column: &str, ty: PgType, scope: &dyn UserTypes) -> SqlError {
     if error.state == SqlState::UNDEFINED_COLUMN {
         let refused = SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -238,7 +239,7 @@ fn default_mismatch(error: SqlError, column: &str, ty: PgType) -> SqlError {
         SqlState::DATATYPE_MISMATCH,
         format!(
             "column \"{column}\" is of type {} but default expression is of type {from}",
-            format_type(ty)
+            format_type(ty, scope)
         ),
     )
     .with_hint("You will need to rewrite or cast the expression.")

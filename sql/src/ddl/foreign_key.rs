@@ -13,6 +13,7 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::validate_rows;
 use crate::parse::statement::{Constraint, Deferral, ForeignKeyDef, ReferentialAction, Triggers};
+use crate::types::UserTypes;
 use crate::types::{Oid, PgType, format_type};
 
 /// Maximum number of columns in a foreign key, as in PostgreSQL.
@@ -108,6 +109,7 @@ fn check_columns(
     child: &TableDesc,
     parent: &TableDesc,
     key: &ForeignKeyDesc,
+    scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
     let sets_on_delete = key.on_delete.writes() && key.on_delete != ReferentialAction::Cascade;
     if (key.on_update.writes() || sets_on_delete)
@@ -134,7 +136,8 @@ fn check_columns(
         .zip(parent.columns_at(&key.parent_columns))
     {
         if compared_types(other.ty.oid, own.ty.oid).is_none() {
-            let [own_type, other_type] = [own, other].map(|c| format_type(PgType::new(c.ty.oid)));
+            let [own_type, other_type] =
+                [own, other].map(|c| format_type(PgType::new(c.ty.oid), scope));
             let message = format!(
                 "foreign key constraint \"{}\" cannot be implemented",
                 key.name
@@ -217,7 +220,7 @@ impl Ddl {
         key: ForeignKeyDesc,
     ) -> Result<(), SqlError> {
         let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
-        check_columns(&child, &*self.table_now(key.parent)?, &key)?;
+        check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let known = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
             let mut cx = self.runner.context(&self.change.published(), Arc::from([]));
@@ -319,7 +322,8 @@ impl Ddl {
                 .is_some_and(|parent| {
                     let is_key =
                         |i: &Arc<IndexDesc>| i.oid == key.parent_index && i.is_always_unique();
-                    parent.indexes.iter().any(is_key) && check_columns(old, parent, key).is_ok()
+                    parent.indexes.iter().any(is_key)
+                        && check_columns(old, parent, key, self).is_ok()
                 });
             let fate = if fits {
                 let key = ForeignKeyDesc {

@@ -11,6 +11,7 @@ use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableD
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{CreateIndex, Deferral};
+use crate::types::NoUserTypes;
 use crate::types::{Oid, format_type};
 
 /// An index to create.
@@ -31,7 +32,7 @@ pub(crate) fn check_indexable(column: &ColumnDesc) -> Result<(), SqlError> {
             SqlState::UNDEFINED_OBJECT,
             format!(
                 "data type {} has no default operator class for access method \"btree\"",
-                format_type(column.ty)
+                format_type(column.ty, &NoUserTypes)
             ),
         )
         .with_hint(

@@ -25,6 +25,7 @@ mod sequence;
 mod temporary;
 mod truncate;
 mod undrop;
+mod user_type;
 mod view;
 
 pub(crate) use database::template_name;

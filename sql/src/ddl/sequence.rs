@@ -11,6 +11,7 @@ use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
 use crate::types::Oid;
+use crate::types::UserTypes;
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -32,11 +33,12 @@ fn apply(
     sequence: &mut SequenceDesc,
     options: &SequenceOptions,
     fresh: bool,
+    scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
     let old_limits = limits(sequence.ty)?;
     let mut new_type = false;
     if let Some(ty) = &options.ty {
-        let ty = resolve_type(ty)?.oid;
+        let ty = resolve_type(ty, scope)?.oid;
         new_type = ty != sequence.ty;
         sequence.ty = ty;
     }
@@ -64,7 +66,7 @@ fn apply(
         None if new_type && sequence.min == old_limits.0 => sequence.min = type_min,
         None => {}
     }
-    let type_name = crate::types::format_type(crate::types::PgType::new(sequence.ty));
+    let type_name = crate::types::format_type(crate::types::PgType::new(sequence.ty), scope);
     for (value, word) in [(sequence.max, "MAXVALUE"), (sequence.min, "MINVALUE")] {
         if !(type_min..=type_max).contains(&value) {
             return Err(invalid(format!(
@@ -144,7 +146,7 @@ impl Ddl {
             storage: storage_in(schema, oid),
             comment: None,
         };
-        apply(&mut sequence, options, true)?;
+        apply(&mut sequence, options, true, self)?;
         Ok(sequence)
     }
 
@@ -264,7 +266,7 @@ impl Ddl {
             return Err(SqlError::internal("a sequence vanished"));
         };
         let mut new = SequenceDesc::clone(&old);
-        apply(&mut new, options, false)?;
+        apply(&mut new, options, false, self)?;
         if let Some(owned_by) = &options.owned_by {
             new.owned_by = self.owner_column(owned_by.as_ref())?;
         }

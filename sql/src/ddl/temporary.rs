@@ -40,8 +40,12 @@ pub(super) fn is_about_temporary(
         SchemaChange::AlterTable(s) => old(&s.name),
         SchemaChange::AlterSequence(s) => old(&s.name),
         SchemaChange::Truncate(s) => s.tables.iter().all(old),
-        SchemaChange::Drop(s) => s.kind != ObjectKind::Schema && s.names.iter().all(old),
+        SchemaChange::Drop(s) => {
+            !matches!(s.kind, ObjectKind::Schema | ObjectKind::Type) && s.names.iter().all(old)
+        }
         SchemaChange::CreateSchema(_)
+        | SchemaChange::CreateEnum(..)
+        | SchemaChange::AlterType(..)
         | SchemaChange::RenameSchema { .. }
         | SchemaChange::SchemaOwner(..)
         | SchemaChange::Database(..)

@@ -38,6 +38,7 @@ impl Ddl {
                 .with_detail(format!("Its name is \"{}\" now.", now.name)));
         }
         self.take_names(&old)?;
+        self.restore_types(&past, &old)?;
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
@@ -89,6 +90,26 @@ impl Ddl {
         }
         for index in &table.indexes {
             self.change.check_free(table.schema, &index.name)?;
+        }
+        Ok(())
+    }
+
+    /// Restores those types of a table that were dropped after it.
+    fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
+        for ty in table
+            .used_types()
+            .iter()
+            .filter_map(|oid| past.types.get(oid))
+        {
+            if self.catalog().types.contains_key(&ty.oid) {
+                continue;
+            }
+            let mut ty = ty.as_ref().clone();
+            if !self.catalog().schemas.contains_key(&ty.schema) {
+                ty.schema = table.schema;
+            }
+            self.check_free_type(ty.schema, &ty.name)?;
+            self.change.put(ty)?;
         }
         Ok(())
     }

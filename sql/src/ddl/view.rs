@@ -11,6 +11,7 @@ use crate::engine::run::output_of;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::CreateView;
+use crate::types::UserTypes;
 use crate::types::format_type;
 
 impl Ddl {
@@ -48,7 +49,7 @@ impl Ddl {
         }
         let columns = query_columns(&output, &create.columns, RelationKind::View)?;
         if let Some(old) = &replaced {
-            check_replacement(old, &columns)?;
+            check_replacement(old, &columns, self)?;
         }
         let oid = match &replaced {
             Some(view) => view.oid,
@@ -83,7 +84,11 @@ impl Ddl {
 }
 
 /// CREATE OR REPLACE may only add columns.
-fn check_replacement(old: &TableDesc, new: &[ColumnDesc]) -> Result<(), SqlError> {
+fn check_replacement(
+    old: &TableDesc,
+    new: &[ColumnDesc],
+    scope: &dyn UserTypes,
+) -> Result<(), SqlError> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message);
     if new.len() < old.columns.len() {
         return Err(invalid("cannot drop columns from view".to_owned()));
@@ -102,8 +107,8 @@ fn check_replacement(old: &TableDesc, new: &[ColumnDesc]) -> Result<(), SqlError
             return Err(invalid(format!(
                 "cannot change data type of view column \"{}\" from {} to {}",
                 old.name,
-                format_type(old.ty),
-                format_type(new.ty)
+                format_type(old.ty, scope),
+                format_type(new.ty, scope)
             )));
         }
     }

@@ -19,6 +19,7 @@ use super::termination::Termination;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
 use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
@@ -27,6 +28,7 @@ use crate::exec::remote::{BackendsOf, StatisticsOf};
 use crate::parse::TEMPORARY_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, Settings, Values, isolation_name};
+use crate::types::UserTypes;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Signal};
 use crate::types::datetime::Zone;
@@ -381,6 +383,10 @@ impl EvalContext for StatementContext {
         self
     }
 
+    fn types(&self) -> &dyn UserTypes {
+        self
+    }
+
     fn current_user(&self) -> &str {
         &self.shared.user
     }
@@ -450,6 +456,12 @@ impl EvalContext for StatementContext {
         }));
         self.shared.activity.lock().state = BackendState::Active;
         slept
+    }
+}
+
+impl TypeScope for StatementContext {
+    fn scope(&self) -> (&CatalogSnapshot, &[String]) {
+        (&self.catalog, &self.values.search_path)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Binds a statement and builds its execution context. Also runs the internal statements that schema changes,
 //! COPY and EXECUTE issue in the same transaction.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -34,6 +35,28 @@ pub(crate) struct Runner {
     pub(crate) read_only: bool,
     /// The AS OF timestamp of a schema change's source query, if any.
     pub(crate) source_at: Option<Timestamp>,
+}
+
+/// The catalog rows of these tables, of their columns' user-defined types, and of further `types`. A statement must
+/// not read a row with an enum value that its catalog lacks.
+fn dependency_rows(
+    catalog: &CatalogSnapshot,
+    tables: &BTreeSet<Oid>,
+    mut types: BTreeSet<Oid>,
+) -> impl Iterator<Item = Key> {
+    let columns = tables
+        .iter()
+        .filter_map(|oid| catalog.tables.get(oid))
+        .flat_map(|table| &table.columns);
+    types.extend(columns.filter_map(|column| column.ty.oid.user_element()));
+    let tables = tables
+        .iter()
+        .map(|oid| RowKind::Table.key(catalog.database, *oid));
+    tables.chain(
+        types
+            .into_iter()
+            .map(|oid| RowKind::Type.key(catalog.database, oid)),
+    )
 }
 
 impl Runner {
@@ -111,13 +134,13 @@ impl Runner {
             // Bound only to infer its parameter types.
             binder.standalone(when, None, AS_OF_CLAUSE)?;
         }
-        let row = |oid: Oid| RowKind::Table.key(catalog.database, oid);
         let named = binder.named.take();
         Ok(BoundExecutable {
             is_long: binder.is_long.get(),
             params: binder.parameter_types()?,
             statement: Arc::new(bound.into()),
-            dependencies: named.map(|named| named.into_iter().map(row).collect()),
+            dependencies: named
+                .map(|named| dependency_rows(catalog, &named, binder.named_types).collect()),
         })
     }
 

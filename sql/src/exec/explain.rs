@@ -407,7 +407,7 @@ impl Printer<'_> {
                     text = format!(
                         "'{}'::{}",
                         text.replace('\'', "''"),
-                        crate::types::format_type(ty)
+                        crate::types::format_type(ty, self.cx.eval.types())
                     );
                 }
             }
@@ -433,11 +433,19 @@ impl Printer<'_> {
                 match (operator, args.as_slice()) {
                     (Some(op), [a, b]) => format!("({} {op} {})", self.expr(a), self.expr(b)),
                     (Some(op), [a]) => format!("({op} {})", self.expr(a)),
-                    _ => format!("{}({})", function.name, self.list(args)),
+                    _ => format!(
+                        "{}({})",
+                        function.name,
+                        self.list(function.written_args(args))
+                    ),
                 }
             }
             Expr::Cast { arg, ty, .. } => {
-                format!("({})::{}", self.expr(arg), crate::types::format_type(*ty))
+                format!(
+                    "({})::{}",
+                    self.expr(arg),
+                    crate::types::format_type(*ty, self.cx.eval.types())
+                )
             }
             Expr::And(items) => self.joined(items, " AND "),
             Expr::Or(items) => self.joined(items, " OR "),

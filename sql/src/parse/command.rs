@@ -4,6 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
+use super::user_type;
 use super::{database, dml, object, storage, table, utility};
 
 /// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
@@ -18,7 +19,7 @@ const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
 ];
 
 /// Consumes the remaining tokens of an unsupported statement.
-fn rest(p: &mut Parser<'_>, what: &'static str) -> Statement {
+pub(super) fn rest(p: &mut Parser<'_>, what: &'static str) -> Statement {
     while !p.finished() {
         p.advance();
     }
@@ -233,6 +234,9 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["database"]) {
         return database::create(p);
     }
+    if p.eat(&["type"]) {
+        return user_type::create(p);
+    }
     if p.at(&["role", "postgres"]) {
         rest(p, "CREATE ROLE");
         return Ok(Statement::CreateFirstRole);
@@ -260,7 +264,6 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "procedure" => Some("CREATE PROCEDURE"),
         "trigger" | "constraint" => Some("CREATE TRIGGER"),
         "event" => Some("CREATE EVENT TRIGGER"),
-        "type" => Some("CREATE TYPE"),
         "domain" => Some("CREATE DOMAIN"),
         "role" | "user" | "group" => Some("CREATE ROLE"),
         "extension" => Some("CREATE EXTENSION"),
@@ -321,7 +324,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "function" | "routine" => "DROP FUNCTION",
         "procedure" => "DROP PROCEDURE",
         "trigger" => "DROP TRIGGER",
-        "type" => "DROP TYPE",
         "domain" => "DROP DOMAIN",
         "role" | "user" | "group" => "DROP ROLE",
         "extension" => "DROP EXTENSION",
@@ -350,6 +352,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     p.need(&["alter"])?;
     if p.eat(&["database"]) {
         return database::alter(p);
+    }
+    if p.eat(&["type"]) {
+        return user_type::alter(p);
     }
     if p.eat(&["role", "postgres"]) {
         p.eat(&["with"]);
@@ -396,7 +401,6 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             }));
         }
         "function" | "procedure" | "routine" => "ALTER FUNCTION",
-        "type" => "ALTER TYPE",
         "domain" => "ALTER DOMAIN",
         "role" | "user" | "group" => "ALTER ROLE",
         "extension" => "ALTER EXTENSION",

@@ -5,6 +5,7 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::keywords;
 use super::lexer::Lexed;
+use super::lexer::char_position;
 use crate::error::{SqlError, SqlState};
 
 /// How deep statements may nest in EXPLAIN and PREPARE.
@@ -200,7 +201,7 @@ impl<'a> Parser<'a> {
 
     /// Position of the next token.
     pub(super) fn position(&self) -> usize {
-        self.peek().span.start.line as usize
+        char_position(self.peek().span.start)
     }
 
     /// A name of a column, table or such.

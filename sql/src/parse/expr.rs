@@ -17,6 +17,7 @@ use sqlparser::tokenizer::{Span, Token};
 
 use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
+use super::lexer::char_position;
 use super::primary::{postfix, primary};
 use super::query::{query, starts_query};
 use crate::error::SqlError;
@@ -168,7 +169,7 @@ fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
 
 fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
     let token = p.peek().clone();
-    let position = token.span.start.line as usize;
+    let position = char_position(token.span.start);
     if let Token::Word(w) = &token.token
         && w.value != "operator"
     {

@@ -9,6 +9,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
+use super::lexer::char_position;
 use super::primary::call;
 use super::query::{paren_is_query, query, table_alias};
 use super::special;
@@ -145,7 +146,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
                     "subquery in FROM must have an alias",
                 )
                 .with_hint("For example, FROM (SELECT ...) [AS] foo.");
-                return Err(e.at(p.previous().span.start.line as usize).into());
+                return Err(e.at(char_position(p.previous().span.start)).into());
             }
             return Ok(TableFactor::Derived {
                 lateral,

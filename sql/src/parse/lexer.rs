@@ -25,6 +25,11 @@ pub(crate) struct Lexed {
     pub(crate) end: usize,
 }
 
+/// The character position, from 1, that the lexer keeps in a location.
+pub(crate) fn char_position(location: Location) -> usize {
+    usize::try_from(location.line).unwrap_or(0)
+}
+
 struct Lexer<'a> {
     text: &'a str,
     chars: Vec<(u32, char)>,

@@ -10,7 +10,7 @@ mod dml;
 mod expr;
 mod from;
 pub(crate) mod keywords;
-mod lexer;
+pub(crate) mod lexer;
 pub(crate) mod normal;
 mod object;
 mod past;
@@ -23,6 +23,7 @@ pub mod statement;
 mod storage;
 mod table;
 mod type_name;
+pub mod user_type;
 mod utility;
 
 pub use split::{expression, query_text, split, type_text};

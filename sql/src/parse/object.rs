@@ -247,6 +247,7 @@ pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
         Some("index") => ObjectKind::Index,
         Some("sequence") => ObjectKind::Sequence,
         Some("schema") => ObjectKind::Schema,
+        Some("type") => ObjectKind::Type,
         _ => return None,
     };
     p.advance();

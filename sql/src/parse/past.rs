@@ -10,6 +10,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::text_of;
 use super::expr::expr;
 use super::lexer::Lexed;
+use super::lexer::char_position;
 use super::split::run_some;
 use super::statement::{SchemaChange, Statement, TransactionModes};
 use crate::error::SqlError;
@@ -49,7 +50,7 @@ pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Ex
     if inner {
         let position = tokens
             .get(at)
-            .map_or(0, |l| l.token.span.start.line as usize);
+            .map_or(0, |l| char_position(l.token.span.start));
         return Err(
             SqlError::unsupported("AS OF SYSTEM TIME for a part of a statement")
                 .with_hint("Put it behind the FROM clause of the whole statement.")

@@ -207,6 +207,8 @@ pub enum ObjectKind {
     Sequence,
     /// SCHEMA
     Schema,
+    /// A user-defined type.
+    Type,
 }
 
 /// DROP.

@@ -9,6 +9,7 @@ use sqlparser::tokenizer::{Span, Token};
 
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr, string_value, system_call};
+use super::lexer::char_position;
 use super::primary::{array, call, case};
 use super::query::query;
 use super::type_name::type_name;
@@ -184,12 +185,12 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
         {
             let what = word.to_uppercase();
             return Err(SqlError::unsupported(what)
-                .at(span.start.line as usize)
+                .at(char_position(span.start))
                 .into());
         }
         "collation" if matches!(p.ahead(1), Token::Word(w) if w.value == "for") => {
             return Err(SqlError::unsupported("COLLATION FOR")
-                .at(span.start.line as usize)
+                .at(char_position(span.start))
                 .into());
         }
         _ => None,

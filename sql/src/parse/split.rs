@@ -8,6 +8,7 @@ use sqlparser::tokenizer::Token;
 use super::command::statement;
 use super::cursor::{Parse, Parser};
 use super::depth::{self, with_stack};
+use super::lexer::char_position;
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::Parsed;
 use super::{normal, past};
@@ -53,7 +54,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
             fingerprint: normal::fingerprint(sql, part),
             statement,
             as_of: past.map(|(_, when)| when),
-            offset: (first.token.span.start.line as usize).saturating_sub(1),
+            offset: (char_position(first.token.span.start)).saturating_sub(1),
             notices: part
                 .iter()
                 .filter_map(|word| truncated(sql, word))

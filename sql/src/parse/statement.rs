@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins, With};
 
+use super::user_type::AlterType;
 use crate::error::SqlError;
 
 pub use super::schema_change::*;
@@ -208,7 +209,7 @@ pub enum SchemaChange {
     CreateTable(Box<CreateTable>),
     /// CREATE TABLE AS and SELECT INTO.
     CreateTableAs(Box<CreateTableAs>),
-    /// DROP TABLE, VIEW, INDEX, SEQUENCE, SCHEMA.
+    /// DROP TABLE, VIEW, INDEX, SEQUENCE, SCHEMA, TYPE.
     Drop(Drop),
     /// ALTER TABLE (and ALTER VIEW / INDEX / SEQUENCE with the same actions).
     AlterTable(Box<AlterTable>),
@@ -220,6 +221,10 @@ pub enum SchemaChange {
     AlterSequence(Box<AlterSequence>),
     /// CREATE VIEW.
     CreateView(Box<CreateView>),
+    /// CREATE TYPE name AS ENUM (labels).
+    CreateEnum(Name, Vec<String>),
+    /// ALTER TYPE.
+    AlterType(Name, AlterType),
     /// CREATE SCHEMA.
     CreateSchema(CreateSchema),
     /// ALTER SCHEMA ... RENAME TO.
@@ -260,12 +265,15 @@ impl SchemaChange {
                 ObjectKind::Index => "DROP INDEX",
                 ObjectKind::Sequence => "DROP SEQUENCE",
                 ObjectKind::Schema => "DROP SCHEMA",
+                ObjectKind::Type => "DROP TYPE",
             },
             Self::AlterTable(_) => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::CreateSequence(_) => "CREATE SEQUENCE",
             Self::AlterSequence(_) => "ALTER SEQUENCE",
             Self::CreateView(_) => "CREATE VIEW",
+            Self::CreateEnum(..) => "CREATE TYPE",
+            Self::AlterType(..) => "ALTER TYPE",
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::RenameSchema { .. } | Self::SchemaOwner(..) => "ALTER SCHEMA",
             Self::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",

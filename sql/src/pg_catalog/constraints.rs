@@ -1,12 +1,16 @@
 //! pg_constraint and pg_depend.
 
+use std::collections::BTreeSet;
+
 use super::definitions::{columns_named, default_text};
 use super::extension::{self, EXTENSION, PG_EXTENSION};
+use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
 use crate::catalog::named_relations::named_in;
+use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::types::registry::{EvalContext, registry};
@@ -82,7 +86,12 @@ fn equalities(
                 .iter()
                 .find(|op| (op.left, op.right) == types)
         };
-        let found = find(sides(parent, child)).or_else(|| find((Oid::ANYARRAY, Oid::ANYARRAY)));
+        let any = if parent.is_enum() {
+            Oid::ANYENUM
+        } else {
+            Oid::ANYARRAY
+        };
+        let found = find(sides(parent, child)).or_else(|| find((any, any)));
         found.map(|operator| o(operator.oid))
     };
     let pairs = child
@@ -235,7 +244,44 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             edges.push((PG_CLASS, seq.oid, 0, PG_CLASS, table.oid, attnum, how));
         }
     }
+    type_edges(s, &mut edges);
     Ok(edges.into_iter().map(edge_row).collect())
+}
+
+/// The dependencies of user-defined types, and on them.
+fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
+    for ty in s.types.values() {
+        edges.push((PG_TYPE, ty.oid, 0, PG_NAMESPACE, ty.schema, 0, "n"));
+        edges.push((PG_TYPE, ty.oid.user_array(), 0, PG_TYPE, ty.oid, 0, "i"));
+    }
+    for table in s.tables.values() {
+        let mut texts = vec![(PG_REWRITE, derived_oid(table.oid, 0), table.view.as_deref())];
+        texts.extend(
+            table
+                .checks
+                .iter()
+                .map(|check| (PG_CONSTRAINT, check.oid, Some(&*check.expr))),
+        );
+        for (_, column) in table.live_columns() {
+            let (ty, attnum) = (column.ty.oid, column.attnum);
+            texts.push((
+                PG_ATTRDEF,
+                derived_oid(table.oid, attnum),
+                default_text(column),
+            ));
+            if ty.user_element().is_some() {
+                edges.push((PG_CLASS, table.oid, attnum.into(), PG_TYPE, ty, 0, "n"));
+            }
+        }
+        for (class, oid, text) in texts {
+            let types: BTreeSet<Oid> = types_in(text.unwrap_or_default()).collect();
+            edges.extend(
+                types
+                    .into_iter()
+                    .map(|ty| (class, oid, 0, PG_TYPE, ty, 0, "n")),
+            );
+        }
+    }
 }
 
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {

@@ -6,6 +6,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::type_scope::with_type_names;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::parse::{keywords, query_text};
 use crate::types::registry::EvalContext;
@@ -37,10 +38,10 @@ pub(super) fn view_definition(
     eval: &dyn EvalContext,
 ) -> String {
     let text = view.view.as_deref().unwrap_or("").trim();
-    let text = text.strip_suffix(';').unwrap_or(text);
+    let text = &with_type_names(text.strip_suffix(';').unwrap_or(text), eval);
     let cx = BindContext {
         catalog,
-        search_path: &[],
+        search_path: &eval.catalog().search_path(false),
         params: &[],
         eval,
         virtual_table: super::find,
@@ -171,12 +172,13 @@ pub(super) fn foreign_key_constraint(
 }
 
 /// A CHECK. The canonical text already parenthesizes every operator; the pretty form only where needed.
-pub(super) fn check_constraint(check: &CheckDesc, is_pretty: bool) -> String {
+pub(super) fn check_constraint(check: &CheckDesc, is_pretty: bool, cx: &dyn EvalContext) -> String {
+    let expr = with_type_names(&check.expr, cx);
     let valid = if check.not_valid { " NOT VALID" } else { "" };
     if is_pretty {
-        format!("CHECK ({}){valid}", pretty(&check.expr))
+        format!("CHECK ({}){valid}", pretty(&expr))
     } else {
-        format!("CHECK ({}){valid}", check.expr)
+        format!("CHECK ({expr}){valid}")
     }
 }
 

@@ -7,6 +7,7 @@ use super::definitions::{
 };
 use super::objects::PG_DATABASE;
 use super::pretty::pretty;
+use super::registered::PG_TYPE;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
 use super::roles::{role_name, role_oid};
@@ -16,7 +17,9 @@ use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
 use crate::catalog::named_relations::{name_parts, to_show, visible_name};
 use crate::catalog::names;
+use crate::catalog::type_scope::with_type_names;
 use crate::error::{SqlError, SqlState};
+use crate::types::NoUserTypes;
 use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
@@ -44,11 +47,11 @@ pub fn describe(
         "pg_get_userbyid" => t(role_name(oid(0))),
         "to_regrole" => text(0).and_then(role_oid).map_or(NULL, o),
         "pg_get_expr" => {
-            let shown = text(0).map(|expr| to_show(expr, s, search_path));
+            let shown = text(0).map(|expr| to_show(&with_type_names(expr, cx), s, search_path));
             t_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
         "pg_get_indexdef" => indexdef(s, oid(0), number(1), flag(2)),
-        "pg_get_constraintdef" => t_or_null(constraintdef(s, search_path, oid(0), flag(1))),
+        "pg_get_constraintdef" => t_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
             let found = text(0).map_or(Some(oid(0)), |name| {
                 relation_named(s, search_path, name).ok()
@@ -164,6 +167,7 @@ fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
 
 fn constraintdef(
     s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
     search_path: &[String],
     oid: Oid,
     is_pretty: bool,
@@ -176,7 +180,7 @@ fn constraintdef(
         let check = x.checks.iter().find(|c| c.oid == oid);
         let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));
         check
-            .map(|c| check_constraint(c, is_pretty))
+            .map(|c| check_constraint(c, is_pretty, cx))
             .or_else(|| key().map(|i| key_constraint(x, i)))
     })
 }
@@ -249,11 +253,12 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         .flatten()
         .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
         .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
+        .or_else(|| s.types.get(&oid).filter(|_| of(PG_TYPE))?.comment.clone())
         .or_else(|| of(2601).then(fixed).flatten())
 }
 
 fn type_text(ty: Oid) -> String {
-    crate::types::format_type(PgType::new(ty))
+    crate::types::format_type(PgType::new(ty), &NoUserTypes)
 }
 
 fn function_arguments(f: &'static Function) -> String {
@@ -308,6 +313,10 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
             .schemas
             .get(&oid)
             .map(|x| format!("schema {}", quoted(&x.name))),
+        PG_TYPE => s
+            .types
+            .get(&oid)
+            .map(|ty| format!("type {}", quoted(&ty.name))),
         PG_DATABASE => s
             .databases
             .0

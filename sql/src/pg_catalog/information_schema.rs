@@ -11,6 +11,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::catalog::named_relations::to_show;
+use crate::catalog::type_scope::with_type_names;
 use crate::catalog::virtual_tables::OfCatalog;
 use crate::error::SqlError;
 use crate::parse::is_temporary;
@@ -106,7 +107,6 @@ fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 /// What information_schema derives from a type and its modifier.
 struct Shape {
     data_type: String,
-    udt_name: &'static str,
     length: Datum,
     octets: Datum,
     precision: Datum,
@@ -121,10 +121,9 @@ fn shape(ty: PgType) -> Shape {
     let mut s = Shape {
         data_type: match info {
             _ if array => "ARRAY".to_owned(),
-            Some(i) => i.sql_name.to_owned(),
-            None => "USER-DEFINED".to_owned(),
+            Some(i) if !ty.oid.is_enum() => i.sql_name.to_owned(),
+            _ => "USER-DEFINED".to_owned(),
         },
-        udt_name: info.map_or("", |i| i.name),
         length: NULL,
         octets: NULL,
         precision: NULL,
@@ -188,6 +187,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         for (ordinal, (name, ty)) in (1..).zip(v.columns) {
             rows.push(column_row(
                 s,
+                cx,
                 &search_path,
                 &Described {
                     schema: v.schema,
@@ -205,6 +205,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         for (_, column) in table.live_columns() {
             rows.push(column_row(
                 s,
+                cx,
                 &search_path,
                 &Described {
                     schema: &table.schema_name,
@@ -221,7 +222,29 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn column_row(s: &CatalogSnapshot, search_path: &[String], d: &Described<'_>) -> Row {
+fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
+    let Some(ty) = oid.user_element().and_then(|ty| s.types.get(&ty)) else {
+        return [
+            t("pg_catalog"),
+            t(registry().type_info(oid).map_or("", |info| info.name)),
+        ];
+    };
+    let name = match oid == ty.oid {
+        true => ty.name.clone(),
+        false => s.array_name(ty),
+    };
+    [
+        t_or_null(s.schemas.get(&ty.schema).map(|schema| &*schema.name)),
+        t(name),
+    ]
+}
+
+fn column_row(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    d: &Described<'_>,
+) -> Row {
     let x = shape(d.ty);
     let identity = d.column.and_then(|c| c.identity);
     let sequence: Option<&SequenceDesc> = identity
@@ -231,6 +254,7 @@ fn column_row(s: &CatalogSnapshot, search_path: &[String], d: &Described<'_>) ->
         .map(AsRef::as_ref);
     let number = |f: fn(&SequenceDesc) -> i64| t_or_null(sequence.map(|q| f(q).to_string()));
     let generated = d.column.and_then(|c| c.generated.as_deref());
+    let generated = generated.map(|text| with_type_names(text, cx));
     let default = d
         .column
         .filter(|c| c.identity.is_none())
@@ -242,7 +266,7 @@ fn column_row(s: &CatalogSnapshot, search_path: &[String], d: &Described<'_>) ->
         t(d.table),
         t(d.name),
         i4(d.ordinal),
-        t_or_null(default.map(|text| to_show(text, s, search_path))),
+        t_or_null(default.map(|text| to_show(&with_type_names(text, cx), s, search_path))),
         yes(!not_null),
         t(x.data_type),
         x.length,
@@ -258,7 +282,8 @@ fn column_row(s: &CatalogSnapshot, search_path: &[String], d: &Described<'_>) ->
         950 => row.extend([catalog(s), t("pg_catalog"), t("C")]),
         _ => row.extend([NULL, NULL, NULL]),
     }
-    row.extend([NULL, NULL, NULL, catalog(s), t("pg_catalog"), t(x.udt_name)]);
+    row.extend([NULL, NULL, NULL, catalog(s)]);
+    row.extend(type_schema_and_name(s, d.ty.oid));
     row.extend([NULL, NULL, NULL, NULL, t(d.ordinal.to_string()), yes(false)]);
     row.extend([
         yes(identity.is_some()),
@@ -499,12 +524,12 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn check_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
         let schema = table.schema_name.as_str();
         for check in &table.checks {
-            let clause = parenthesized(&check.expr);
+            let clause = parenthesized(&with_type_names(&check.expr, cx));
             rows.push(vec![
                 catalog(s),
                 t(schema),

@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
+use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
 use super::row::*;
 use crate::catalog::database::LOCALE;
@@ -63,6 +64,7 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
     let base = match ty {
         Oid::VARCHAR => Oid::TEXT,
         Oid::REGCLASS | Oid::REGTYPE | Oid::REGPROC => Oid::OID,
+        other if other.is_enum() => Oid::ANYENUM,
         other => other,
     };
     of(base).or_else(|| of(Oid::ANYARRAY)).unwrap_or_default()
@@ -240,6 +242,9 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         if let Some(text) = &schema.comment {
             rows.push(row(schema.oid, PG_NAMESPACE, 0, text));
         }
+    }
+    for ty in s.types.values() {
+        rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));
     }
     for seq in s.sequences.values() {
         if let Some(text) = &seq.comment {

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL};
 use crate::error::SqlError;
+use crate::types::TypeDefinition;
 use crate::types::registry::{
     CastContext, CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility,
     registry,
@@ -46,27 +47,67 @@ static IO: LazyLock<HashMap<u32, TypeIo>> = LazyLock::new(|| {
 
 type Rows = Result<Vec<Row>, SqlError>;
 
+/// The OID of pg_type.
+pub(super) const PG_TYPE: u32 = 1247;
+
+fn io_of(ty: Oid) -> Option<&'static TypeIo> {
+    /// enum_in, enum_out, enum_recv and enum_send.
+    const ENUM: TypeIo = TypeIo {
+        functions: [3506, 3507, 3532, 3533, 0, 0, 0],
+        storage: "p",
+        collation: 0,
+    };
+    match ty.user_element() {
+        Some(_) if ty.is_enum() => Some(&ENUM),
+        Some(_) => IO.get(&Oid::OID_ARRAY.0),
+        None => IO.get(&ty.0),
+    }
+}
+
 /// The pg_type entry of a type.
-pub(super) fn type_facts(ty: Oid) -> Option<&'static TypeInfo> {
+pub(super) fn type_facts(ty: Oid) -> Option<TypeInfo> {
     registry().type_info(ty)
 }
 
 /// `typstorage` of a type.
 pub(super) fn storage_of(ty: Oid) -> &'static str {
-    IO.get(&ty.0).map_or("p", |io| io.storage)
+    io_of(ty).map_or("p", |io| io.storage)
 }
 
 /// `typcollation` of a type.
 pub(super) fn collation_of(ty: Oid) -> u32 {
-    IO.get(&ty.0).map_or(0, |io| io.collation)
+    io_of(ty).map_or(0, |io| io.collation)
 }
 
-pub(super) fn pg_type(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(registry().types().map(type_row).collect())
+pub(super) fn pg_type(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let built_in = registry().types().map(|x| type_row(x, x.name, PG_CATALOG));
+    let user = s.types.values().flat_map(|ty| {
+        let both = [
+            (ty.oid, ty.name.clone()),
+            (ty.oid.user_array(), s.array_name(ty)),
+        ];
+        both.map(|(oid, name)| Some(type_row(&type_facts(oid)?, &name, ty.schema)))
+    });
+    Ok(built_in.chain(user.flatten()).collect())
 }
 
-fn type_row(x: &TypeInfo) -> Row {
-    let io = IO.get(&x.oid.0);
+pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s.types.values().flat_map(|ty| {
+        let TypeDefinition::Enum(values) = &ty.definition;
+        values.all().iter().map(|value| {
+            vec![
+                o(value.oid),
+                o(ty.oid),
+                Datum::Float4(value.sort_order),
+                t(&*value.label),
+            ]
+        })
+    });
+    Ok(rows.collect())
+}
+
+fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
+    let io = io_of(x.oid);
     let [
         input,
         output,
@@ -78,8 +119,8 @@ fn type_row(x: &TypeInfo) -> Row {
     ] = io.map_or([0; 7], |io| io.functions);
     vec![
         o(x.oid),
-        t(x.name),
-        o(PG_CATALOG),
+        t(name),
+        o(schema),
         n(10),
         i2(x.len),
         b(x.by_value),

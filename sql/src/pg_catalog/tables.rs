@@ -152,6 +152,7 @@ fn rows(schema: &str, name: &str) -> RowsFn {
         "pg_group" => roles::pg_group,
         "pg_auth_members" => roles::pg_auth_members,
         "pg_type" => registered::pg_type,
+        "pg_enum" => registered::pg_enum,
         "pg_proc" => registered::pg_proc,
         "pg_operator" => registered::pg_operator,
         "pg_cast" => registered::pg_cast,

@@ -155,11 +155,24 @@ impl Session {
     ) -> Result<(), SqlError> {
         self.begin_bounds();
         let bounds = self.bounds();
-        let result = bounds.watch(|| self.try_bind(portal, statement, parameters, result_formats));
+        let loaded = self.load_parameter_types(statement).await;
+        let result = loaded.and_then(|()| {
+            bounds.watch(|| self.try_bind(portal, statement, parameters, result_formats))
+        });
         if result.is_err() {
             self.abort();
         }
         result
+    }
+
+    /// Loads the current catalog if a parameter has a user-defined type, which may have new labels.
+    async fn load_parameter_types(&mut self, statement: &str) -> Result<(), SqlError> {
+        let prepared = self.statement_named(statement)?;
+        if prepared.params.iter().any(|ty| ty.user_element().is_some()) {
+            self.check_not_failed(&prepared.parsed.statement)?;
+            Box::pin(self.catalog_now()).await?;
+        }
+        Ok(())
     }
 
     fn try_bind(
@@ -225,7 +238,7 @@ impl Session {
         if parameters.is_empty() {
             return Ok(Arc::from([]));
         }
-        let eval = self.output_context();
+        let eval = self.context_over(None);
         let mut values = Vec::with_capacity(parameters.len());
         for (number, (value, oid)) in parameters.iter().zip(&prepared.params).enumerate() {
             values.push(decode(value, *oid, number, eval.as_ref())?);

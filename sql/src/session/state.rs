@@ -90,6 +90,8 @@ pub struct Session {
     pub(super) values_again: Option<Arc<Values>>,
     /// An earlier statement of the transaction may still stream rows to the client.
     pub(super) beside_others: bool,
+    /// The last statement's catalog, if it has user-defined types: results can be formatted after the commit.
+    pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
     pub(super) source_at: Option<Timestamp>,
@@ -116,6 +118,7 @@ impl Session {
             text: Arc::from(""),
             values_again: None,
             beside_others: false,
+            result_catalog: None,
             statement_time: now_micros(),
             source_at: None,
             deadline: None,
@@ -223,12 +226,20 @@ impl Session {
 
     /// The context for formatting results as text.
     pub fn output_context(&self) -> Arc<dyn EvalContext> {
+        self.context_over(self.result_catalog.clone())
+    }
+
+    /// A context over the catalog of the open transaction, else over `fallback`, else over the node's latest.
+    pub(super) fn context_over(
+        &self,
+        fallback: Option<Arc<CatalogSnapshot>>,
+    ) -> Arc<dyn EvalContext> {
         let catalog = match &self.transaction {
             Some(Transaction {
                 catalog: Some(catalog),
                 ..
             }) => Arc::clone(catalog),
-            _ => self.shared.catalog.latest(),
+            _ => fallback.unwrap_or_else(|| self.shared.catalog.latest()),
         };
         Arc::new(crate::engine::context::StatementContext {
             shared: Arc::clone(&self.shared),

@@ -234,8 +234,10 @@ impl Session {
             ));
         }
         let mut types = Vec::with_capacity(prepare.types.len());
+        let (runner, catalog) = self.catalog_now().await?;
+        let scope = runner.eval(&catalog);
         for ty in &prepare.types {
-            types.push(crate::bind::resolve_type(ty)?.oid);
+            types.push(crate::bind::resolve_type(ty, scope.types())?.oid);
         }
         let parsed = Arc::new(Parsed {
             text: Arc::from(prepare.text.as_str()),

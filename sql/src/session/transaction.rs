@@ -201,6 +201,7 @@ impl Session {
         };
         let catalog = shared.temporary.merge(catalog, &txn).await?;
         tx.catalog = Some(Arc::clone(&catalog));
+        self.result_catalog = (!catalog.types.is_empty()).then(|| Arc::clone(&catalog));
         Ok((txn, catalog))
     }
 

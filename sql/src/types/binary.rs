@@ -15,6 +15,7 @@ use super::numeric::Numeric;
 use super::oid::{Oid, PgType};
 use super::other::TypeOps;
 use super::registry::{EvalContext, registry};
+use super::user::UserTypes;
 use crate::error::{SqlError, SqlState};
 
 fn bad(what: &str) -> SqlError {
@@ -147,6 +148,10 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         }
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
         Oid::VOID => Datum::void(),
+        other if other.is_enum() => {
+            let label = receive(bytes, Oid::TEXT, cx)?;
+            super::enumeration::input(label.as_str().unwrap_or_default(), other, cx.types())?
+        }
         other if let Some(ops) = TypeOps::of(other) => (ops.receive)(bytes)?,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array(bytes, info.element, cx)?,
@@ -192,9 +197,9 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
             format!(
                 "binary data has array element type {} ({}) instead of expected {} ({})",
                 sent.0,
-                super::format_type::bare(sent),
+                super::format_type::bare(sent, cx.types()),
                 element.0,
-                super::format_type::bare(element)
+                super::format_type::bare(element, cx.types())
             ),
         ));
     }
@@ -235,7 +240,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
 }
 
 /// Appends the binary form of a value (nothing for NULL).
-pub fn send(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
+pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     match value {
         Datum::Null => {}
         Datum::Bool(v) => out.push(u8::from(*v)),
@@ -274,13 +279,13 @@ pub fn send(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
             out.extend_from_slice(&v.months.to_be_bytes());
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
-        Datum::Other(v) => v.send(out),
-        Datum::Array(v) => send_array(v, v.element_in(ty), out),
+        Datum::Other(v) => v.send(types, out),
+        Datum::Array(v) => send_array(v, v.element_in(ty), types, out),
         Datum::Record(fields) => {
             out.extend_from_slice(&(fields.len() as i32).to_be_bytes());
             for (ty, value) in fields.iter() {
                 out.extend_from_slice(&ty.0.to_be_bytes());
-                send_counted(value, *ty, out);
+                send_counted(value, *ty, types, out);
             }
         }
     }
@@ -302,21 +307,21 @@ pub(super) fn timestamp(micros: i64) -> i64 {
     }
 }
 
-fn send_counted(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
+fn send_counted(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     if value.is_null() {
         out.extend_from_slice(&(-1i32).to_be_bytes());
         return;
     }
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
-    send(value, ty, out);
+    send(value, ty, types, out);
     let length = (out.len() - at - 4) as i32;
     if let Some(slot) = out.get_mut(at..at + 4) {
         slot.copy_from_slice(&length.to_be_bytes());
     }
 }
 
-fn send_array(array: &ArrayValue, element: Oid, out: &mut Vec<u8>) {
+fn send_array(array: &ArrayValue, element: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     out.extend_from_slice(&(array.dims.len() as i32).to_be_bytes());
     let nulls = i32::from(array.items.iter().any(Datum::is_null));
     out.extend_from_slice(&nulls.to_be_bytes());
@@ -326,6 +331,6 @@ fn send_array(array: &ArrayValue, element: Oid, out: &mut Vec<u8>) {
         out.extend_from_slice(&lower.to_be_bytes());
     }
     for item in &array.items {
-        send_counted(item, element, out);
+        send_counted(item, element, types, out);
     }
 }

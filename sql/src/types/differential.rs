@@ -118,7 +118,7 @@ fn check_io(table: &str) {
                 let mut key = Vec::new();
                 sort_key::append(&v, ty, &mut key);
                 let mut bytes = Vec::new();
-                io::send(&v, ty, &mut bytes);
+                io::send(&v, ty, &super::NoUserTypes, &mut bytes);
                 match io::receive(&bytes, ty, &cx) {
                     Ok(back) => assert!(compare(&v, &back).is_eq(), "{line}: {back:?}"),
                     Err(e) => panic!("{line}: {e}"),

@@ -3,9 +3,11 @@
 use super::oid::{Oid, PgType};
 use super::registry::registry;
 use super::typmod::{INTERVAL_FULL_PRECISION, interval_fields};
+use super::user::UserTypes;
+use crate::parse::keywords::quoted;
 
 /// Implements `format_type(oid, typmod)`.
-pub fn format_type(ty: PgType) -> String {
+pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
     let Some(info) = registry().type_info(ty.oid) else {
         return if ty.oid == Oid::INVALID {
             "-".to_owned()
@@ -16,7 +18,7 @@ pub fn format_type(ty: PgType) -> String {
     if info.category == 'A' && info.element != Oid::INVALID {
         return format!(
             "{}[]",
-            format_type(PgType::with_typmod(info.element, ty.typmod))
+            format_type(PgType::with_typmod(info.element, ty.typmod), types)
         );
     }
     let modifier = ty.typmod;
@@ -44,14 +46,22 @@ pub fn format_type(ty: PgType) -> String {
             }
             out
         }
+        oid if oid.is_enum() => match types
+            .user_type(oid)
+            .map(|ty| (types.qualifier(ty), quoted(&ty.name)))
+        {
+            Some((Some(schema), name)) => format!("{}.{name}", quoted(schema)),
+            Some((None, name)) => name.into_owned(),
+            None => "???".to_owned(),
+        },
         _ => info.sql_name.to_owned(),
     }
 }
 
 /// Implements `format_type(oid, NULL)`.
-pub(crate) fn bare(oid: Oid) -> String {
+pub(crate) fn bare(oid: Oid, types: &dyn UserTypes) -> String {
     match registry().type_info(oid) {
-        Some(info) => info.sql_name.to_owned(),
-        None => format_type(PgType::new(oid)),
+        Some(info) if oid.user_element().is_none() => info.sql_name.to_owned(),
+        _ => format_type(PgType::new(oid), types),
     }
 }

@@ -36,8 +36,9 @@ pub fn registry() -> &'static Registry {
 
 impl Registry {
     /// The row of pg_type.
-    pub fn type_info(&self, oid: Oid) -> Option<&'static TypeInfo> {
-        self.types.get(&oid).copied()
+    pub fn type_info(&self, oid: Oid) -> Option<TypeInfo> {
+        let built_in = self.types.get(&oid).map(|info| **info);
+        built_in.or_else(|| super::user::type_info(oid))
     }
     /// The type of a name: pg_type's or SQL's.
     pub fn type_named(&self, name: &str) -> Option<Oid> {
@@ -230,6 +231,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
         .into_iter()
         .chain(text::scalars())
         .chain(super::other::scalars())
+        .chain(super::enumeration::SCALARS.iter().copied())
         .chain(super::search::SCALARS.iter().copied())
         .chain(json::OP_SCALARS.iter().copied())
         .chain(json::BUILD_SCALARS.iter().copied())

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::body::Scalar;
 use super::datum::Datum;
+use super::enumeration;
 use super::oid::Oid;
+use super::user::UserTypes;
 use crate::error::SqlError;
 
 const TYPES: &[&TypeOps] = &[&super::inet::INET, &super::inet::CIDR];
@@ -44,7 +46,7 @@ pub(super) fn scalars() -> impl Iterator<Item = Scalar> {
     TYPES.iter().flat_map(|ops| ops.functions).copied()
 }
 
-/// A value of a type that [`TypeOps`] describes.
+/// A value of an enum, or of a type that [`TypeOps`] describes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OtherValue {
     ty: Oid,
@@ -62,7 +64,8 @@ impl OtherValue {
 
     /// A value from stored bytes; `None` if they are malformed.
     pub(crate) fn stored(ty: Oid, bytes: &[u8]) -> Option<Datum> {
-        (TypeOps::of(ty)?.send)(bytes).map(|_| Self::datum(ty, bytes))
+        let is_valid = ty.is_enum() || (TypeOps::of(ty)?.send)(bytes).is_some();
+        is_valid.then(|| Self::datum(ty, bytes))
     }
 
     pub(crate) fn ty(&self) -> Oid {
@@ -74,13 +77,23 @@ impl OtherValue {
     }
 
     /// Appends the text format.
-    pub(super) fn output(&self, out: &mut String) {
-        out.extend(TypeOps::of(self.ty).and_then(|ops| (ops.output)(&self.bytes)));
+    pub(super) fn output(&self, types: &dyn UserTypes, out: &mut String) {
+        match TypeOps::of(self.ty) {
+            Some(ops) => out.extend((ops.output)(&self.bytes)),
+            None => out.push_str(self.label(types)),
+        }
     }
 
     /// Appends the binary format.
-    pub(super) fn send(&self, out: &mut Vec<u8>) {
-        let sent = TypeOps::of(self.ty).and_then(|ops| (ops.send)(&self.bytes));
-        out.extend(sent.unwrap_or_default());
+    pub(super) fn send(&self, types: &dyn UserTypes, out: &mut Vec<u8>) {
+        match TypeOps::of(self.ty) {
+            Some(ops) => out.extend((ops.send)(&self.bytes).unwrap_or_default()),
+            None => out.extend_from_slice(self.label(types).as_bytes()),
+        }
+    }
+
+    /// A held cursor or another session's temporary table can outlive the enum of a value.
+    fn label<'a>(&self, types: &'a dyn UserTypes) -> &'a str {
+        enumeration::label(self, types).unwrap_or("???")
     }
 }

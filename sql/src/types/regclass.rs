@@ -74,7 +74,7 @@ pub(super) fn relation(text: &str, cx: &dyn EvalContext) -> Result<Option<Oid>, 
 
 /// The type of a name as format_type prints it or pg_type has it, perhaps with "[]" or a
 /// modifier.
-pub(super) fn type_oid(text: &str) -> Option<Oid> {
+pub(super) fn type_oid(text: &str, cx: &dyn EvalContext) -> Option<Oid> {
     let mut name = text.trim();
     let mut array = false;
     while let Some(rest) = name.strip_suffix("[]") {
@@ -102,7 +102,11 @@ pub(super) fn type_oid(text: &str) -> Option<Oid> {
                 }
             },
         );
-    let oid = registry().type_named(&bare)?;
+    let oid = registry().type_named(&bare).or_else(|| {
+        let mut parts = split_name(name).ok()?;
+        let (name, schema) = (parts.pop()?, parts.pop());
+        cx.types().user_type_named(schema.as_deref(), &name)
+    })?;
     if array {
         registry().array_of(oid)
     } else {
@@ -149,7 +153,7 @@ pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option
     Ok(match ty {
         Oid::REGCLASS => relation(text, cx)?,
         Oid::REGCONFIG => Some(Configuration::named(&last(text)?)?.oid),
-        Oid::REGTYPE => type_oid(text),
+        Oid::REGTYPE => type_oid(text, cx),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
         Oid::REGPROC => {
             let name = last(text)?;
@@ -171,7 +175,7 @@ pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option
             let wanted: Option<Vec<Oid>> = if args.trim().is_empty() {
                 Some(Vec::new())
             } else {
-                args.split(',').map(type_oid).collect()
+                args.split(',').map(|ty| type_oid(ty, cx)).collect()
             };
             let name = last(name)?;
             wanted.and_then(|wanted| {
@@ -219,7 +223,7 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         }
         Oid::REGTYPE => {
             if registry().type_info(oid).is_some() {
-                return out.push_str(&super::format_type::bare(oid));
+                return out.push_str(&super::format_type::bare(oid, cx.types()));
             }
         }
         Oid::REGCONFIG => {
@@ -239,7 +243,7 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
                     let args: Vec<String> = function
                         .args
                         .iter()
-                        .map(|a| super::format_type(PgType::new(*a)))
+                        .map(|a| super::format_type(PgType::new(*a), cx.types()))
                         .collect();
                     out.push_str(&format!("({})", args.join(",")));
                 }

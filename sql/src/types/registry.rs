@@ -13,17 +13,18 @@ use super::datum::Datum;
 use super::oid::{OWN_BLANKS, Oid, PgType};
 use super::statistics::{StatementFilter, StatementStatistics};
 use super::stored::Stored;
+use super::user::{NoUserTypes, UserTypes};
 use crate::error::SqlError;
 
 /// PostgreSQL's `typcategory`.
 pub type Category = char;
 
 /// A row of pg_type.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct TypeInfo {
     /// Its OID.
     pub oid: Oid,
-    /// Its name in pg_type ("int4").
+    /// Its name in pg_type ("int4"). Both names are empty for a user-defined type.
     pub name: &'static str,
     /// The SQL name that format_type prints ("integer").
     pub sql_name: &'static str,
@@ -92,6 +93,10 @@ pub trait EvalContext: Send + Sync {
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError>;
     /// Catalog look-ups (`regclass` input and output, `format_type`, `pg_get_indexdef` ...).
     fn catalog(&self) -> &dyn CatalogLookup;
+    /// The user-defined types.
+    fn types(&self) -> &dyn UserTypes {
+        &NoUserTypes
+    }
     /// The session's user.
     fn current_user(&self) -> &str;
     /// Name of the database.
@@ -321,6 +326,21 @@ impl Function {
             _ => false,
         };
         untold && SHOWS.contains(&self.name)
+    }
+
+    /// Whether the binder appends the type of the first argument to a call, since that argument may be NULL.
+    pub fn takes_type(&self) -> bool {
+        !self.strict
+            && self.args.first() == Some(&Oid::ANYENUM)
+            && matches!(self.body, FunctionBody::Scalar { .. })
+    }
+
+    /// The arguments of a call without the one of [`Self::takes_type`].
+    pub fn written_args<'a, T>(&self, args: &'a [T]) -> &'a [T] {
+        match args {
+            [written @ .., _] if self.takes_type() => written,
+            all => all,
+        }
     }
 
     /// Its schema, if that is not pg_catalog, and its name within it.

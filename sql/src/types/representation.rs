@@ -50,7 +50,7 @@ pub enum Representation {
     Array,
     /// record, which no column can have
     Record,
-    /// A type that [`TypeOps`] describes.
+    /// An enum, or a type that [`TypeOps`] describes.
     Other(Oid),
 }
 
@@ -101,7 +101,7 @@ impl Representation {
             | Oid::TSVECTOR
             | Oid::TSQUERY => Self::Text,
             Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY => Self::Array,
-            _ if TypeOps::of(ty).is_some() => Self::Other(ty),
+            _ if ty.is_enum() || TypeOps::of(ty).is_some() => Self::Other(ty),
             _ if registry().element_of(ty).is_some() => Self::Array,
             _ => return None,
         })

@@ -14,6 +14,7 @@ use super::array::ArrayValue;
 use super::datum::Datum;
 use super::oid::{Oid, PgType};
 use super::registry::EvalContext;
+use super::user::UserTypes;
 use super::{binary, datetime, io};
 
 thread_local! {
@@ -55,10 +56,10 @@ pub fn wire_text(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut Vec<
 }
 
 /// Appends the binary form of a value.
-pub fn wire_binary(value: &Datum, ty: PgType, out: &mut Vec<u8>) {
+pub fn wire_binary(value: &Datum, ty: PgType, types: &dyn UserTypes, out: &mut Vec<u8>) {
     match ty.blanks() {
-        Some(width) => binary::send(&with_blanks(value, width), ty.oid, out),
-        None => binary::send(value, ty.oid, out),
+        Some(width) => binary::send(&with_blanks(value, width), ty.oid, types, out),
+        None => binary::send(value, ty.oid, types, out),
     }
 }
 
@@ -140,7 +141,13 @@ pub fn wire_text_at(
 }
 
 /// Appends the binary form of the value at a row of a column (nothing for NULL).
-pub fn wire_binary_at(column: &dyn Array, row: usize, ty: PgType, out: &mut Vec<u8>) {
+pub fn wire_binary_at(
+    column: &dyn Array,
+    row: usize,
+    ty: PgType,
+    types: &dyn UserTypes,
+    out: &mut Vec<u8>,
+) {
     if column.is_null(row) {
         return;
     }
@@ -177,5 +184,5 @@ pub fn wire_binary_at(column: &dyn Array, row: usize, ty: PgType, out: &mut Vec<
         }
         _ => {}
     }
-    wire_binary(&super::arrow::datum_at(column, row, ty.oid), ty, out);
+    wire_binary(&super::arrow::datum_at(column, row, ty.oid), ty, types, out);
 }

@@ -13,6 +13,7 @@ use crate::parse::statement::{
     AlterAction, ConstraintKind, CopySubject, CreateTable, CreateView, Name, ObjectKind,
     SchemaChange, Statement, TableElement,
 };
+use crate::types::NoUserTypes;
 use crate::types::testing::Fixed;
 use crate::types::{Oid, PgType};
 
@@ -204,7 +205,7 @@ impl Fixture {
                 desc.columns.push(plain_column(
                     n,
                     &column.name.value,
-                    resolve_type(&column.ty)?,
+                    resolve_type(&column.ty, &NoUserTypes)?,
                 ));
             }
             AlterAction::DropColumn { name, .. } => {
@@ -224,7 +225,7 @@ impl Fixture {
             AlterAction::SetType { name, ty, .. } => {
                 for c in &mut desc.columns {
                     if c.name == name.value {
-                        c.ty = resolve_type(ty)?;
+                        c.ty = resolve_type(ty, &NoUserTypes)?;
                     }
                 }
             }
@@ -333,7 +334,7 @@ impl Fixture {
         for e in &c.elements {
             match e {
                 TableElement::Column(col) => {
-                    let ty = resolve_type(&col.ty)?;
+                    let ty = resolve_type(&col.ty, &NoUserTypes)?;
                     let n = i16::try_from(columns.len()).unwrap_or(0) + 1;
                     let mut desc = plain_column(n, &col.name.value, ty);
                     if let Some(i) = &col.identity {

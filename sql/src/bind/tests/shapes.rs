@@ -3,6 +3,7 @@
 use super::fixture::{Fixture, NOWHERE};
 use crate::bind::tree::BoundStatement;
 use crate::bind::{Binder, deparse};
+use crate::types::NoUserTypes;
 use crate::types::{Oid, format_type};
 
 fn outputs(f: &Fixture, sql: &str) -> String {
@@ -10,7 +11,7 @@ fn outputs(f: &Fixture, sql: &str) -> String {
         BoundStatement::Query(q) => q
             .output
             .iter()
-            .map(|o| format!("{} {}", o.name, format_type(o.ty)))
+            .map(|o| format!("{} {}", o.name, format_type(o.ty, &NoUserTypes)))
             .collect::<Vec<_>>()
             .join(", "),
         _ => String::new(),

@@ -78,7 +78,6 @@ impl AggregateState for Collect {
             return Ok(Datum::Null);
         }
         let value = |row: &Vec<Datum>, i: usize| row.get(i).cloned().unwrap_or_default();
-        let zone = cx.time_zone();
         Ok(match self.into {
             Into::Text => {
                 let mut out = Buffer::default();
@@ -119,7 +118,7 @@ impl AggregateState for Collect {
                             out.push("\n ")?;
                         }
                     }
-                    out.write(|out| append_datum(&value, zone, out))?;
+                    out.write(|out| append_datum(&value, cx, out))?;
                 }
                 out.push("]")?;
                 Datum::Json(out.finish()?)
@@ -130,7 +129,7 @@ impl AggregateState for Collect {
                 let items = self
                     .rows
                     .iter()
-                    .map(|row| datum_to_value(&value(row, 0), zone))
+                    .map(|row| datum_to_value(&value(row, 0), cx))
                     .collect::<Result<_, _>>()?;
                 let value = Json::Array(items);
                 Datum::Json(caught(|| value.to_text())?.into())
@@ -142,18 +141,18 @@ impl AggregateState for Collect {
                     if i > 0 {
                         out.push(", ")?;
                     }
-                    let key = key_text(&value(row, 0), zone)?;
+                    let key = key_text(&value(row, 0), cx)?;
                     out.write(|out| quote(&key, out))?;
                     out.push(" : ")?;
-                    out.write(|out| append_datum(&value(row, 1), zone, out))?;
+                    out.write(|out| append_datum(&value(row, 1), cx, out))?;
                 }
                 out.push(" }")?;
                 Datum::Json(out.finish()?)
             }
             Into::JsonbObject => {
                 let pair = |row: &Vec<Datum>| -> Result<_, SqlError> {
-                    let key = key_text(&value(row, 0), zone)?;
-                    Ok((key, datum_to_value(&value(row, 1), zone)?))
+                    let key = key_text(&value(row, 0), cx)?;
+                    Ok((key, datum_to_value(&value(row, 1), cx)?))
                 };
                 let _room = room::take(self.bytes * 3)?;
                 let pairs = self

@@ -70,7 +70,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     }
     let partial: &'static [Oid] = own!(
         INT2 INT4 INT8 OID FLOAT4 FLOAT8 NUMERIC TEXT BPCHAR DATE TIME TIMETZ TIMESTAMP
-        TIMESTAMPTZ INTERVAL ANYARRAY
+        TIMESTAMPTZ INTERVAL ANYARRAY ANYENUM
     );
     // Arrow's order is PostgreSQL's on these forms
     let native = matches!(

@@ -78,7 +78,7 @@ fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> Value {
 
 /// The body for an operator on arguments of these types.
 pub(in crate::types) fn comparison(meaning: Comparison, args: &[Oid]) -> Option<ScalarFn> {
-    if args.len() != 2 || args.contains(&Oid::ANYENUM) {
+    if args.len() != 2 {
         return None;
     }
     if *args == [Oid::BPCHAR, Oid::BPCHAR] {
@@ -145,6 +145,9 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("interval_cmp", three_way),
     ("btarraycmp", three_way),
     ("bpcharcmp", three_way),
+    ("enum_cmp", three_way),
+    ("enum_larger", larger),
+    ("enum_smaller", smaller),
     ("int2larger", larger),
     ("int4larger", larger),
     ("int8larger", larger),

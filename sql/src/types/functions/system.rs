@@ -190,14 +190,16 @@ fn typeof_(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let _ = cx;
     Ok(Datum::Oid(io::type_of(a.datum(0))))
 }
-fn format_type(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
     let oid = a.oid(0)?;
     Ok(Datum::text(match a.datum(1).as_i64() {
-        Some(typmod) => crate::types::format_type(PgType::with_typmod(oid, typmod as i32)),
-        None => crate::types::format_type::bare(oid),
+        Some(typmod) => {
+            crate::types::format_type(PgType::with_typmod(oid, typmod as i32), cx.types())
+        }
+        None => crate::types::format_type::bare(oid, cx.types()),
     }))
 }
 
@@ -259,9 +261,9 @@ fn null(_: &dyn EvalContext, _: &[Datum]) -> Value {
 fn zero4(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Int4(0))
 }
-fn column_size(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn column_size(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = Vec::new();
-    io::send(a.datum(0), io::type_of(a.datum(0)), &mut out);
+    io::send(a.datum(0), io::type_of(a.datum(0)), cx.types(), &mut out);
     Ok(Datum::Int4(out.len() as i32))
 }
 fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> Value {

@@ -120,6 +120,16 @@ fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::void())
 }
 
+fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    let Some(oid) = a.oid(0)?.user_element() else {
+        return Ok(Datum::Bool(true));
+    };
+    let ty = cx.types().user_type(oid);
+    Ok(ty.map_or(Datum::Null, |ty| {
+        Datum::Bool(cx.types().qualifier(ty).is_none())
+    }))
+}
+
 fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(match cx.catalog().relation_name(a.oid(0)?) {
         Some((_, _, visible)) => Datum::Bool(visible),
@@ -154,13 +164,13 @@ named! {
 }
 
 /// The argument types of an oidvector, separated by commas.
-fn oidvectortypes(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let names: Vec<String> = a
         .array(0)?
         .items
         .iter()
         .filter_map(|v| match v {
-            Datum::Oid(oid) => Some(crate::types::format_type::bare(*oid)),
+            Datum::Oid(oid) => Some(crate::types::format_type::bare(*oid, cx.types())),
             _ => None,
         })
         .collect();
@@ -232,7 +242,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_collation_for", collation_for),
     ("pg_partition_root", partition_root),
     ("pg_table_is_visible", table_is_visible),
-    ("pg_type_is_visible", is_visible),
+    ("pg_type_is_visible", type_is_visible),
     ("pg_function_is_visible", is_visible),
     ("pg_operator_is_visible", is_visible),
     ("pg_opclass_is_visible", is_visible),

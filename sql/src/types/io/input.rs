@@ -3,6 +3,7 @@
 use super::scalar::{parse_bool, parse_bytea, parse_float, parse_integer, parse_uuid};
 use crate::error::SqlError;
 use crate::types::datum::Datum;
+use crate::types::enumeration;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{OWN_BLANKS, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
@@ -68,9 +69,10 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::TSVECTOR => search::Vector::parse(text)?.value(),
         Oid::TSQUERY => search::parse_query(text, None)?,
         Oid::VOID => Datum::void(),
+        other if other.is_enum() => enumeration::input(text, other, cx.types())?,
         other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
         other => match registry().type_info(other) {
-            Some(info) if info.category == 'A' => array_io::parse(text, info, ty.typmod, cx)?,
+            Some(info) if info.category == 'A' => array_io::parse(text, &info, ty.typmod, cx)?,
             Some(info) if info.kind == 'p' => {
                 return Err(SqlError::new(
                     crate::error::SqlState::FEATURE_NOT_SUPPORTED,

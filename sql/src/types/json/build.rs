@@ -6,7 +6,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
 use crate::room::Written;
 use crate::types::body::{Args, Scalar, Value};
-use crate::types::datetime::{self, Zone};
+use crate::types::datetime;
 use crate::types::datum::Datum;
 use crate::types::io;
 use crate::types::numeric::Numeric;
@@ -51,7 +51,7 @@ fn iso(text: String) -> String {
 }
 
 /// The text of a scalar that JSON shows as a string.
-fn scalar_text(value: &Datum, zone: Zone) -> String {
+fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
     let mut out = String::new();
     match value {
         Datum::Bool(v) => out.push_str(if *v { "true" } else { "false" }),
@@ -66,13 +66,13 @@ fn scalar_text(value: &Datum, zone: Zone) -> String {
         Datum::Bytea(v) => io::write_bytea(v, &mut out),
         Datum::Date(v) => datetime::write_date(*v, &mut out),
         Datum::Time(v) => datetime::write_time(*v, &mut out),
-        Datum::TimeTz(v, zone) => datetime::write_timetz(*v, *zone, &mut out),
+        Datum::TimeTz(v, offset) => datetime::write_timetz(*v, *offset, &mut out),
         Datum::Timestamp(v) => {
             datetime::write_timestamp(*v, &mut out);
             return iso(out);
         }
         Datum::Timestamptz(v) => {
-            datetime::write_timestamptz(*v, zone, &mut out);
+            datetime::write_timestamptz(*v, cx.time_zone(), &mut out);
             let mut out = iso(out);
             // JSON shows the minutes of the offset always
             let without_era = out.trim_end_matches(" BC");
@@ -83,7 +83,7 @@ fn scalar_text(value: &Datum, zone: Zone) -> String {
         }
         Datum::Interval(v) => datetime::write_interval(*v, &mut out),
         Datum::Uuid(v) => io::write_uuid(v, &mut out),
-        Datum::Other(v) => v.output(&mut out),
+        Datum::Other(v) => v.output(cx.types(), &mut out),
         Datum::Null | Datum::Array(_) | Datum::Record(_) => {}
     }
     out
@@ -99,19 +99,19 @@ fn number_like(value: &Datum) -> bool {
     }
 }
 
-/// Appends a value as JSON text, as to_json does; a timestamptz is shown in that zone.
-pub(crate) fn append_datum(value: &Datum, zone: Zone, out: &mut String) {
-    append_spaced(value, zone, ",", out);
+/// Appends a value as JSON text, as to_json does.
+pub(crate) fn append_datum(value: &Datum, cx: &dyn EvalContext, out: &mut String) {
+    append_spaced(value, cx, ",", out);
 }
 
 /// Appends a value with `separator` between its top-level elements or fields.
-fn append_spaced(value: &Datum, zone: Zone, separator: &str, out: &mut String) {
+fn append_spaced(value: &Datum, cx: &dyn EvalContext, separator: &str, out: &mut String) {
     match value {
         Datum::Null => out.push_str("null"),
         Datum::Bool(v) => out.push_str(if *v { "true" } else { "false" }),
         Datum::Json(v) => out.push_str(v),
         Datum::Array(array) => {
-            append_level(&array.dims, &mut array.items.iter(), zone, separator, out);
+            append_level(&array.dims, &mut array.items.iter(), cx, separator, out);
         }
         Datum::Record(fields) => {
             out.push('{');
@@ -121,12 +121,12 @@ fn append_spaced(value: &Datum, zone: Zone, separator: &str, out: &mut String) {
                 }
                 quote(&fields.name(i), out);
                 out.push(':');
-                append_datum(field, zone, out);
+                append_datum(field, cx, out);
             }
             out.push('}');
         }
-        value if number_like(value) => out.push_str(&scalar_text(value, zone)),
-        other => quote(&scalar_text(other, zone), out),
+        value if number_like(value) => out.push_str(&scalar_text(value, cx)),
+        other => quote(&scalar_text(other, cx), out),
     }
 }
 
@@ -134,7 +134,7 @@ fn append_spaced(value: &Datum, zone: Zone, separator: &str, out: &mut String) {
 fn append_level(
     dims: &[(i32, i32)],
     items: &mut std::slice::Iter<'_, Datum>,
-    zone: Zone,
+    cx: &dyn EvalContext,
     separator: &str,
     out: &mut String,
 ) {
@@ -147,9 +147,9 @@ fn append_level(
                 out.push_str(separator);
             }
             if rest.is_empty() {
-                append_datum(items.next().unwrap_or(&Datum::Null), zone, out);
+                append_datum(items.next().unwrap_or(&Datum::Null), cx, out);
             } else {
-                append_level(rest, items, zone, ",", out);
+                append_level(rest, items, cx, ",", out);
             }
         }
     }
@@ -157,29 +157,29 @@ fn append_level(
 }
 
 /// A value as jsonb.
-pub(crate) fn datum_to_value(value: &Datum, zone: Zone) -> Result<Json, SqlError> {
+pub(crate) fn datum_to_value(value: &Datum, cx: &dyn EvalContext) -> Result<Json, SqlError> {
     Ok(match value {
         Datum::Null => Json::Null,
         Datum::Bool(v) => Json::Bool(*v),
         Datum::Json(v) => parse_value(v)?,
         Datum::Numeric(v) if v.is_finite() => Json::Number(v.clone()),
-        value if number_like(value) => Json::Number(Numeric::parse(&scalar_text(value, zone))?),
+        value if number_like(value) => Json::Number(Numeric::parse(&scalar_text(value, cx))?),
         Datum::Array(_) | Datum::Record(_) => {
             let mut text = String::new();
-            append_datum(value, zone, &mut text);
+            append_datum(value, cx, &mut text);
             parse_value(&text)?
         }
-        other => Json::String(scalar_text(other, zone)),
+        other => Json::String(scalar_text(other, cx)),
     })
 }
 
 fn to_json(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = String::new();
-    append_datum(a.datum(0), cx.time_zone(), &mut out);
+    append_datum(a.datum(0), cx, &mut out);
     Ok(Datum::Json(out.into()))
 }
 fn to_jsonb(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let value = datum_to_value(a.datum(0), cx.time_zone())?;
+    let value = datum_to_value(a.datum(0), cx)?;
     Ok(Datum::Json(value.to_text().into()))
 }
 
@@ -191,7 +191,7 @@ fn to_json_pretty(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         ","
     };
     let mut out = String::new();
-    append_spaced(a.datum(0), cx.time_zone(), separator, &mut out);
+    append_spaced(a.datum(0), cx, separator, &mut out);
     Ok(Datum::Json(out.into()))
 }
 
@@ -200,22 +200,22 @@ fn build_error(message: String) -> SqlError {
 }
 
 /// Converts the argument at `position` to an object key.
-fn key(value: &Datum, position: usize, zone: Zone) -> Result<String, SqlError> {
+fn key(value: &Datum, position: usize, cx: &dyn EvalContext) -> Result<String, SqlError> {
     if value.is_null() {
         return Err(build_error(format!(
             "argument {position}: key must not be null"
         )));
     }
-    key_text(value, zone)
+    key_text(value, cx)
 }
 
 /// A value as the key of an object.
-pub(crate) fn key_text(value: &Datum, zone: Zone) -> Result<String, SqlError> {
+pub(crate) fn key_text(value: &Datum, cx: &dyn EvalContext) -> Result<String, SqlError> {
     match value {
         Datum::Array(_) | Datum::Record(_) | Datum::Json(_) => Err(build_error(
             "key value must be scalar, not array, composite, or json".to_owned(),
         )),
-        other => Ok(scalar_text(other, zone)),
+        other => Ok(scalar_text(other, cx)),
     }
 }
 
@@ -231,57 +231,52 @@ fn even(a: &[Datum]) -> Result<(), SqlError> {
 }
 
 fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let zone = cx.time_zone();
     even(a)?;
     let mut out = String::from("{");
     for (i, pair) in a.chunks(2).enumerate() {
         if i > 0 {
             out.push_str(", ");
         }
-        quote(&key(pair.datum(0), 2 * i + 1, zone)?, &mut out);
+        quote(&key(pair.datum(0), 2 * i + 1, cx)?, &mut out);
         out.push_str(" : ");
-        append_datum(pair.datum(1), zone, &mut out);
+        append_datum(pair.datum(1), cx, &mut out);
     }
     out.push('}');
     Ok(Datum::Json(out.into()))
 }
 fn build_object_b(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let zone = cx.time_zone();
     even(a)?;
     let pairs = a
         .chunks(2)
         .enumerate()
         .map(|(i, pair)| {
             Ok((
-                key(pair.datum(0), 2 * i + 1, zone)?,
-                datum_to_value(pair.datum(1), zone)?,
+                key(pair.datum(0), 2 * i + 1, cx)?,
+                datum_to_value(pair.datum(1), cx)?,
             ))
         })
         .collect::<Result<_, SqlError>>()?;
     Ok(Datum::Json(Json::object(pairs).to_text().into()))
 }
 fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let zone = cx.time_zone();
     let mut out = String::from("[");
     for (i, value) in a.iter().enumerate() {
         if i > 0 {
             out.push_str(", ");
         }
-        append_datum(value, zone, &mut out);
+        append_datum(value, cx, &mut out);
     }
     out.push(']');
     Ok(Datum::Json(out.into()))
 }
 fn build_array_b(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let zone = cx.time_zone();
-    let items = a.iter().map(|v| datum_to_value(v, zone));
+    let items = a.iter().map(|v| datum_to_value(v, cx));
     let items = items.collect::<Result<_, _>>()?;
     Ok(Datum::Json(Json::Array(items).to_text().into()))
 }
 
 /// A row as an object: the names as an array, then the values.
 fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let zone = cx.time_zone();
     let mut out = String::from("{");
     for (i, (name, value)) in a.array(0)?.items.iter().zip(a.iter().skip(1)).enumerate() {
         if i > 0 {
@@ -289,7 +284,7 @@ fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         }
         quote(name.as_str().unwrap_or(""), &mut out);
         out.push(':');
-        append_datum(value, zone, &mut out);
+        append_datum(value, cx, &mut out);
     }
     out.push('}');
     Ok(Datum::Json(out.into()))

@@ -1,0 +1,131 @@
+//! Binds casts and string literals. For a view, it also notes the edits that replace user-defined types and their
+//! constants by [references](crate::types::reference).
+
+use std::sync::Arc;
+
+use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr as Ast, ObjectName, ValueWithSpan};
+use sqlparser::tokenizer::Span;
+
+use super::coerce::{Context, category, element_of};
+use super::context::Binder;
+use super::names::Level;
+use super::position_of;
+use super::tree::Expr;
+use super::type_name::{resolve_type, type_named};
+use crate::catalog::names;
+use crate::error::SqlError;
+use crate::parse::lexer::char_position;
+use crate::types::{Datum, Oid, PgType, reference};
+
+/// The name in a type, without array brackets.
+fn written_name(ty: &DataType) -> Option<&ObjectName> {
+    match ty {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => written_name(element),
+        DataType::Custom(name, _) => Some(name),
+        _ => None,
+    }
+}
+
+/// Whether a cast to this type reads the keys of a stored constant.
+fn reads_keys(ty: &DataType) -> bool {
+    let first = written_name(ty)
+        .filter(|name| name.0.len() > 1)
+        .and_then(|name| name.0.first()?.as_ident());
+    first.is_some_and(|schema| schema.value == reference::VALUE_SCHEMA)
+}
+
+impl Binder<'_> {
+    /// `expr::ty` and `CAST(expr AS ty)`.
+    pub(super) fn written_cast(
+        &mut self,
+        expr: &Ast,
+        ty: &DataType,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let target = self.cast_target(ty, true)?;
+        // ARRAY[...]::type[] gives its elements the type.
+        if let (Ast::Array(array), Some(element)) = (expr, element_of(target.oid))
+            && category(target.oid) == 'A'
+        {
+            let element = PgType::with_typmod(element, target.typmod);
+            return self.array(&array.elem, Some(element), position_of(expr), level);
+        }
+        match self.expr(expr, level)? {
+            Expr::Const(Datum::Text(text), _) if reads_keys(ty) => {
+                let value = reference::parse_value(&text, target, self.cx.eval)?;
+                reference::check_value(&value, self.cx.eval)?;
+                Ok(Expr::Const(value, target))
+            }
+            inner => self.coerce(inner, target, Context::Explicit, position_of(expr)),
+        }
+    }
+
+    /// `ty 'text'`.
+    pub(super) fn typed_string(
+        &mut self,
+        ty: &DataType,
+        value: &ValueWithSpan,
+    ) -> Result<Expr, SqlError> {
+        // The constant's reference includes its type.
+        let target = self.cast_target(ty, false)?;
+        let text = self.value(value)?;
+        self.coerce(
+            text,
+            target,
+            Context::Explicit,
+            char_position(value.span.start),
+        )
+    }
+
+    fn cast_target(&mut self, ty: &DataType, keeps_name: bool) -> Result<PgType, SqlError> {
+        let target = resolve_type(ty, self)?;
+        let Some(element) = target.oid.user_element() else {
+            return Ok(target);
+        };
+        self.named_types.insert(element);
+        if let Some(name) = written_name(ty).filter(|_| self.notes.is_some() && !reads_keys(ty))
+            && let Some(last) = name.0.last().and_then(|part| part.as_ident())
+        {
+            let stored = reference::type_name(PgType::new(type_named(name, self)?));
+            let text = keeps_name.then(|| format!("{stored}.{}", names::quote(&last.value)));
+            self.note_edit(
+                names::position(name),
+                char_position(last.span.end),
+                text.unwrap_or_default(),
+            );
+        }
+        Ok(target)
+    }
+
+    /// A string literal, whose type its context determines.
+    pub(super) fn string(&mut self, text: &str, span: Span) -> Expr {
+        let text: Arc<str> = text.into();
+        if self.notes.is_some() {
+            self.strings.push((Arc::clone(&text), span));
+        }
+        Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
+    }
+
+    /// Notes that the literal whose text [`Self::string`] allocated has become `value`.
+    pub(super) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
+        if let Some(desc) = ty
+            .oid
+            .user_element()
+            .and_then(|oid| self.cx.catalog.types.get(&oid))
+            && let Some((_, span)) = self
+                .strings
+                .iter()
+                .rfind(|(known, _)| Arc::ptr_eq(known, text))
+        {
+            let constant = reference::constant(value, ty, self.cx.eval);
+            let edit = format!("{constant}.{}", names::quote(&desc.name));
+            self.note_edit(char_position(span.start), char_position(span.end), edit);
+        }
+    }
+
+    fn note_edit(&mut self, start: usize, end: usize, text: String) {
+        if let Some(edits) = &mut self.notes {
+            edits.push((start, end, text));
+        }
+    }
+}

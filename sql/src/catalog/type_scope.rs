@@ -1,0 +1,193 @@
+//! Finds user-defined types: by name, and in the SQL that the catalog stores.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use sqlparser::tokenizer::Token;
+
+use super::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use super::names::path_schemas;
+use crate::parse::lexer::{Lexed, lex_beginning};
+use crate::types::reference::{self, TYPE_SCHEMA, VALUE_SCHEMA};
+use crate::types::registry::{EvalContext, registry};
+use crate::types::{Oid, PgType, TypeDesc, UserTypes, format_type, io};
+
+/// A catalog with a search path, which together give types their names.
+pub(crate) trait TypeScope {
+    fn scope(&self) -> (&CatalogSnapshot, &[String]);
+}
+
+impl<T: TypeScope> UserTypes for T {
+    fn user_type(&self, oid: Oid) -> Option<&TypeDesc> {
+        self.scope().0.types.get(&oid).map(AsRef::as_ref)
+    }
+
+    fn user_type_named(&self, schema: Option<&str>, name: &str) -> Option<Oid> {
+        let (catalog, search_path) = self.scope();
+        let find = |schema| {
+            let array = || {
+                let mut types = catalog
+                    .types
+                    .values()
+                    .filter(|ty| ty.schema == schema && name.starts_with('_'));
+                types
+                    .find(|ty| catalog.array_name(ty) == name)
+                    .map(|ty| ty.oid.user_array())
+            };
+            catalog.type_in(schema, name).or_else(array)
+        };
+        match schema {
+            Some(schema) => find(catalog.schema_named(schema)?),
+            None => path_schemas(catalog, search_path).find_map(find),
+        }
+    }
+
+    fn qualifier(&self, ty: &TypeDesc) -> Option<&str> {
+        let is_hidden = registry().types().any(|built_in| built_in.name == ty.name)
+            || self.user_type_named(None, &ty.name) != Some(ty.oid);
+        is_hidden.then_some(&self.scope().0.schemas.get(&ty.schema)?.name)
+    }
+}
+
+impl CatalogSnapshot {
+    /// The type of that name in that schema; not an array type.
+    pub(crate) fn type_in(&self, schema: Oid, name: &str) -> Option<Oid> {
+        let mut types = self.types.values();
+        types
+            .find(|ty| ty.schema == schema && ty.name == name)
+            .map(|ty| ty.oid)
+    }
+
+    /// The name of a type's array type: its own, behind as many underscores as make it unique.
+    pub(crate) fn array_name(&self, ty: &TypeDesc) -> String {
+        let stem = ty.name.trim_start_matches('_');
+        let rivals = self.types.values().filter(|other| {
+            other.schema == ty.schema && other.name.trim_start_matches('_') == stem
+        });
+        let longest = rivals.map(|other| other.name.len() - stem.len()).max();
+        "_".repeat(longest.unwrap_or(0) + 1) + &ty.name
+    }
+}
+
+/// A type or a constant in stored SQL, as [`reference`] spells it.
+struct Reference {
+    bytes: Range<usize>,
+    ty: Oid,
+    value: Option<String>,
+}
+
+/// The type that `tokens` begin with, if it is a reference in `schema`, and its number of tokens.
+fn name_at(tokens: &[Lexed], schema: &str) -> Option<(Oid, usize)> {
+    let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
+    match (token(0)?, token(1)?, token(2)?) {
+        (Token::Word(first), Token::Period, Token::Word(number)) if first.value == schema => {
+            let length = if token(3) == Some(&Token::Period) {
+                5
+            } else {
+                3
+            };
+            Some((reference::parse_name(schema, &number.value)?, length))
+        }
+        _ => None,
+    }
+}
+
+/// The reference that `tokens` begin with. A constant includes a following cast to its own type.
+fn reference_at(tokens: &[Lexed]) -> Option<Reference> {
+    let cast_at = |at: usize, schema| {
+        let (colons, name) = tokens.get(at..)?.split_first()?;
+        let (ty, length) = name_at(name, schema)?;
+        (colons.token.token == Token::DoubleColon).then_some((ty, at + 1 + length))
+    };
+    let first = tokens.first()?;
+    let ((ty, length), value) = match &first.token.token {
+        Token::SingleQuotedString(value) => {
+            let (ty, length) = cast_at(1, VALUE_SCHEMA)?;
+            let repeated =
+                cast_at(length, TYPE_SCHEMA).filter(|(again, _)| Some(*again) == ty.user_element());
+            (
+                repeated.map_or((ty, length), |(_, length)| {
+                    (ty, length + brackets(tokens, length))
+                }),
+                Some(value.clone()),
+            )
+        }
+        _ => (name_at(tokens, TYPE_SCHEMA)?, None),
+    };
+    let bytes = first.start..tokens.get(length - 1)?.end;
+    Some(Reference { bytes, ty, value })
+}
+
+/// The number of tokens of a `[]` at that position.
+fn brackets(tokens: &[Lexed], at: usize) -> usize {
+    let next = tokens
+        .iter()
+        .skip(at)
+        .take(2)
+        .map(|lexed| &lexed.token.token);
+    2 * usize::from(next.eq(&[Token::LBracket, Token::RBracket]))
+}
+
+fn references(sql: &str) -> Vec<Reference> {
+    if !sql.contains(TYPE_SCHEMA) && !sql.contains(VALUE_SCHEMA) {
+        return Vec::new();
+    }
+    let tokens = lex_beginning(sql);
+    let mut found: Vec<_> = (0..tokens.len())
+        .filter_map(|at| reference_at(tokens.get(at..)?))
+        .collect();
+    found.dedup_by(|inner, outer| inner.bytes.start < outer.bytes.end);
+    found
+}
+
+/// The user-defined types that stored SQL uses.
+pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
+    references(sql)
+        .into_iter()
+        .filter_map(|found| found.ty.user_element())
+}
+
+/// Stored SQL with the current names of its types and labels.
+pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
+    let mut shown = sql.to_owned();
+    for Reference { bytes, ty, value } in references(sql).into_iter().rev() {
+        let mut text = format_type(PgType::new(ty), cx.types());
+        if let Some(value) = value {
+            let Ok(value) = reference::parse_value(&value, PgType::new(ty), cx) else {
+                continue;
+            };
+            text = format!(
+                "'{}'::{text}",
+                io::to_text(&value, ty, cx).replace('\'', "''")
+            );
+        }
+        shown.replace_range(bytes, &text);
+    }
+    shown
+}
+
+impl ColumnDesc {
+    /// The user-defined types without which the column cannot exist.
+    pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
+        self.ty
+            .oid
+            .user_element()
+            .into_iter()
+            .chain(self.generated.iter().flat_map(|sql| types_in(sql)))
+    }
+}
+
+impl TableDesc {
+    /// The user-defined types of its columns, defaults, checks and query.
+    pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
+        let columns = || self.live_columns().map(|(_, column)| column);
+        let defaults = columns().flat_map(|column| &column.default);
+        let texts = defaults
+            .chain(self.checks.iter().map(|check| &check.expr))
+            .chain(&self.view);
+        texts
+            .flat_map(|sql| types_in(sql))
+            .chain(columns().flat_map(ColumnDesc::required_types))
+            .collect()
+    }
+}

@@ -1,0 +1,110 @@
+//! Spells user-defined types and their values in stored SQL so that no rename or search path changes them.
+//!
+//! ```text
+//! mood          pg_type."1073774592"
+//! 'ok'::mood    '\x02'::pg_value."1073774592"
+//! ```
+//!
+//! No user schema can have these names. In a view a third part repeats the type's name, from which a result column
+//! may take its own.
+
+use std::sync::Arc;
+
+use super::array::ArrayValue;
+use super::datum::Datum;
+use super::oid::{Oid, PgType};
+use super::other::OtherValue;
+use super::registry::EvalContext;
+use super::user::NoUserTypes;
+use super::{enumeration, format_type, io};
+use crate::error::{SqlError, SqlState};
+
+/// Qualifies the OID of a type.
+pub(crate) const TYPE_SCHEMA: &str = "pg_type";
+/// Qualifies the OID of a type in the cast of a [`value_text`].
+pub(crate) const VALUE_SCHEMA: &str = "pg_value";
+
+/// The type that a qualified name refers to, if it is a reference.
+pub(crate) fn parse_name(schema: &str, number: &str) -> Option<Oid> {
+    let oid = Oid(number.parse().ok()?);
+    (matches!(schema, TYPE_SCHEMA | VALUE_SCHEMA) && oid.user_element().is_some()).then_some(oid)
+}
+
+/// The name of any type in stored SQL.
+pub(crate) fn type_name(ty: PgType) -> String {
+    match ty.oid.user_element() {
+        Some(_) => format!("{TYPE_SCHEMA}.\"{}\"", ty.oid.0),
+        None => format_type(ty, &NoUserTypes),
+    }
+}
+
+/// A constant of a user-defined type in stored SQL.
+pub(crate) fn constant(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> String {
+    format!(
+        "'{}'::{VALUE_SCHEMA}.\"{}\"",
+        value_text(value, ty, cx),
+        ty.oid.0
+    )
+}
+
+/// The type that holds the keys of a user-defined one.
+fn key_type(ty: Oid) -> PgType {
+    PgType::new(if ty.is_enum() {
+        Oid::BYTEA
+    } else {
+        Oid::BYTEA_ARRAY
+    })
+}
+
+/// Converts values to their keys if `element` is bytea, and keys to values of `element` otherwise.
+fn convert(value: &Datum, element: Oid) -> Datum {
+    match value {
+        Datum::Other(value) => Datum::Bytea(value.bytes().to_vec().into()),
+        Datum::Bytea(key) => OtherValue::datum(element, key),
+        Datum::Array(array) => Datum::Array(Arc::new(ArrayValue {
+            element,
+            dims: array.dims.clone(),
+            items: array
+                .items
+                .iter()
+                .map(|item| convert(item, element))
+                .collect(),
+        })),
+        _ => Datum::Null,
+    }
+}
+
+/// The text format of any value, but with keys in place of labels.
+pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> String {
+    let mut text = String::new();
+    match ty.oid.user_element() {
+        Some(_) => io::output(&convert(value, Oid::BYTEA), key_type(ty.oid), cx, &mut text),
+        None => io::output(value, ty, cx, &mut text),
+    }
+    text
+}
+
+/// Reads a [`value_text`]. A user-defined type need not be in the catalog of `cx`.
+pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
+    match ty.oid.user_element() {
+        Some(element) => Ok(convert(&io::input(text, key_type(ty.oid), cx)?, element)),
+        None => io::input(text, ty, cx),
+    }
+}
+
+/// Rejects a key without a label, which only a reference that a client has typed can hold.
+pub(crate) fn check_value(value: &Datum, cx: &dyn EvalContext) -> Result<(), SqlError> {
+    match value {
+        Datum::Array(array) => array
+            .items
+            .iter()
+            .try_for_each(|item| check_value(item, cx)),
+        Datum::Other(value) if enumeration::label(value, cx.types()).is_none() => {
+            Err(SqlError::new(
+                SqlState::INVALID_BINARY_REPRESENTATION,
+                "invalid internal value for enum",
+            ))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,113 @@
+//! User-defined types: their descriptors, and OIDs that tell how values are held.
+//!
+//! ```text
+//! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
+//! ```
+//!
+//! Storage, comparison and plan fragments on other nodes therefore need no catalog. Only names, input and output
+//! do, through [`UserTypes`].
+
+use serde::{Deserialize, Serialize};
+
+use super::enumeration::EnumValues;
+use super::oid::Oid;
+use super::registry::TypeInfo;
+
+/// The high byte of the OID of an enum and of its array type.
+const ENUM_TAG: u8 = 0x40;
+
+/// A type that `CREATE TYPE` has made. Its array type has no descriptor.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TypeDesc {
+    pub(crate) oid: Oid,
+    pub(crate) name: String,
+    pub(crate) schema: Oid,
+    pub(crate) owner: Oid,
+    pub(crate) comment: Option<String>,
+    pub(crate) definition: TypeDefinition,
+}
+
+/// What a type's values are.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum TypeDefinition {
+    Enum(EnumValues),
+}
+
+/// The user-defined types that a statement sees.
+pub trait UserTypes {
+    /// The descriptor of a type.
+    fn user_type(&self, oid: Oid) -> Option<&TypeDesc>;
+    /// The type or array type of that name, in `schema` or else in the search path.
+    fn user_type_named(&self, schema: Option<&str>, name: &str) -> Option<Oid>;
+    /// The schema by which a type must be qualified; `None` if its name alone finds it.
+    fn qualifier(&self, ty: &TypeDesc) -> Option<&str>;
+}
+
+/// For code that handles only built-in types.
+pub struct NoUserTypes;
+
+impl UserTypes for NoUserTypes {
+    fn user_type(&self, _: Oid) -> Option<&TypeDesc> {
+        None
+    }
+
+    fn user_type_named(&self, _: Option<&str>, _: &str) -> Option<Oid> {
+        None
+    }
+
+    fn qualifier(&self, _: &TypeDesc) -> Option<&str> {
+        None
+    }
+}
+
+impl Oid {
+    /// The OID of an enum, from the low bits of a newly allocated one.
+    pub(crate) fn to_enum(self) -> Self {
+        Self(u32::from(ENUM_TAG) << 24 | (self.0 << 1) & 0x00ff_ffff)
+    }
+
+    /// The user-defined type that this type is, or is an array of.
+    pub(crate) fn user_element(self) -> Option<Self> {
+        (self.0 >> 24 == u32::from(ENUM_TAG)).then_some(Self(self.0 & !1))
+    }
+
+    /// The array type of a user-defined type.
+    pub(crate) fn user_array(self) -> Self {
+        Self(self.0 | 1)
+    }
+
+    pub(crate) fn is_enum(self) -> bool {
+        self.user_element() == Some(self)
+    }
+}
+
+/// The properties of a user-defined type or its array type, without names.
+pub(super) fn type_info(oid: Oid) -> Option<TypeInfo> {
+    let element = oid.user_element()?;
+    let scalar = TypeInfo {
+        oid,
+        name: "",
+        sql_name: "",
+        category: 'E',
+        preferred: false,
+        len: 4,
+        by_value: true,
+        kind: 'e',
+        element: Oid::INVALID,
+        array: oid.user_array(),
+        delimiter: ',',
+        align: 'i',
+    };
+    Some(match oid == element {
+        true => scalar,
+        false => TypeInfo {
+            category: 'A',
+            len: -1,
+            by_value: false,
+            kind: 'b',
+            element,
+            array: Oid::INVALID,
+            ..scalar
+        },
+    })
+}
