@@ -482,11 +482,8 @@ fn the_manual_has_every_metric_and_alerts_use_no_other() {
     let node = PontoonNode::start_fresh().unwrap();
     let page = node.admin_page("/metrics").unwrap();
     let served = metric_names(&page);
-    let manual = include_str!("../../docs/operating/monitoring.md");
-    assert_eq!(
-        metric_names(manual.split_once("## Metrics").unwrap().1),
-        served
-    );
+    let manual = include_str!("../../docs/reference/metrics.md");
+    assert_eq!(metric_names(manual), served);
     for file in [
         include_str!("../../docs/monitoring/alerts.yml"),
         include_str!("../../docs/monitoring/dashboard.json"),

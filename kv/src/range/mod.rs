@@ -69,6 +69,8 @@ pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
 
 #[cfg(test)]
+mod encoding_tests;
+#[cfg(test)]
 mod install_tests;
 #[cfg(test)]
 mod merge_tests;

@@ -24,7 +24,7 @@ fn span() -> Span {
     }
 }
 
-fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine) {
+pub(super) fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine) {
     let engine = Arc::clone(engine) as Arc<dyn Engine>;
     let descriptor = Descriptor {
         frozen: None,
@@ -38,7 +38,7 @@ fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine) {
     (state, machine)
 }
 
-fn write(key: &str, value: Option<&str>, commit: u64, fresh: bool) -> Write {
+pub(super) fn write(key: &str, value: Option<&str>, commit: u64, fresh: bool) -> Write {
     let mut stored = Vec::new();
     let value = value.map(str::as_bytes);
     encode_version(&mut stored, Timestamp(commit), Timestamp(commit - 1), value);
@@ -52,7 +52,7 @@ fn write(key: &str, value: Option<&str>, commit: u64, fresh: bool) -> Write {
     }
 }
 
-fn entry(term: u64, index: u64, command: &Command) -> Entry {
+pub(super) fn entry(term: u64, index: u64, command: &Command) -> Entry {
     let payload = EntryPayload::Command(command.encode());
     Entry {
         position: LogPosition { term, index },

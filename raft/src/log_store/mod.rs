@@ -14,6 +14,8 @@
 
 mod direct;
 mod disk;
+#[cfg(test)]
+mod encoding_test;
 mod engine;
 mod file;
 mod frame;

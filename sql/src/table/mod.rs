@@ -5,6 +5,8 @@
 //! [`key`] encodes keys. Nothing here reads or writes the store.
 
 pub mod columns;
+#[cfg(test)]
+mod encoding_tests;
 pub mod key;
 pub mod layout;
 mod stored;

@@ -3,9 +3,7 @@
 //! postcard encodes fields and variants by position, so the definition of a serialized type is its format. The
 //! hand-written encodings keep their tags in `u8` constants. `docs/internals/formats.md` says what may change.
 
-use std::{env, fs};
-
-use super::{product_code, root};
+use super::{golden, product_code};
 
 /// Files whose `u8` constants belong to no format of Pontoon.
 const NO_TAGS: [&str; 3] = ["threads.rs", "parse/expr.rs", "pgwire/startup.rs"];
@@ -60,16 +58,6 @@ fn formats(name: &str) -> String {
 #[test]
 fn serialized_types_and_tags_are_as_pinned() {
     for name in ["raft", "kv", "sql", "server"] {
-        let (file, actual) = (root().join(name).join("formats.txt"), formats(name));
-        if env::var_os("PONTOON_REWRITE").is_some() {
-            fs::write(&file, &actual).unwrap();
-        }
-        let pinned = fs::read_to_string(&file).unwrap();
-        for (line, (pinned, actual)) in (1..).zip(pinned.split('\n').zip(actual.split('\n'))) {
-            assert_eq!(
-                pinned, actual,
-                "{name}/formats.txt:{line}: see docs/internals/formats.md"
-            );
-        }
+        golden::assert_file(&format!("{name}/formats.txt"), &formats(name));
     }
 }

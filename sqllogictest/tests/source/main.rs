@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod formats;
+mod golden;
 mod layers;
 
 use std::fs;

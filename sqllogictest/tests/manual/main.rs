@@ -1,6 +1,10 @@
-//! Checks that the links and source paths in the manual exist.
+//! Checks that the links and source paths in the manual exist, and that its reference pages are current.
 
 #![cfg(test)]
+
+#[path = "../source/golden.rs"]
+mod golden;
+mod reference;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,155 @@
+//! Pins the bytes of commands, stored rows and snapshots in `kv/encodings.txt`. Every field has another value, so
+//! that a swap shows.
+
+#[path = "../../../sqllogictest/tests/source/golden.rs"]
+mod golden;
+
+use std::sync::Arc;
+
+use pontoon_raft::{LogPosition, SnapshotSource, StateMachine};
+
+use super::command::{Close, Merge, Prewrite, RecordChange, Resolve, Split};
+use super::tests::{entry, open, write};
+use super::{AbortMerge, Body, Command, Descriptor, Frozen, snapshot};
+use crate::keys::{self, Span};
+use crate::mvcc::{Mark, Outcome, Record, Replaced};
+use crate::storage::{Engine, MemoryEngine, Space};
+use crate::timestamp::Timestamp;
+
+/// Commands that leave every kind of row in a store.
+fn writing_commands() -> Vec<(&'static str, Body)> {
+    let prewrite = |key: &'static str, mark| {
+        Body::Prewrite(Prewrite {
+            start: Timestamp(30),
+            primary: key.into(),
+            intents: vec![(key.into(), Some("v".into())), (key.repeat(2).into(), None)],
+            mark,
+        })
+    };
+    let resolve = |primary: &'static str, outcome| {
+        let spans = vec![Span::point(b"s")];
+        Body::Resolve(Resolve {
+            start: Timestamp(31),
+            primary: primary.into(),
+            record: RecordChange::Put(Record { outcome, spans }.encode()),
+            writes: Vec::new(),
+            removed: Vec::new(),
+        })
+    };
+    let (first, mut second) = (
+        write("b", Some("1"), 10, true),
+        write("b", Some("2"), 12, false),
+    );
+    second.replaces = Replaced::Version(first.stored.clone());
+    let (from, others) = (Timestamp(32), ["o".into()].into());
+    let abort = AbortMerge {
+        start: "a".into(),
+        right: 33,
+        generation: 34,
+    };
+    vec![
+        ("insert", Body::Commit(vec![first])),
+        ("update", Body::Commit(vec![second])),
+        ("delete", Body::Commit(vec![write("b", None, 14, false)])),
+        ("window", Body::Window(40)),
+        ("announced", Body::Announced(Timestamp(6))),
+        ("safe point", Body::SafePoint(Timestamp(5))),
+        ("prewrite", prewrite("c", Mark::None)),
+        ("large prewrite", prewrite("d", Mark::Open)),
+        (
+            "async prewrite",
+            prewrite("e", Mark::Async { from, others }),
+        ),
+        ("commit", resolve("f", Outcome::Committed(Timestamp(35)))),
+        ("rollback", resolve("g", Outcome::RolledBack)),
+        ("abort merge", Body::AbortMerge(abort)),
+    ]
+}
+
+fn other_commands() -> Vec<(&'static str, Body)> {
+    let frozen = Frozen {
+        into: 50,
+        start: "h".into(),
+    };
+    let right = Descriptor {
+        range: 51,
+        generation: 52,
+        span: Span::point(b"i"),
+        frozen: Some(frozen.clone()),
+    };
+    let membership = LogPosition { term: 4, index: 5 };
+    let merge = Merge {
+        right,
+        safe_point: Timestamp(53),
+        bytes: 54,
+        membership,
+    };
+    let resolve = |record| {
+        Body::Resolve(Resolve {
+            start: Timestamp(55),
+            primary: "j".into(),
+            record,
+            writes: vec![write("k", Some("3"), 57, true)],
+            removed: vec!["l".into()],
+        })
+    };
+    let (primary, intent, key) = ("m".into(), "n".into(), "p".into());
+    vec![
+        ("resolve", resolve(RecordChange::Stays)),
+        ("remove record", resolve(RecordChange::Removed)),
+        ("close", Body::Close(Close { primary, intent })),
+        ("split", Body::Split(Split { child: 58, key })),
+        ("freeze", Body::Freeze(frozen)),
+        ("thaw", Body::Thaw),
+        ("merge", Body::Merge(merge)),
+    ]
+}
+
+#[test]
+fn encodings_are_as_pinned() {
+    let mut samples = golden::Samples::default();
+    let command = |body| Command {
+        term: 2,
+        generation: 1,
+        request: 3,
+        body,
+    };
+    for (name, body) in writing_commands().into_iter().chain(other_commands()) {
+        samples.add(name, command(body).encode());
+    }
+    let engine = Arc::new(MemoryEngine::new());
+    let (state, mut machine) = open(&engine);
+    for (index, (_, body)) in (1..).zip(writing_commands()) {
+        machine.apply(&[entry(2, index, &command(body))]).unwrap();
+    }
+    for space in [Space::Kv, Space::History, Space::Meta] {
+        let mut rows = engine.snapshot().scan(space, &[0], &[0xff], false);
+        while let Some((key, value)) = rows.next().unwrap() {
+            samples.add(&format!("{space:?} {}", key.escape_ascii()), value);
+        }
+    }
+    let mut sink = |chunk| {
+        samples.add("snapshot chunk", chunk);
+        Ok(())
+    };
+    Box::new(snapshot::open(&state).unwrap())
+        .write(&mut sink)
+        .unwrap();
+    for key in [
+        keys::address_key(b"k"),
+        keys::pinned_split_key(b"k"),
+        keys::placement_rule_key(1),
+        keys::session_lock_key(b"k"),
+        keys::next_range_key(),
+        keys::next_replica_key(),
+        keys::next_node_key(),
+        keys::node_key(1),
+        keys::authority_key(),
+        keys::join_token_key(&[1; 32]),
+        keys::let_in_key(1),
+        keys::setting_key("k"),
+    ] {
+        samples.add("system key", key);
+    }
+    samples.assert_file("kv/encodings.txt");
+}

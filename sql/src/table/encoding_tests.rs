@@ -1,0 +1,71 @@
+//! Pins the bytes of a value of each type in `sql/encodings.txt`: in a row, in keys, in an array and between nodes.
+
+#[path = "../../../sqllogictest/tests/source/golden.rs"]
+mod golden;
+
+use std::sync::Arc;
+
+use super::{Layout, key};
+use crate::catalog::desc::{ColumnDesc, TableDesc};
+use crate::types::registry::registry;
+use crate::types::testing::Fixed;
+use crate::types::{ArrayValue, Datum, Oid, PgType, reference};
+
+const VALUES: &[(&str, &str)] = &[
+    ("bool", "t"),
+    ("int2", "-2"),
+    ("int4", "258"),
+    ("int8", "-259"),
+    ("oid", "260"),
+    ("float4", "1.5"),
+    ("float8", "-2.25"),
+    ("numeric", "-12345.6700"),
+    ("numeric", "NaN"),
+    ("text", "é"),
+    ("bytea", r"\x0001ff"),
+    ("date", "2001-02-03"),
+    ("time", "04:05:06.7"),
+    ("timetz", "04:05:06+07"),
+    ("timestamp", "2001-02-03 04:05:06"),
+    ("timestamptz", "2001-02-03 04:05:06+07"),
+    ("interval", "1 mon 2 days 3 s"),
+    ("uuid", "00010203-0405-0607-0809-0a0b0c0d0e0f"),
+    ("jsonb", r#"{"a": [1, "b", null, true]}"#),
+    ("inet", "1.2.3.4/8"),
+    ("cidr", "102::/16"),
+    ("enum", r"\x0180"),
+];
+
+#[test]
+fn encodings_are_as_pinned() {
+    let mut samples = golden::Samples::default();
+    for (name, text) in VALUES {
+        let oid = registry().type_named(name).unwrap_or(Oid(1).to_enum());
+        let value = reference::parse_value(text, PgType::new(oid), &Fixed::UTC).unwrap();
+        let array = ArrayValue::vector(oid, vec![value.clone(), Datum::Null]);
+        let row = [value, Datum::Null, Datum::Array(Arc::new(array))];
+        let types = [oid, oid, registry().array_of(oid).unwrap()];
+        let columns = (1..)
+            .zip(types)
+            .map(|(attnum, ty)| ColumnDesc::plain(attnum, "c", PgType::new(ty)));
+        let table = TableDesc {
+            columns: columns.collect(),
+            storage_key: vec![0, 2],
+            storage: 7,
+            ..TableDesc::default()
+        };
+        let layout = Layout::new(&table, &Fixed::UTC).unwrap();
+        samples.add(&format!("{name} row"), layout.encode(&row).unwrap());
+        samples.add(&format!("{name} key"), key::row_key(&table, &row).unwrap());
+        let mut descending = Vec::new();
+        for value in &row[..2] {
+            key::append_secondary(value, oid, true, true, &mut descending);
+        }
+        samples.add(&format!("{name} descending"), descending);
+        samples.add(
+            &format!("{name} message"),
+            postcard::to_stdvec(&row[0]).unwrap(),
+        );
+    }
+    samples.assert_file("sql/encodings.txt");
+}
