@@ -25,7 +25,7 @@ pub enum ReplayFailure {
         /// Why.
         source: std::io::Error,
     },
-    /// A line is not what it should be.
+    /// A line is malformed.
     #[error("{place}: {source}")]
     Json {
         /// `file:line`.
@@ -104,8 +104,8 @@ fn read(path: &Path) -> Result<String, ReplayFailure> {
     })
 }
 
-/// Runs the schema statement by statement and goes on after an error: what is missing shows in
-/// the records that ask for it.
+/// Runs the schema statement by statement and continues after an error: the records that need a missing object
+/// fail.
 fn load(client: Option<&mut Client>, schema: &str) {
     let Some(client) = client else { return };
     let mut statement = String::new();
@@ -208,7 +208,7 @@ fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), Complaint>
     Err(("wrong rows".to_owned(), detail))
 }
 
-/// Replaces the placeholders of oids by what the server says they are.
+/// Replaces the placeholders by the server's OIDs.
 fn with_oids(client: &mut Client, sql: &str) -> Result<String, Complaint> {
     let mut out = String::new();
     let mut rest = sql;

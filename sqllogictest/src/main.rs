@@ -1,8 +1,8 @@
 //! `slt`: runs SQL suites against a server and prints how much of each passes.
 //!
-//! Without a choice of suites it runs our own cases and a sample of the SQLite files. It starts a
-//! server of its own unless `--connect` names one. It ends with 1 when a suite falls below what is
-//! asked of it, with 2 when it cannot run at all.
+//! Without a choice of suites it runs our own cases and a sample of the SQLite files. It starts a server unless
+//! `--connect` names one. It exits with 1 when a suite is below its required rate, and with 2 when it cannot
+//! run.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -196,7 +196,7 @@ fn connected(options: &Options) -> Result<Option<Address>, Failed> {
     }))
 }
 
-/// Compares generated statements; prints what was refused, the most frequent first.
+/// Compares generated statements; prints the unsupported features, the most frequent first.
 fn generated(options: &Options) -> Result<bool, Failed> {
     let findings = generate(&Plan {
         seed: options.seed,
@@ -303,7 +303,7 @@ fn introspection(
     Ok(enough(options, &tally))
 }
 
-/// The folder of a foreign suite; says so and returns nothing where it is absent.
+/// The folder of an external suite; prints a notice and returns `None` if it is absent.
 fn corpus_folder(options: &Options, name: &str) -> Option<PathBuf> {
     let folder = options.corpus.join(name);
     if folder.is_dir() {

@@ -1,4 +1,4 @@
-//! Counts failures by what caused them, so that the most frequent cause stands first.
+//! Counts failures by cause, the most frequent first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ pub struct Failure {
     pub sql: String,
     /// The cause with everything specific taken out; failures with equal keys are counted together.
     pub key: String,
-    /// What was expected and what came.
+    /// The expected and the actual result.
     pub detail: String,
 }
 
@@ -28,7 +28,7 @@ impl Failure {
     }
 }
 
-/// What happened to the counted records of one file.
+/// The results of the counted records of one file.
 #[derive(Debug, Clone, Default)]
 pub struct FileResult {
     /// The file's name below its suite.
@@ -143,7 +143,7 @@ fn generalised(text: &str) -> String {
         match letter {
             '"' => {
                 let name: String = letters.by_ref().take_while(|c| *c != '"').collect();
-                // The system's own names say what is missing; a test's names say nothing.
+                // A built-in name identifies a missing feature; a test's own name does not.
                 let shown = if name.starts_with("pg_") {
                     name.as_str()
                 } else {

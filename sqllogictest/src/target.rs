@@ -1,8 +1,7 @@
 //! The database that a suite runs against: hands out sessions, and an empty database per file.
 //!
-//! Against PostgreSQL every file gets a database of its own. Against Pontoon, which has one
-//! database, everything the last file left is dropped; where that fails, or the server died, a
-//! server that we started is replaced by a fresh one.
+//! On PostgreSQL every file gets a new database. On Pontoon the objects of the previous file are dropped; if
+//! that fails or the server died, a server that this runner started is replaced.
 
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ pub enum TargetFailure {
     /// A server that we did not start does not answer.
     #[error("{0}")]
     Wire(#[from] WireError),
-    /// What the last file left cannot be removed.
+    /// The objects of the previous file cannot be removed.
     #[error("cannot empty the database: {0}")]
     Dirty(String),
 }
@@ -55,7 +54,7 @@ impl Target {
         })
     }
 
-    /// Uses a server that somebody else started.
+    /// Uses a server that is already running.
     pub fn existing(engine: Engine, address: Address) -> Self {
         let patience = address.patience;
         Self {
@@ -115,7 +114,7 @@ impl Target {
         Client::connect(&self.address).ok()
     }
 
-    /// The server's process runs, as far as we can know.
+    /// Whether the server is running, as far as the runner can detect.
     pub fn alive(&mut self) -> bool {
         self.server.as_mut().is_none_or(Server::is_alive)
     }
@@ -172,7 +171,7 @@ fn empty(address: &Address) -> Result<(), TargetFailure> {
     let mut client = Client::connect(address)?;
     let left = leftovers(&mut client)?;
     for (kind, name) in &left {
-        // What depends on something dropped earlier is gone already: only what remains counts.
+        // An earlier CASCADE may have dropped the object; only the remaining objects count.
         let _ = client.query(&format!("DROP {kind} IF EXISTS {name} CASCADE"));
     }
     if left.is_empty() {

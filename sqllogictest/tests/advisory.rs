@@ -24,7 +24,7 @@ fn value(client: &mut Client, sql: &str) -> String {
     value.unwrap_or_default()
 }
 
-/// Whether a lock is free, for somebody who does not want to keep it.
+/// Whether a lock is free; releases it again.
 fn is_free(client: &mut Client, lock: &str) -> bool {
     let free = value(client, &format!("SELECT pg_try_advisory_xact_lock({lock})"));
     free == "t"
@@ -138,7 +138,7 @@ fn waiting_ends_in_time_and_not_in_a_circle() {
     );
     b.query("RESET lock_timeout").unwrap();
     let (first, second) = (a.pid(), b.pid());
-    // Whoever is to give up lets the other one go on.
+    // The deadlock victim unblocks the other session.
     let take = |client: &mut Client, lock: &str| {
         let taken = client.query(lock).map(drop);
         if taken.is_err() {
@@ -157,7 +157,7 @@ fn waiting_ends_in_time_and_not_in_a_circle() {
     assert_eq!(failed[0].code(), Some("40P01"), "{ended:?}");
 }
 
-/// What others do under a lock is seen by who waits for it, at the usual isolation level.
+/// At the default isolation level, a waiter sees the writes of the lock's previous holder.
 #[test]
 fn what_was_done_under_a_lock_is_seen_under_it() {
     let server = start();

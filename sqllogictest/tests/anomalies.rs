@@ -1,6 +1,6 @@
-//! The anomalies by which isolation levels are told apart (Adya, "Weak Consistency", 1999; the forms are
-//! those of Kleppmann's "Hermitage"), each as a script of two or three sessions, at each level, on
-//! PostgreSQL and on Pontoon: nothing that PostgreSQL prevents is let through.
+//! The anomalies that distinguish isolation levels (Adya, "Weak Consistency", 1999; in the forms of Kleppmann's
+//! "Hermitage"). Each script of two or three sessions runs at each level: Pontoon prevents every anomaly that
+//! PostgreSQL prevents.
 
 #![cfg(test)]
 
@@ -19,12 +19,11 @@ const DONE: Duration = Duration::from_secs(20);
 /// An anomaly as a script.
 struct Script {
     name: &'static str,
-    /// Session and statement, in order. Each session begins before the first and commits unless it
-    /// says something else; `commit` and `rollback` are said.
+    /// Session and statement, in order. Each session begins before its first step, and commits at the end
+    /// unless it has a `commit` or `rollback` step.
     steps: &'static [(usize, &'static str)],
-    /// What makes the anomaly: the results of steps, by their numbers from 0, as rows joined by spaces.
-    /// All sessions must have committed, or have said that they roll back. The number after the last
-    /// step is that of the table as it is in the end.
+    /// The results that constitute the anomaly, by step number from 0, as rows joined by spaces. All sessions
+    /// must have committed or rolled back explicitly. The number after the last step means the final table.
     seen: &'static [(usize, &'static str)],
 }
 
@@ -197,7 +196,7 @@ const SCRIPTS: &[Script] = &[
     },
 ];
 
-/// What a statement gave: its rows, or the SQLSTATE of its error.
+/// A statement's rows, or the SQLSTATE of its error.
 type Given = Result<String, String>;
 
 /// A session that does one statement after the other, beside its caller.
@@ -246,7 +245,7 @@ impl Session {
         }
     }
 
-    /// Takes what was answered within `wait`.
+    /// Collects the results that arrive within `wait`.
     fn hear(&mut self, wait: Duration, all: &mut [Option<Given>]) {
         while let Some(step) = self.open.first().copied() {
             match self.given.recv_timeout(wait) {
@@ -261,7 +260,7 @@ impl Session {
     }
 }
 
-/// Runs a script; whether the anomaly was there, and what was given.
+/// Runs a script; returns whether the anomaly occurred, and the results.
 fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Given>>) {
     let mut setup = Client::connect(&server.address()).unwrap();
     setup
@@ -280,7 +279,7 @@ fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Give
     let mut given = vec![None; script.steps.len()];
     for (step, (number, sql)) in script.steps.iter().enumerate() {
         let session = &mut sessions[number - 1];
-        // What it waited for was done by an earlier step.
+        // An earlier step has unblocked it.
         session.hear(
             if session.open.is_empty() {
                 BLOCKED
@@ -327,6 +326,6 @@ fn what_postgresql_prevents_is_prevented() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-    // The scripts do show something: PostgreSQL lets these through.
+    // The scripts detect anomalies: PostgreSQL allows these.
     assert!(known >= 8, "PostgreSQL shows only {known} of the anomalies");
 }

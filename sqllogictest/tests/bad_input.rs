@@ -1,5 +1,5 @@
-//! What no driver sends: each gets a clear answer with the right SQLSTATE or a closed connection,
-//! and the server and its other sessions go on.
+//! Malformed protocol input gets the right SQLSTATE or a closed connection, and does not affect the server or
+//! other sessions.
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
@@ -59,7 +59,7 @@ fn login() -> Vec<u8> {
     startup_message(&[("user", "postgres"), ("database", "postgres")])
 }
 
-/// The SQLSTATE with which a request fails on a session that is ready, and whether it goes on.
+/// The SQLSTATE with which a request fails on a ready session, and whether the session survives.
 fn refused(server: &Server, request: &[u8]) -> (Option<String>, bool) {
     let mut client = Client::connect(&server.address()).unwrap();
     client.send(request).unwrap();
@@ -302,7 +302,7 @@ fn misuse_of_the_extended_protocol_has_its_own_codes() {
         ),
         ("a syntax error", message(b'P', b"\0SELEC\0\0\0"), "42601"),
     ] {
-        // What follows an error is skipped up to Sync.
+        // Messages after an error are skipped up to Sync.
         let skipped = message(b'P', b"\0SELECT 1/0\0\0\0");
         let all = [&request[..], &skipped, &sync].concat();
         assert_eq!(

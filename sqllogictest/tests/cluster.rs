@@ -170,7 +170,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a page, a log or a command says something, and returns all that it says.
+/// Waits until a page, a log or a command's output contains a text, and returns the whole.
 fn wait_for(what: &str, mut read: impl FnMut() -> String) -> String {
     let since = Instant::now();
     loop {
@@ -260,7 +260,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
         .unwrap();
     assert_eq!(first.as_deref(), Some("1"));
 
-    // What the last one says of itself.
+    // The last node's own report.
     let last = (leader + 1) % 3;
     let health = |cluster: &Cluster, query: &str| {
         let page = cluster.nodes[last].admin_page(&format!("/health{query}"));
@@ -321,7 +321,7 @@ fn any_node_answers() {
     assert_eq!(three.scalar(price).unwrap().as_deref(), Some("1.50"));
     two.query("COMMIT").unwrap();
     assert_eq!(three.scalar(price).unwrap().as_deref(), Some("1.00"));
-    // A fourth node, which may have no replica of what it is asked for.
+    // A fourth node, which may have no replica of the queried ranges.
     cluster.join(4);
     let mut four = cluster.client(3);
     assert_eq!(
@@ -336,7 +336,7 @@ fn any_node_answers() {
         .scalar("SELECT count(*) FROM inventory")
         .unwrap();
     assert_eq!(left.as_deref(), Some("100"));
-    // One of the first three leaves for good; what it held is on the fourth by then.
+    // One of the first three is decommissioned; its replicas move to the fourth.
     let host = cluster.nodes[0].rpc_address();
     let said = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
@@ -345,7 +345,7 @@ fn any_node_answers() {
     let mut four = cluster.client(3);
     let left = four.scalar("SELECT count(*) FROM inventory").unwrap();
     assert_eq!(left.as_deref(), Some("100"));
-    // A restart in good order hands over what the node leads.
+    // A graceful restart transfers the node's leaderships.
     cluster.nodes[0].terminate().unwrap();
     assert_eq!(cluster.nodes[0].wait_for_end().unwrap(), Some(0));
     let left = retry(|| {
@@ -389,8 +389,7 @@ fn nodes_that_have_moved_are_found_again() {
     cluster.wait_for_replicas();
 }
 
-/// What a table with many types is asked, in ways that other nodes can do a part of, and in ways that
-/// they cannot.
+/// Queries of a table with many types, some of which can be distributed.
 const QUESTIONS: &[&str] = &[
     "SELECT count(*), sum(big), avg(big), min(name), max(day), sum(price), avg(price) FROM parts",
     "SELECT count(*) FROM parts WHERE price > 700 AND name LIKE '%7%'",
@@ -415,8 +414,7 @@ const QUESTIONS: &[&str] = &[
     "SELECT name FROM parts ORDER BY ratio DESC FETCH FIRST 3 ROWS WITH TIES",
 ];
 
-/// Nodes that lead ranges do their part of what is asked of another, and the answer is the same as
-/// when they do not.
+/// Distributed and local execution return the same results.
 #[test]
 fn parts_of_queries_are_run_where_the_rows_are() {
     let mut cluster = Cluster::start(3);
@@ -445,7 +443,7 @@ fn parts_of_queries_are_run_where_the_rows_are() {
         let mut client = cluster.client(node);
         for question in QUESTIONS {
             let mut answers = Vec::new();
-            // The second time it may be from what is kept by columns.
+            // The second run may use the column cache.
             for way in ["off", "on", "on"] {
                 client
                     .query(&format!("SET pontoon.distribute = {way}"))
@@ -462,7 +460,7 @@ fn parts_of_queries_are_run_where_the_rows_are() {
     }
     let messages = cluster.bulk_messages() - before;
     assert!(messages > 3 * 10 * 2, "only {messages} messages");
-    // Within a transaction: what it reads is what it saw first, and what it has written counts.
+    // A transaction sees its snapshot and its own writes.
     let mut two = cluster.client(1);
     let sum = "SELECT count(*), sum(big) FROM parts";
     two.query("BEGIN").unwrap();
@@ -473,12 +471,12 @@ fn parts_of_queries_are_run_where_the_rows_are() {
     two.query("INSERT INTO parts (id, big) VALUES (-1, 1000000000)")
         .unwrap();
     assert_ne!(two.query(sum).unwrap().rows, first);
-    // It has read what another one has changed, so it may not write.
+    // Another transaction changed a row that it read, so it may not write.
     let Err(WireError::Server(error)) = two.query("COMMIT") else {
         panic!("a write skew was not noticed");
     };
     assert_eq!(error.code, "40001");
-    // With a node gone the others answer, as soon as they lead what it led.
+    // After a node dies, the others answer once they lead its ranges.
     let expected = two.query(sum).unwrap().rows;
     cluster.nodes[2].kill9().unwrap();
     let answer = retry(|| Client::connect(&cluster.nodes[0].address())?.query(sum));
@@ -487,8 +485,7 @@ fn parts_of_queries_are_run_where_the_rows_are() {
     the_coordinator_is_missed(&cluster.nodes[0]);
 }
 
-/// Ranges become parts of their neighbours while rows are written to them through other nodes; a node
-/// is killed meanwhile. What was acknowledged is there, once.
+/// Ranges merge while other nodes write to them and a node is killed. Every acknowledged row exists once.
 #[test]
 fn ranges_become_one_while_rows_are_written() {
     let mut cluster = Cluster::start(3);
@@ -517,7 +514,7 @@ fn ranges_become_one_while_rows_are_written() {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    // All over the ranges, every second time over two of them at once.
+                    // Writes to all ranges; every second one spans two.
                     let id = |n: u64| n * 2_654_435_761 % 9_000 * 2 + node as u64;
                     let ids = [id(2 * n), id(2 * n + 1)];
                     let ids = &ids[..1 + n as usize % 2];
@@ -528,7 +525,7 @@ fn ranges_become_one_while_rows_are_written() {
                     );
                     match client.query(&insert) {
                         Ok(_) => acknowledged.lock().unwrap().extend(ids),
-                        // What became of it is not known, or it was not done.
+                        // It failed, or its outcome is unknown.
                         Err(_) => client = retry(|| Client::connect(&address)),
                     }
                 }
@@ -539,7 +536,7 @@ fn ranges_become_one_while_rows_are_written() {
             wait_for(&split, &|ranges| ranges >= founded + 8);
             cluster.wait_for_replicas();
             one.query("ALTER TABLE parted UNSPLIT ALL").unwrap();
-            // What could not be merged then, since it was being moved.
+            // The ranges that could not be merged while they moved.
             let unsplit = format!("ALTER TABLE parted UNSPLIT AT {points}");
             wait_for(&unsplit, &|ranges| ranges <= founded);
         }
@@ -581,7 +578,7 @@ fn the_cluster_is_shown(cluster: &Cluster) {
         assert_eq!(ask(nodes), "1 true active, 2 true active, 3 true active");
         let one = "SELECT count(*) FROM pontoon_internal.nodes WHERE is_coordinator";
         assert_eq!(ask(one), "1");
-        // What each of the nodes leads arrives within half a second.
+        // Each node reports its leaderships within half a second.
         let whole = "SELECT count(*) >= 12 AND count(DISTINCT leader_node) = 3 \
                      AND bool_and(replicas = '{1,2,3}') AND bool_and(start_key LIKE \
                      'table %, index 1, %') FROM pontoon_internal.ranges \
@@ -664,7 +661,7 @@ fn the_coordinator_is_missed(node: &PontoonNode) {
                 assert_eq!(error.code, "57P03", "{}", error.message);
                 return;
             }
-            // The session itself does not come about, or is given up.
+            // The connection fails or is closed.
             Err(_) => return,
             Ok(_) => assert!(since.elapsed() < PATIENCE, "it shows what it cannot know"),
         }

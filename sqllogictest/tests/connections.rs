@@ -12,7 +12,7 @@ use pontoon_sqllogictest::wire::Client;
 /// The limit that shells and service managers give by default.
 const OPEN_FILES: usize = 1_024;
 const CONNECTIONS: usize = 1_500;
-/// How long something may take that should happen soon.
+/// The timeout for an expected event.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Lets this process have more open files than the connections that it makes.

@@ -20,7 +20,7 @@ fn write_until_killed(address: &Address, first_id: i64, acknowledged: &Sender<i6
         return;
     };
     for id in first_id.. {
-        // By turns one statement of its own, and a transaction of several statements.
+        // Alternates between a single statement and a transaction of several.
         let result = if id % 2 == 0 {
             insert_at_once(&mut client, id)
         } else {

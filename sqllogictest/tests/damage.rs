@@ -4,8 +4,8 @@
 //! `PONTOON_FLIPS=n` sets how many bits are flipped, each in a copy of its own; `PONTOON_SEED=n`
 //! where they are.
 //!
-//! What was written last is not looked at: a frame of the log that is damaged with nothing valid
-//! behind it is one that was being written when the power failed, of which nobody was told.
+//! The last writes are not checked: a damaged final frame looks like an unacknowledged write that a power
+//! failure interrupted.
 
 #![cfg(test)]
 
@@ -66,7 +66,7 @@ fn flip(store: &Path, draws: &mut Draws) -> String {
     let mut files = Vec::new();
     files_below(&store.join(folder), &mut files);
     files.sort();
-    // Files may be longer than what is used of them; the rest is zeros.
+    // Files may be preallocated; the rest is zeros.
     let used = |path: PathBuf| {
         let bytes = fs::read(&path).unwrap();
         let last = bytes.iter().rposition(|byte| *byte != 0)?;
@@ -91,7 +91,7 @@ fn flip(store: &Path, draws: &mut Draws) -> String {
     format!("bit {bit} of byte {at} of {shown}")
 }
 
-/// What a node with a damaged directory did.
+/// The behaviour of a node with a damaged directory.
 #[derive(Debug)]
 enum Reaction {
     /// It does not start, and says why.

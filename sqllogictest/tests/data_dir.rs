@@ -80,8 +80,8 @@ fn count(client: &mut Client) -> u32 {
     counted.unwrap().parse().unwrap()
 }
 
-/// Inserts rows until one is refused, which must be told as PostgreSQL tells it. Returns how many
-/// rows have been acknowledged by then, of which there were `rows` before.
+/// Inserts rows until one is refused with PostgreSQL's error. Returns the number of acknowledged rows,
+/// including the earlier `rows`.
 fn insert_until_full(client: &mut Client, mut rows: u32) -> u32 {
     let wide = "y".repeat(100_000);
     let refusal = loop {
@@ -132,7 +132,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
         .unwrap();
     client.query("INSERT INTO t VALUES (0, 'before')").unwrap();
 
-    // Somebody else takes every byte.
+    // Another program fills the disk.
     disk.fill().unwrap();
     let mut rows = insert_until_full(&mut client, 1);
     wait_until_all_writes_are_refused(&node);
@@ -172,14 +172,14 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let mut client = Client::connect(&node.address()).unwrap();
     assert_eq!(count(&mut client), rows, "after a restart");
 
-    // The node itself takes what there is.
+    // The node itself fills the disk.
     let before = rows;
     rows = insert_until_full(&mut client, rows);
     println!("{} rows of 100 kB fit", rows - before);
     assert!(rows - before > 300, "only {} rows fit", rows - before);
     assert_eq!(count(&mut client), rows);
     node.kill9().unwrap();
-    // And somebody else the reserve, while the node is down.
+    // Another program takes the reserve while the node is down.
     disk.fill().unwrap();
     node.start_again().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
@@ -276,7 +276,7 @@ fn a_dropped_table_gives_a_full_disk_its_room_back() {
         );
         assert_eq!(count(&mut client), batch * 100);
     }
-    // What was discarded is refused, never empty; other tables keep their history.
+    // A read of discarded history fails, and is never empty; other tables keep their history.
     let past = |table| format!("SELECT count(*) FROM {table} AS OF SYSTEM TIME '{before}'");
     let refused = client.query(&past("t")).unwrap_err();
     assert_eq!(refused.code(), Some("55000"), "{refused}");

@@ -1,6 +1,6 @@
 //! PostgreSQL's own pg_dump, pg_dumpall and pg_restore move a database between Pontoon and PostgreSQL.
 //!
-//! PostgreSQL judges: what comes back to it must dump as the original does.
+//! A database that is restored into PostgreSQL again must dump as the original does.
 
 #![cfg(test)]
 

@@ -1,5 +1,5 @@
-//! Extreme statements from many clients, beside an honest one: no node ends, no range stops, no sum
-//! is wrong, nothing is called an internal error, and the memory comes back.
+//! Extreme statements from many clients, beside an ordinary one: no node exits, no range stops, no sum is
+//! wrong, no error is internal, and the memory is released.
 //!
 //! `PONTOON_EXTREME_SECONDS` says for how long, `PONTOON_SEED` with which statements. With a duration the
 //! test also judges how long honest statements take: on a machine of its own, with an optimised binary
@@ -27,16 +27,16 @@ const SECONDS: &str = "PONTOON_EXTREME_SECONDS";
 const SHORT_SECONDS: u64 = 25;
 /// Clients that send extreme statements.
 const CLIENTS: u64 = 8;
-/// Accounts of the honest client, and what is on each.
+/// The ordinary client's accounts, and the balance of each.
 const ACCOUNTS: i32 = 100;
 const BALANCE: i32 = 1_000;
-/// What a node may take of the machine's memory.
+/// The memory limit of a node.
 const MEMORY_KIB_MAX: u64 = 4 << 20;
 /// Statements end by then.
 const STATEMENT_TIMEOUT: &str = "SET statement_timeout = '3s'";
-/// What caches of columns, blocks and rows may keep.
+/// The memory that the column, block and row caches may keep.
 const CACHES_KIB_MAX: u64 = 1 << 20;
-/// What the slowest statement of the honest client may take.
+/// The latency limit of the ordinary client.
 const SLOWEST_MAX: Duration = Duration::from_secs(2);
 /// An honest statement that takes longer is printed, with the extreme statements beside it.
 const REPORTED_FROM: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ const REPORTED_FROM: Duration = Duration::from_secs(1);
 const PROGRESS_EVERY: Duration = Duration::from_secs(60);
 /// How long a client waits for the end of a statement that has timed out, where times are judged.
 const STATEMENT_MAX: Duration = Duration::from_secs(20);
-/// How long the memory may take to come back, and anything else that should happen soon.
+/// The timeout for the release of memory and other expected events.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn from_env(name: &str) -> Option<u64> {
@@ -61,14 +61,14 @@ fn connect(node: &PontoonNode, patience: Duration) -> Client {
     Client::connect(&address).unwrap_or_else(|e| panic!("{e}; {}", node.log_tail()))
 }
 
-/// What the clients have seen.
+/// The clients' observations.
 #[derive(Default)]
 struct Seen {
     /// Statements by kind and outcome.
     outcomes: Mutex<BTreeMap<(&'static str, String), u64>>,
     /// The beginning of the last statement of each client, and when it was sent.
     running: Mutex<BTreeMap<u64, (String, Instant)>>,
-    /// What no statement may lead to.
+    /// The forbidden outcomes that occurred.
     faults: Mutex<Vec<String>>,
 }
 

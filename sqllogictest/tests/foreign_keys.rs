@@ -1,4 +1,5 @@
-//! Foreign keys and deferred unique keys with sessions beside each other: which wait, and what they hear.
+//! Foreign keys and deferred unique keys under concurrent sessions: which session waits, and which error it
+//! gets.
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 

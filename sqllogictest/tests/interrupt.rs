@@ -1,5 +1,5 @@
-//! Statements that compute for much longer than their time, each at another place: all of them end.
-//! PostgreSQL goes on with some of them, such as LIKE, so this is for Pontoon alone.
+//! Each long-running computation stops at `statement_timeout`. PostgreSQL does not interrupt some of them, such
+//! as LIKE, so this runs on Pontoon only.
 
 #![cfg(test)]
 
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::Client;
 
-/// What a statement may take beyond its time, on a busy machine.
+/// The allowed delay beyond the timeout, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// `s` has 10,000 rows, and `w` has none.
 const RUNAWAYS: &[&str] = &[
-    // Rows that come of rows.
+    // Operators that multiply rows.
     "SELECT count(*) FROM s a, s b, s c",
     "SELECT count(*) FROM s a, s b, s c WHERE a.id * b.id = c.id - 20000",
     "SELECT count(*) FROM s a JOIN s b ON a.id % 3 = b.id % 3 JOIN s c ON b.id % 3 = c.id % 3",

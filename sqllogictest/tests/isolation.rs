@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::{Engine, Server};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
-/// Who waits longer for a row that others take and give back is starved.
+/// A longer wait for a contended row counts as starvation.
 const STARVED: Duration = Duration::from_secs(10);
 
 fn start() -> Server {
@@ -180,7 +180,7 @@ fn no_increment_is_lost_between_two_clients() {
         value(&mut setup, "SELECT n FROM counter WHERE id = 1"),
         total
     );
-    // Autocommit statements conflict too, but nobody has to see it.
+    // Autocommit statements conflict too, but are retried.
     thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -352,7 +352,7 @@ fn two_sessions_that_wait_for_each_other_both_get_an_answer() {
         .iter()
         .filter(|r| r.as_ref().is_err_and(is_conflict))
         .count();
-    // One gives way; what it has done is done again behind the other.
+    // One is aborted, and replayed after the other.
     let expected = if conflicts_are_mended() { 0 } else { 1 };
     assert_eq!(conflicts, expected, "{first:?} {second:?}");
     let mut reader = server.session().unwrap();
@@ -371,7 +371,7 @@ fn a_transaction_that_would_see_the_same_again_commits() {
     );
     run(&mut a, "CREATE TABLE notes (id serial PRIMARY KEY, v int)");
     run(&mut a, "INSERT INTO t VALUES (1, 10), (2, 20), (3, 30)");
-    // What is read is written by another, but not what the client has seen of it.
+    // Another session writes a row that was read, without changing the client's result.
     run(&mut a, "BEGIN");
     assert_eq!(value(&mut a, "SELECT count(*) FROM t"), "3");
     run(&mut a, "SAVEPOINT s");
@@ -432,8 +432,7 @@ fn it_is_shown_who_waits_for_whom() {
     assert_eq!(value(&mut c, "SELECT v FROM t"), "1");
 }
 
-/// Whoever has waited for a row goes on with it: nobody is sent back to the end of the queue, and nobody
-/// is forgotten there.
+/// Row locks are fair: no waiter loses its queue position or is forgotten.
 #[test]
 fn many_who_want_few_rows_all_get_them() {
     const EACH: usize = 25;

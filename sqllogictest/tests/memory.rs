@@ -1,4 +1,4 @@
-//! A node with little memory: what does not fit is refused, what fits is done, and it is given back.
+//! A node with little memory refuses statements that do not fit, runs those that do, and releases the memory.
 
 #![cfg(test)]
 
@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client};
 
-/// What the node may use before it makes nothing large any more.
+/// The memory at which the node refuses large allocations.
 const LIMIT_MIB: u64 = 400;
-/// What it uses beside: statements that run when the limit is reached go on until they ask.
+/// The allowed excess: running statements continue until their next reservation.
 const BESIDE_MIB: u64 = 200;
-/// What the store may keep: its block cache, its active memtables and their overhead.
+/// The memory that the store may keep: its block cache, its active memtables and their overhead.
 const STORE_MIB: u64 = 300;
 /// How long an answer, and the return of the memory, may take on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -213,7 +213,7 @@ fn a_long_value_that_many_rows_share_stays_within_the_limit() {
 
 #[test]
 fn long_rows_are_written_a_few_at_a_time() {
-    /// What a transaction buffers before it spills, and the node beside that.
+    /// A transaction's buffer before it spills, plus the node's base memory.
     const PEAK_MIB: u64 = 800;
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = connect(&node);

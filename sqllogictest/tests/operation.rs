@@ -1,5 +1,4 @@
-//! What those rely on who run a node: TLS, shutdown, limits, memory of idle sessions, the log, where
-//! tables are.
+//! The operation of one node: TLS, shutdown, limits, memory of idle sessions, the log, table placement.
 
 #![cfg(test)]
 
@@ -11,7 +10,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 
-/// How long something may take that should happen at once.
+/// The timeout for an expected event.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The error that the server sends without being asked.
@@ -81,7 +80,7 @@ fn a_client_connects_over_tls() {
     let said = direct.stdin(Stdio::null()).output().unwrap().stdout;
     let said = String::from_utf8_lossy(&said);
     assert!(said.contains("ALPN protocol: postgresql"), "{said}");
-    // Without TLS it goes on to answer.
+    // Connections without TLS still work.
     let (done, answer, errors) = psql("disable", "");
     assert!(done && !answer.contains("TLSv1."), "{answer}{errors}");
 }
@@ -191,7 +190,7 @@ fn long_statements_hold_up_nobody_else() {
     }
     for busy in &mut busy {
         busy.cancel().unwrap();
-        // It was at work all the time: what comes behind the names of its columns is no row.
+        // It was still running: no row follows the row description.
         let mut frames = std::iter::from_fn(|| busy.next_frame().ok());
         let answer = frames.find(|frame| frame.kind != b'T').unwrap();
         assert_eq!(answer.kind, b'E', "{answer:?}");
@@ -210,7 +209,7 @@ fn set_off(node: &PontoonNode, before: &str, statement: &str) -> Client {
     busy
 }
 
-/// The error that ends a statement, behind the names of its columns if they have come.
+/// The error that ends a statement, after any row description.
 fn last_error(busy: &mut Client) -> ServerError {
     let mut frames = std::iter::from_fn(|| busy.next_frame().ok());
     let answer = frames.find(|frame| frame.kind != b'T').unwrap();
@@ -303,7 +302,7 @@ fn one_connection_too_many_is_refused() {
 #[test]
 fn idle_sessions_are_cheap() {
     const SESSIONS: u64 = 2_000;
-    /// Far above what was measured, which is printed.
+    /// Far above the measured value, which is printed.
     const KIB_A_SESSION_MAX: u64 = 64;
     let node = PontoonNode::start_fresh().unwrap();
     let open = || {

@@ -1,5 +1,4 @@
-//! Nodes that talk by certificates, as processes: they join by tokens, and who may not join is told
-//! so and what to do.
+//! Nodes with certificates join by tokens; a refused node gets the reason and advice.
 
 #![cfg(test)]
 
@@ -37,7 +36,7 @@ fn join(path: &Path, with: &PontoonNode, token: &str) -> PontoonNode {
     PontoonNode::start_secure(path, &["--join", &host, "--join-token", token]).unwrap()
 }
 
-/// What a node says that was not let in, and so has ended.
+/// The output of a node that exits because its join was refused.
 fn refused(path: &Path, flags: &[&str]) -> String {
     let (code, said) = PontoonNode::expect_refusal_with(path, flags).unwrap();
     assert_eq!(code, Some(1), "{said}");
@@ -126,7 +125,7 @@ fn nodes_join_by_token_and_are_one_cluster() {
         "{said}"
     );
 
-    // Nor does any need another to prove itself when all of them come up.
+    // After a restart of all nodes, each authenticates without help from another.
     three.set_flags(&[]);
     for node in [&mut one, &mut two, &mut three] {
         node.kill9().unwrap();
@@ -174,7 +173,7 @@ fn who_may_not_join_is_told_what_to_do() {
     let good = token(&ours);
     let said = refused(&path("d"), &["--join-token", &good]);
     assert!(said.contains("--join 10.0.0.1:26257"), "{said}");
-    // None of that has used the token up, and whoever was refused may come again.
+    // None of that has used the token, and a refused node may try again.
     let joined = join(&path("c"), &ours, &good);
     drop(joined);
 

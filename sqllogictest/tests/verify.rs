@@ -1,4 +1,4 @@
-//! The checkers of isolation on one node: they find what they are for, and nothing where it cannot be.
+//! The isolation checkers on one node: they find anomalies at weak levels, and none at strong ones.
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 

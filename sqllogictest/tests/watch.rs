@@ -1,6 +1,5 @@
-//! Watches of the cluster's metadata with three nodes: a change is heard of at any node at once, and
-//! whoever watches goes on over the loss of the coordinator, missing nothing and hearing nothing
-//! twice.
+//! Metadata watches with three nodes: every node delivers a change promptly, and a watch survives the loss of
+//! the coordinator without missing or repeating an event.
 
 #![cfg(test)]
 
@@ -33,7 +32,7 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     }
 }
 
-/// Asks a node, by a session of its own, until it answers.
+/// Queries a node in a new session until it answers.
 fn ask(node: &PontoonNode, sql: &str) -> String {
     let answer = || Client::connect(&node.address())?.scalar(sql);
     retry(answer).unwrap_or_default()
@@ -47,7 +46,7 @@ fn wait_until(node: &PontoonNode, sql: &str) {
     }
 }
 
-/// `pontoon watch` as a process, and what it has printed.
+/// `pontoon watch` as a process, with its output.
 struct Watch {
     process: Child,
     lines: Arc<Mutex<Vec<Value>>>,
@@ -160,7 +159,7 @@ fn a_watch_goes_on_over_the_loss_of_the_coordinator() {
     }
 }
 
-/// Who waits at one node hears of what is done at another.
+/// A watch on one node reports a change made on another.
 fn a_change_is_heard_of_at_once(near: &PontoonNode, far: &PontoonNode) {
     let revision = ask(near, "SELECT pontoon_internal.revision()");
     let mut waiting = Client::connect(&near.address()).unwrap();

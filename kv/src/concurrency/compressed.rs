@@ -1,9 +1,9 @@
 //! [`CompressedLocks`]: compressed row locks, at a few bytes per row.
 //!
-//! A statement that changes millions of rows locks them all. Uncontended rows are locked in batches
-//! (*crowds*) that store only a hash per key. A request for such a row converts it into a regular lock with a
-//! wait queue ([`CompressedLocks::meet`]). A hash collision, one pair of keys in four billion, causes only an
-//! unnecessary wait.
+//! A statement that changes millions of rows locks them all. Uncontended rows are locked in runs that store
+//! only a hash per key. A request for such a row converts it into a regular lock with a wait queue
+//! ([`CompressedLocks::meet`]). A hash collision, one pair of keys in four billion, causes only an unnecessary
+//! wait.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

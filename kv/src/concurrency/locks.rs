@@ -5,9 +5,9 @@
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
 //! ([`crate::db::Node::detect_deadlock`]).
 //!
-//! A remote transaction (a *guest*) sends requests that may be lost, so it keeps its queue position between
-//! requests ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or
-//! when its node reports that it has ended.
+//! A remote transaction sends requests that may be lost, so it keeps its queue position between requests
+//! ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or when its
+//! node reports that it has ended.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

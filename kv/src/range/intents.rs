@@ -2,8 +2,7 @@
 //!
 //! Every replica rebuilds it on open and after a snapshot, and updates it on apply. It holds each intent's
 //! transaction and primary key; the value is in the store. A long run of one transaction's intents is
-//! compressed to a span and a count (a *crowd*); requests that overlap the span read the intents from the
-//! store.
+//! compressed to a span and a count; requests that overlap the span read the intents from the store.
 //!
 //! Invariant: an intent is indexed before its prewrite releases its latches, and until its committed version,
 //! if any, is readable.

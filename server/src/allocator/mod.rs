@@ -42,7 +42,7 @@ pub(crate) fn prepare() {
     });
 }
 
-/// Executes this program anew, as the same process: mimalloc reads the environment before `main`.
+/// Re-executes this program in the same process: mimalloc reads the environment before `main`.
 #[cfg(unix)]
 fn restart_with_options() {
     use std::env;

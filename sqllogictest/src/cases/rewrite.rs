@@ -1,4 +1,4 @@
-//! Rewrites the expectations of a case file from what a server answers: how cases are written.
+//! Records a server's results as the expectations of a case file.
 //!
 //! Run it against PostgreSQL only and read the difference. Every record becomes `statement ok`,
 //! `statement error (SQLSTATE)` or `query` with the received rows; comments, conditions,

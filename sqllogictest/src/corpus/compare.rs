@@ -4,7 +4,7 @@ use md5::{Digest, Md5};
 
 use super::record::{Dialect, SortMode};
 
-/// What was expected and what came, where they differ.
+/// The expected and the actual result, where they differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mismatch {
     /// Expected lines.

@@ -1,11 +1,11 @@
 //! The list of records that PostgreSQL itself does not pass: `file<TAB>line<TAB>kind<TAB>why`.
 //!
-//! `skip` records are not run; `run` records are run for what they change, but do not count.
+//! `skip` records are not run; `run` records are run for their side effects, but do not count.
 
 use std::collections::HashMap;
 use std::path::Path;
 
-/// What happens to a listed record.
+/// The treatment of a listed record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exclusion {
     /// Not run.

@@ -26,7 +26,7 @@ pub enum ParseFailure {
         file: String,
         /// The line, from 1.
         line: usize,
-        /// What stands there.
+        /// The offending text.
         text: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What a suite's file consists of.
+//! The records of a suite's file.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub enum Dialect {
     Rows,
 }
 
-/// What a statement should do.
+/// The expected outcome of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expectation {
     /// Succeed.
@@ -55,19 +55,19 @@ pub enum Kind {
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// The file it stands in.
+    /// Its file.
     pub file: Arc<str>,
     /// The line of its head, from 1.
     pub line: usize,
     /// The statement.
     pub sql: String,
-    /// What it is.
+    /// Its kind and contents.
     pub kind: Kind,
     /// `skipif` labels.
     pub skip_if: Vec<String>,
     /// `onlyif` labels.
     pub only_if: Vec<String>,
-    /// It stands in an included file: it is run, but does not count.
+    /// It is from an included file: it is run, but does not count.
     pub included: bool,
 }
 

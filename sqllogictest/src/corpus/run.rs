@@ -26,7 +26,7 @@ const SHOWN_LINES_MAX: usize = 12;
 /// A suite and how to run it.
 #[derive(Debug)]
 pub struct Suite {
-    /// The folder its files lie in.
+    /// The folder of its files.
     pub folder: PathBuf,
     /// The files, relative to the folder.
     pub files: Vec<PathBuf>,
@@ -174,7 +174,7 @@ impl Suite {
         };
         let answer = client.simple_with_copy(&record.sql, data.as_deref().map(str::as_bytes));
         if matches!(answer, Err(WireError::Timeout(_))) {
-            // The session is dropped; without this its statement would go on in the server.
+            // The session is dropped; without a cancel its statement would keep running.
             let _ = client.cancel();
         }
         match &record.kind {

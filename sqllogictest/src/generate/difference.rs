@@ -3,7 +3,7 @@
 use super::session::Answer;
 use crate::wire::{ServerError, WireError, data_row};
 
-/// SQLSTATE of what a server says it does not support.
+/// The SQLSTATE for an unsupported feature.
 const NOT_SUPPORTED: &str = "0A000";
 /// SQLSTATE of a statement that ran out of its time.
 pub(super) const CANCELED: &str = "57014";
@@ -36,7 +36,7 @@ pub(super) enum Kind {
     Lost,
 }
 
-/// What a comparison finds.
+/// The result of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Both answered alike; true where the answer is an error.

@@ -63,7 +63,8 @@ impl Generator<'_> {
         Expression::form(ty, form, arguments).with_bits(RESULT_BITS)
     }
 
-    /// What a table of operations cannot say: arithmetic within bounds, predicates, subscripts.
+    /// Generates the expressions that the table of operations cannot describe: bounded arithmetic, predicates,
+    /// subscripts.
     fn special(&mut self, ty: Type, depth: usize) -> Expression {
         match ty {
             Type::Int2 | Type::Int4 | Type::Int8 => self.arithmetic(ty, depth),

@@ -346,14 +346,14 @@ fn key_of(relation: &Relation) -> Option<Tree> {
     key.map(|field| field.expression.tree.clone())
 }
 
-/// What expressions may name.
+/// The columns that expressions may use.
 pub(super) fn scope(fields: &[Field]) -> Vec<Expression> {
     let nameable = fields.iter().filter(|field| field.is_nameable);
     nameable.map(|field| field.expression.clone()).collect()
 }
 
-/// What a condition of a join may name: columns that USING merged on one side have no qualifier, and
-/// the other side may have their names too.
+/// The columns that a join condition may use: those that USING merged on one side have no qualifier, and the
+/// other side may have their names too.
 fn qualified(fields: &[Field]) -> Vec<Expression> {
     let mut columns = scope(fields);
     columns.retain(|column| column.is_column);

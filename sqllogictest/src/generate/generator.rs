@@ -1,5 +1,5 @@
-//! What the writers of a statement share: the tables, the names in scope, and how many rows a
-//! subquery may still read.
+//! The state of the statement generator: the tables, the names in scope, and how many rows a subquery may still
+//! read.
 
 use super::dice::Dice;
 use super::table::Table;
@@ -20,7 +20,7 @@ pub(super) struct Generator<'a> {
     pub(super) tables: &'a [Table],
     /// The common table expressions in scope.
     pub(super) ctes: Vec<Relation>,
-    /// What each enclosing query offers to expressions; the innermost last.
+    /// The columns of each enclosing query; the innermost last.
     pub(super) scopes: Vec<Vec<Expression>>,
     /// The outermost scope that may be named: the arguments of an aggregate must not be those of an
     /// outer query alone, or the aggregate belongs to that one.
@@ -75,7 +75,7 @@ impl<'a> Generator<'a> {
         format!("{letter}{}", self.names)
     }
 
-    /// Runs `write` where a query over `rows` rows evaluates what it writes.
+    /// Runs `write` to generate an expression that is evaluated for `rows` rows.
     pub(super) fn for_each_of<T>(&mut self, rows: u64, write: impl FnOnce(&mut Self) -> T) -> T {
         let room = self.room;
         self.room = room / rows.max(1);

@@ -1,7 +1,7 @@
 //! GROUP BY with its sets, HAVING, aggregates and windows.
 //!
-//! An aggregate or a window is written first and then offered to expressions as if it were a column:
-//! what a grouped query may say is then right by construction.
+//! An aggregate or a window is generated first and then offered to expressions like a column, so a grouped
+//! query is valid by construction.
 
 use super::generator::{Generator, Relation};
 use super::tree::{Role, Tree};
@@ -91,7 +91,7 @@ const RANKS: &[(&str, Type)] = &[
     ("cume_dist()", Float8),
 ];
 
-/// Window functions that tell rows apart: only under an order by a key.
+/// Window functions that distinguish peers: only under an order by a key.
 const PLACES: &[Call] = &[
     ("row_number()", Int8, &[]),
     ("ntile(3)", Int4, &[]),
@@ -252,7 +252,7 @@ impl Generator<'_> {
         Tree::form(Role::Plain, form, vec![Tree::list(", ", 1, names)])
     }
 
-    /// Adds windows to what expressions find.
+    /// Adds window functions to the scope of expressions.
     pub(super) fn windows(&mut self, from: &Relation, depth: usize) {
         let mut leaves = self.scopes.last().cloned().unwrap_or_default();
         let key = unique_key(from);
@@ -266,7 +266,7 @@ impl Generator<'_> {
         self.replace_scope(leaves);
     }
 
-    /// A function of the rows' places, ordered by a column that tells them apart.
+    /// A function of row positions, ordered by a unique column.
     fn place(&mut self, key: &Tree, depth: usize) -> Expression {
         let (form, ty, arguments) = self.dice.pick(PLACES).copied().unwrap_or(PLACES[0]);
         let arguments: Vec<Tree> = arguments
@@ -381,7 +381,7 @@ fn is_table(from: &Relation) -> bool {
     from.tree.children().all(is_name)
 }
 
-/// The column that tells the rows of a single table apart.
+/// The unique column of a single table.
 fn unique_key(from: &Relation) -> Option<Tree> {
     let keys: Vec<_> = from
         .fields

@@ -5,9 +5,9 @@
 //! queries ([`query`]), groups and windows ([`group`]). Both servers answer it ([`pair`]); where the
 //! answers differ ([`difference`]), the case shrinks ([`shrink`]) and is printed as a script.
 //!
-//! Statements are written so that PostgreSQL's answer is the only right one: what it leaves open,
-//! such as the order without ORDER BY or which of several equal values min returns, is kept out here
-//! and never forgiven by the comparison. An expression has no errors that a plan may or may not meet.
+//! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order
+//! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression
+//! has an error that depends on the plan.
 
 #![expect(
     clippy::indexing_slicing,

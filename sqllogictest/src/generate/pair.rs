@@ -10,10 +10,10 @@ use crate::wire::{Address, WireError};
 
 /// How long either server may compute a statement.
 const STATEMENT_MAX: &str = "10s";
-/// PostgreSQL compiles statements whose tables it knows nothing of, which takes longer than running them.
+/// PostgreSQL JIT-compiles statements over tables without statistics, which takes longer than running them.
 const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_MAX), ("jit", "off")];
 
-/// Why a comparison cannot go on.
+/// Why a comparison cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Stopped {
     /// No server.
@@ -24,7 +24,7 @@ pub enum Stopped {
     Wire(#[from] WireError),
 }
 
-/// What both servers answered to the step that differs, or to the last one.
+/// Both servers' results for the step that differs, or for the last one.
 #[derive(Debug)]
 pub(super) struct Answers {
     pub(super) postgres: Answer,
@@ -57,7 +57,7 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// Starts PostgreSQL, and Pontoon unless `pontoon` says where it is.
+    /// Starts PostgreSQL, and Pontoon unless `pontoon` gives its address.
     pub(super) fn start(pontoon: Option<Address>) -> Result<Self, Stopped> {
         let reference = Server::start(Engine::Postgres)?;
         let (server, address) = match pontoon {
@@ -86,7 +86,7 @@ impl Pair {
         self.revived(|session| session.set(&set))
     }
 
-    /// Replaces the tables on both sides. `Err` holds what one of the servers says against them.
+    /// Replaces the tables on both sides. `Err` holds the error of either server.
     pub(super) fn build(&mut self, tables: &[Table]) -> Result<Result<(), WireError>, Stopped> {
         let drop = format!("DROP TABLE IF EXISTS {}", NAMES.join(", "));
         self.postgres.reset()?;

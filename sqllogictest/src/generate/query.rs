@@ -5,14 +5,14 @@ use super::generator::{Field, Generator, Relation};
 use super::tree::{Part, Role, Tree};
 use super::types::{Expression, Type};
 
-/// What a query must return.
+/// The required result columns of a query.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Shape {
     /// The types of its columns; any where `None`.
     pub(super) types: Option<Vec<Type>>,
     /// Equal values must be written alike and be comparable: for DISTINCT, set operations, LIMIT.
     pub(super) is_settled: bool,
-    /// Each column has a name of its own.
+    /// Each column has a distinct name.
     pub(super) is_named: bool,
     /// Only the first row for each value of the first column; the caller orders by all columns.
     pub(super) is_first: bool,
@@ -34,7 +34,7 @@ impl Shape {
     }
 }
 
-/// A query and what it returns.
+/// A query and its result columns.
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) tree: Tree,

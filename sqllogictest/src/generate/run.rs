@@ -1,4 +1,4 @@
-//! The rounds: new tables, some statements over them, and what differs.
+//! Runs rounds: creates tables, sends generated statements to both servers, and reports the differences.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -25,7 +25,7 @@ const SHOWN_MAX: usize = 5;
 /// Rows of an answer that are printed.
 const ROWS_SHOWN: usize = 8;
 
-/// What to generate.
+/// The generator's options.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
     /// Determines every table and statement.
@@ -38,7 +38,7 @@ pub struct Plan {
     pub pontoon: Option<Address>,
 }
 
-/// What a run found.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Statements that both servers answered.

@@ -29,7 +29,7 @@ pub(super) struct Calls {
     pub(super) returns_binary: bool,
 }
 
-/// What a server answers to a statement or to one call of it.
+/// A server's response to a statement or to one execution of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Answer {
     /// The body of ParameterDescription.
@@ -51,9 +51,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(90);
 pub(super) struct Session {
     address: Address,
     client: Client,
-    /// What a new session is told first: limits, and the time zone.
+    /// The initial settings of a session: limits, and the time zone.
     settings: [String; 2],
-    /// ReadyForQuery messages to come.
+    /// Outstanding ReadyForQuery messages.
     awaited: usize,
     status: u8,
 }
@@ -107,7 +107,7 @@ impl Session {
         self.client.send(&bytes)
     }
 
-    /// Reads the answers to what was sent last.
+    /// Reads the responses to the last request.
     pub(super) fn receive(&mut self) -> Result<Vec<Answer>, WireError> {
         let mut answers = Vec::new();
         while self.awaited > 0 {

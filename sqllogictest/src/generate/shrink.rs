@@ -181,7 +181,7 @@ impl<'a> Shrinker<'a> {
     }
 }
 
-/// What a node may be replaced by, the smallest first.
+/// The possible replacements of a node, the smallest first.
 fn smaller(node: &Tree) -> Vec<Tree> {
     let mut found = Vec::new();
     match &node.role {

@@ -1,4 +1,4 @@
-//! What is sent to both servers: a statement, a statement with parameters, or several in a row.
+//! A generated step: a statement, a statement with parameters, or several in a row.
 
 use std::collections::HashMap;
 
@@ -105,7 +105,7 @@ impl Statement {
         Self::new(tree)
     }
 
-    /// What goes over the wire for one step.
+    /// The protocol messages of one step.
     pub(super) fn request(&self, step: &Tree, encodings: &Encodings) -> Request {
         let calls = self.prepared.as_ref().map(|prepared| {
             let argument = |(ty, value): (&Type, &Argument)| {
@@ -135,7 +135,7 @@ impl Statement {
         }
     }
 
-    /// Its text as psql takes it; what psql cannot send is said in comments.
+    /// Its text for psql, with comments for the parts that psql cannot send.
     pub(super) fn script(&self) -> String {
         let mut out = String::new();
         if let Some(prepared) = &self.prepared {

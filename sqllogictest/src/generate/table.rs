@@ -6,7 +6,7 @@ use super::types::{Expression, TYPES, Type, quoted};
 
 /// Rows of a small table, at most.
 const SMALL_ROWS_MAX: usize = 10;
-/// Rows of a large table: beyond what one batch of an executor holds.
+/// Rows of a large table: more than one executor batch.
 const LARGE_ROWS: std::ops::Range<usize> = 2_500..3_500;
 /// The names of a round's tables.
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];

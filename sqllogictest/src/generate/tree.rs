@@ -1,4 +1,4 @@
-//! A statement as a tree of text whose nodes say how they may be made smaller.
+//! A statement as a tree of text, with a shrinking rule at each node.
 //!
 //! The tree knows no grammar beyond that. A smaller tree may be refused by PostgreSQL; both servers
 //! then refuse it alike and the smaller tree is dropped.
@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use super::types::Type;
 
-/// What a node stands for, and with that how it shrinks.
+/// The kind of a node, which determines how it shrinks.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Role {
     /// Text and children; only the children shrink.

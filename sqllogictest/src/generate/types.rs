@@ -291,8 +291,8 @@ impl Type {
         self != Self::Json
     }
 
-    /// Equal values may be written differently: 1.0 and 1.00, 1 day and 24:00:00, 0 and -0.
-    /// What PostgreSQL returns of several equal ones is then open.
+    /// Equal values may be written differently: 1.0 and 1.00, 1 day and 24:00:00, 0 and -0. PostgreSQL may
+    /// return any of them.
     pub(super) fn is_loose(self) -> bool {
         matches!(
             self,
@@ -336,7 +336,7 @@ pub(super) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// An expression and what is known of its values.
+/// An expression with the known properties of its values.
 #[derive(Debug, Clone)]
 pub(super) struct Expression {
     pub(super) tree: Tree,

@@ -19,7 +19,7 @@ const KEY_STEP: usize = 100_000_000;
 pub(super) const LARGE_KEY_BITS: u32 = 29;
 
 impl Generator<'_> {
-    /// Several statements in a row, in a transaction or not, with what the tables hold in between.
+    /// Several statements in a row, in a transaction or not, with queries of the tables in between.
     pub(super) fn script(&mut self) -> Tree {
         self.has_large_keys = true;
         let mut steps = Vec::new();

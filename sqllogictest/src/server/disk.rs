@@ -43,7 +43,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Gives back what [`Self::fill`] has taken.
+    /// Frees the space that [`Self::fill`] took.
     ///
     /// # Errors
     /// When it has taken nothing.

@@ -63,12 +63,12 @@ pub enum ServerFailure {
     /// A file or process operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done.
+        /// The failed operation.
         what: String,
         /// The operating system's answer.
         source: std::io::Error,
     },
-    /// A tool said no.
+    /// An external program failed.
     #[error("{what} failed: {output}")]
     Tool {
         /// The tool.
@@ -126,8 +126,7 @@ impl Server {
         }
     }
 
-    /// A session at the isolation level that Pontoon has by default, serializable; PostgreSQL is
-    /// told to use it.
+    /// A serializable session, as is Pontoon's default.
     ///
     /// # Errors
     /// When no session can be opened.
@@ -158,13 +157,13 @@ impl Server {
 
 /// Ports that are drawn begin here.
 const PORTS_FROM: u16 = 10_000;
-/// Where systems begin to take ports for outgoing connections, unless they say otherwise.
+/// The usual start of the ephemeral port range.
 const OUTGOING_FROM: u16 = 32_768;
 /// How often another port is drawn.
 const DRAWS_MAX: usize = 1_000;
 
-/// A loopback port that nobody uses, below those of outgoing connections: one of them might take it
-/// before a server does, or while that is down.
+/// A free loopback port below the ephemeral range, in which an outgoing connection could take it while the
+/// server is down.
 pub(super) fn free_port() -> Result<u16, ServerFailure> {
     /// Ports that were drawn last: their servers may not listen yet.
     static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
@@ -176,7 +175,7 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
     let count = below.saturating_sub(PORTS_FROM).max(1);
     let mut last = None;
     for draw in 0..DRAWS_MAX {
-        // A hasher of its own has a random key: tests draw side by side, in many processes.
+        // A new hasher has a random key, so concurrent test processes draw different ports.
         let random = RandomState::new().hash_one(draw);
         let port = PORTS_FROM + u16::try_from(random % u64::from(count)).unwrap_or_default();
         if recent.contains(&port) {
@@ -204,7 +203,7 @@ pub(super) fn wait_until_ready(
     wait_until(child, || Client::connect(address).is_ok(), log_tail)
 }
 
-/// Waits until something is so, or the process ends.
+/// Waits until the condition holds or the process exits.
 pub(super) fn wait_until(
     child: &mut Child,
     is_so: impl Fn() -> bool,

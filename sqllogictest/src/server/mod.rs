@@ -1,7 +1,7 @@
 //! Throw-away servers on random loopback ports: PostgreSQL 15 clusters and Pontoon nodes.
 //!
-//! A server lives in a directory of its own under the system's temporary directory and dies with
-//! its handle. Nothing here touches a server that it did not start.
+//! Each server has a temporary directory and is killed when its handle is dropped. This module touches only
+//! servers that it started.
 
 mod disk;
 mod engine;

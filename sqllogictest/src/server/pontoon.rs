@@ -1,4 +1,4 @@
-//! A Pontoon node as a process of its own: start, kill -9, start again on the same directory.
+//! A Pontoon node as a child process: start, kill -9, restart on the same directory.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -308,8 +308,7 @@ impl PontoonNode {
 
     /// The body of one of the admin pages.
     ///
-    /// # Errors
-    /// When nobody answers.
+    /// Fails if the node does not respond.
     pub fn admin_page(&self, path: &str) -> Result<String, ServerFailure> {
         let page = self.ports.admin_page(&self.home.host, path);
         page.map_err(ServerFailure::io("read an admin page"))

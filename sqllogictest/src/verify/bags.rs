@@ -1,4 +1,4 @@
-//! Things that are put into a bag: what was acknowledged is in there, what failed is not.
+//! Checks inserts into a set: it contains every acknowledged value and no failed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Rows that one client writes one after the other: whoever sees one sees all that came before it.
+//! Checks rows that one client writes in sequence: a reader that sees one sees all earlier ones.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl Checker for Chains {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        // Those who write do nothing else, so that much is written while others read.
+        // Writers only write, so that many writes overlap the reads.
         if worker.number.is_multiple_of(2) {
             return self.write(worker);
         }
@@ -85,7 +85,7 @@ impl Checker for Chains {
         let first = begun - 2 + worker.draw(AHEAD);
         let rows = [first, first + 1, first + 2, first + 3];
         let mut there = [false; 4];
-        // Time for the writer to go on between two looks.
+        // Lets the writer advance between two reads.
         let pause = Duration::from_millis(worker.draw(6));
         let ended = worker.transaction(|client| {
             for (n, there) in rows.iter().zip(&mut there) {

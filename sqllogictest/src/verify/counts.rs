@@ -35,7 +35,7 @@ impl Checker for Counts {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        // Neighbours in number lie apart.
+        // Consecutive numbers get distant keys.
         let serial = self.ids.fetch_add(1, Ordering::Relaxed);
         let id = serial / 1_600 * 1_600 + serial * 797 % 1_600;
         let mut n = 0;

@@ -13,14 +13,14 @@ use crate::wire::{Client, WireError};
 
 /// Steps after which two new rows are written.
 const STEPS: u64 = 12;
-/// Rows of one side lie so far from those of the other.
+/// The key distance between the rows of the two sides.
 const APART: u64 = 1_000_000;
 
 /// The checker.
 #[derive(Default)]
 pub(super) struct Forks {
     steps: AtomicU64,
-    /// Of each two rows, whether somebody has seen only the first, and only the second.
+    /// For each pair of rows, whether a reader saw only the first, and only the second.
     seen: Mutex<BTreeMap<u64, [bool; 2]>>,
 }
 
@@ -56,7 +56,7 @@ impl Checker for Forks {
             return;
         }
         let second_first = worker.draw(2) == 0;
-        // Time for somebody to write between the two looks.
+        // Lets a write happen between the two reads.
         let pause = Duration::from_millis(worker.draw(6));
         let mut there = [false; 2];
         let ended = worker.transaction(|client| {

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use petgraph::algo::kosaraju_scc;
 use petgraph::graph::{DiGraph, NodeIndex};
 
-/// Why one transaction must come before another.
+/// The dependency that orders one transaction before another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Why {
-    /// The other has written over what it has written.
+    /// Write-write: the other overwrote its write.
     Ww,
-    /// The other has read what it has written.
+    /// Write-read: the other read its write.
     Wr,
-    /// The other has written over what it has read.
+    /// Read-write: the other overwrote a value that it read.
     Rw,
     /// It was over before the other began.
     Time,
@@ -24,7 +24,7 @@ pub(super) struct Graph {
     edges: BTreeSet<(usize, usize, Why)>,
 }
 
-/// A cycle: each transaction with why it comes before the next one; the last comes before the first.
+/// A cycle: each transaction with its dependency to the next one, and the last with that to the first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Cycle {
     /// Its name after Adya.
@@ -54,7 +54,7 @@ impl Graph {
     pub(super) fn add_times(&mut self, times: &[(usize, u64, u64)]) {
         let mut events = Vec::with_capacity(times.len() * 2);
         for (txn, began, ended) in times {
-            // What ends when another begins was beside it.
+            // A transaction that ends exactly when another begins is concurrent with it.
             events.push((*began, 0, *txn));
             events.push((*ended, 1, *txn));
         }
@@ -126,7 +126,7 @@ impl Graph {
             .copied()
             .filter(|why| *why != Why::Rw)
             .collect();
-        // The last kind is what this pass has beside the ones before it.
+        // The last kind is the one that this pass adds.
         let new = *kinds.last()?;
         let mut best: Option<Vec<(usize, Why)>> = None;
         for allowed in [without.as_slice(), kinds] {

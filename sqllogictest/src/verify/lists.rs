@@ -1,5 +1,5 @@
-//! Lists to which clients append, and which they read: the order of all writes can be read off the lists,
-//! and with it which transaction must have come before which.
+//! The list-append checker: the lists that clients read show the order of all writes, and so the dependencies
+//! between transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,7 +18,7 @@ const VALUES: u64 = 240;
 /// Statements of a transaction, at most.
 const STATEMENTS: u64 = 4;
 
-/// What a transaction did.
+/// An operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Op {
     /// It appended a value to a list.
@@ -125,10 +125,10 @@ impl Checker for Lists {
     }
 }
 
-/// What is known of the values, from all transactions.
+/// The writers and readers of the values, over all transactions.
 struct Known<'a> {
     history: &'a [Txn],
-    /// Who has written a value.
+    /// The writer of each value.
     writers: BTreeMap<u64, usize>,
     /// Each list as it was in the end.
     orders: BTreeMap<u64, Vec<u64>>,
@@ -166,7 +166,7 @@ impl<'a> Known<'a> {
         all
     }
 
-    /// What committed transactions have read, without what they had appended themselves.
+    /// The reads of committed transactions, without their own appends.
     fn reads(&self) -> Vec<(usize, u64, &'a [u64])> {
         let mut all = Vec::new();
         for (txn, of) in self.history.iter().enumerate() {
@@ -186,7 +186,7 @@ impl<'a> Known<'a> {
         all
     }
 
-    /// Whether a transaction took place, as far as anybody can tell.
+    /// Whether a transaction is known to have committed.
     fn took_place(&self, txn: usize) -> bool {
         self.history.get(txn).is_some_and(|of| match of.ended.fate {
             Fate::Committed => true,
@@ -199,7 +199,7 @@ impl<'a> Known<'a> {
         })
     }
 
-    /// What is wrong with single lists.
+    /// Finds anomalies within single lists.
     fn check_lists(&mut self, judged: Level) {
         for (txn, k, list) in self.reads() {
             let order = self.orders.get(&k).map_or(&[][..], Vec::as_slice);
@@ -306,7 +306,7 @@ impl<'a> Known<'a> {
                 Why::Rw => "did not see",
                 Why::Time => "was over before",
             };
-            // Long lists say little.
+            // Long lists are hard to read in a report.
             let short = |op: &Op| match op {
                 Op::Append(k, value) => format!("{k} << {value}"),
                 Op::Read(k, list) => format!("{k} = ..{:?}", list.last()),

@@ -1,10 +1,9 @@
-//! Checkers of isolation: clients that work on a database together, and a proof that what they were
-//! told can have happened.
+//! Isolation checkers: concurrent clients record their results, and each checker verifies that the isolation
+//! level allows them.
 //!
-//! Each [`Checker`] has tables of its own, a transaction that its clients do again and again, and a
-//! verdict over all that they have seen. [`run`] has all of them work at once while its caller kills
-//! nodes, cuts networks or only waits. What a checker finds is not a matter of luck with timings: it
-//! contradicts the isolation level, whatever happened.
+//! Each [`Checker`] has its own tables, a transaction that its clients repeat, and a verdict over their
+//! results. [`run`] runs all of them concurrently while its caller injects faults. A finding contradicts the
+//! isolation level under any timing.
 //!
 //! The central one is [`lists`], after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
 //! from Experimental Observations", VLDB 2020). The others look for one anomaly each in the form in
@@ -37,7 +36,7 @@ const SCHEMA: &str = "pontoon_verify";
 /// How long a cluster may take to answer when all is over.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// An isolation level, by what must not be seen at it.
+/// An isolation level, defined by the anomalies that it forbids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Level {
     /// Each statement has a snapshot of its own.
@@ -61,39 +60,39 @@ impl Level {
     }
 }
 
-/// What is to be done.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The nodes; clients are spread over them, and go to another when one is lost.
     pub addresses: Vec<Address>,
     /// At which the transactions run.
     pub level: Level,
-    /// By which they are judged. Another one than theirs shows that a checker finds something.
+    /// The level that is verified. A stricter one than the clients use shows that a checker finds anomalies.
     pub judged: Level,
     /// Clients of each checker.
     pub clients: usize,
     /// Only the checkers of these names; all when there is none.
     pub only: Vec<String>,
-    /// What clients do is drawn from it.
+    /// The seed of the clients' operations.
     pub seed: u64,
 }
 
-/// What one checker has found.
+/// The result of one checker.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
     /// Its name.
     pub checker: &'static str,
-    /// What it looks for.
+    /// The anomalies that it detects.
     pub about: &'static str,
     /// Transactions that were committed.
     pub committed: u64,
     /// Those that failed.
     pub failed: u64,
-    /// Those of which nobody knows.
+    /// Transactions with an unknown outcome.
     pub unknown: u64,
     /// Errors by SQLSTATE, and how often clients saw them.
     pub errors: BTreeMap<String, u64>,
-    /// What must not be.
+    /// The anomalies found.
     pub anomalies: Vec<String>,
 }
 
@@ -135,7 +134,7 @@ pub(crate) enum Fate {
     Committed,
     /// It has changed nothing.
     Aborted,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown,
 }
 
@@ -143,7 +142,7 @@ pub(crate) enum Fate {
 trait Checker: Sync {
     /// Its name.
     fn name(&self) -> &'static str;
-    /// What it looks for.
+    /// The anomalies that it detects.
     fn about(&self) -> &'static str;
     /// Statements that make its tables, in the schema of all.
     fn tables(&self) -> Vec<String>;
@@ -153,7 +152,7 @@ trait Checker: Sync {
     }
     /// Does one thing as one client.
     fn step(&self, worker: &mut Worker<'_>);
-    /// Says what must not be, with all clients gone.
+    /// Returns the anomalies, after all clients have stopped.
     fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError>;
 }
 
@@ -176,7 +175,7 @@ pub fn names() -> Vec<&'static str> {
     checkers().iter().map(|checker| checker.name()).collect()
 }
 
-/// What the clients of one checker have in common.
+/// The state that the clients of one checker share.
 #[derive(Default)]
 struct Tally {
     committed: AtomicU64,
@@ -185,16 +184,15 @@ struct Tally {
     errors: Mutex<BTreeMap<String, u64>>,
 }
 
-/// A lock whose holder may have panicked: what it guards is only ever added to.
+/// Ignores poisoning: the guarded data is append-only.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Has all checkers work until `body` returns, which is told now and then how many transactions were
-/// committed so far, and judges then.
+/// Runs all checkers until `body` returns, then verifies their histories. `body` can read the number of commits
+/// so far.
 ///
-/// # Errors
-/// When the tables cannot be made, or what is there in the end cannot be read.
+/// Fails if the tables cannot be created, or their final contents cannot be read.
 pub fn run(
     options: &Options,
     body: impl FnOnce(&dyn Fn() -> u64),
@@ -202,7 +200,7 @@ pub fn run(
     let wanted = |name: &str| options.only.is_empty() || options.only.iter().any(|o| o == name);
     let mut checkers = checkers();
     checkers.retain(|checker| wanted(checker.name()));
-    // Whoever has given a wrong address hears of it at once.
+    // Report a wrong address immediately.
     let reached = options.addresses.iter().map(Client::connect);
     reached.reduce(Result::or).ok_or(WireError::Closed)??;
     let mut client = calm(options, |client| {
@@ -214,7 +212,7 @@ pub fn run(
             client.simple(&statement)?;
         }
         if let Some(cuts) = checker.cuts() {
-            // Others than Pontoon do not know ranges.
+            // Only Pontoon has ranges.
             let _ = client.simple(cuts);
         }
     }
@@ -268,7 +266,7 @@ pub fn run(
     Ok(verdicts)
 }
 
-/// Does something as soon as the cluster can, by whichever node answers.
+/// Retries an operation on the nodes in turn until one succeeds.
 fn calm<T>(
     options: &Options,
     mut what: impl FnMut(&mut Client) -> Result<T, WireError>,
@@ -292,7 +290,7 @@ fn calm<T>(
     }
 }
 
-/// Stops the clients, also when what they ran beside has failed.
+/// Stops the clients, also after a panic.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {

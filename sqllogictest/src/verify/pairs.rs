@@ -11,7 +11,7 @@ const PAIRS: u64 = 4;
 /// The checker.
 #[derive(Default)]
 pub(super) struct Pairs {
-    /// Pairs that were seen with nobody on duty.
+    /// Pairs that were seen with neither row on duty.
     empty: Mutex<Vec<u64>>,
 }
 

@@ -1,4 +1,4 @@
-//! Registers that count their writes: who reads or writes one later must find a later value.
+//! Checks registers that count their writes: a later read or write must find a later value.
 
 use std::sync::Mutex;
 

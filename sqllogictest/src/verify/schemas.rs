@@ -1,4 +1,5 @@
-//! A table whose indexes and columns come and go while it is used: what an index finds is what is there.
+//! Checks a table whose indexes and columns are added and dropped under load: an index finds exactly the
+//! table's rows.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

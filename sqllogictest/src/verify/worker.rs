@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use super::{Fate, Options, SCHEMA, Tally, locked};
 use crate::wire::{Client, Outcome, WireError};
 
-/// What became of a transaction, and when it was; nanoseconds since the checkers began.
+/// The outcome and the times of a transaction, in nanoseconds since the checkers began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Ended {
     pub(super) fate: Fate,
@@ -32,7 +32,7 @@ pub(super) struct Worker<'a> {
 
 /// Whether a commit that was answered so has changed nothing.
 fn is_refusal(code: &str) -> bool {
-    // What conflicts, violates a constraint, is not allowed, or lacks something.
+    // Conflicts, constraint violations, refusals and exhausted resources.
     let refusals = ["22", "23", "25", "40", "42", "53", "55"];
     code != "40003" && refusals.iter().any(|class| code.starts_with(class))
 }
@@ -77,7 +77,7 @@ impl<'a> Worker<'a> {
         Ok(client)
     }
 
-    /// Does something with the connection, which is made if there is none, and given up when it fails.
+    /// Runs an operation on the connection, which is opened on demand and dropped on failure.
     fn with<T>(
         &mut self,
         what: impl FnOnce(&mut Client) -> Result<T, WireError>,
@@ -95,7 +95,7 @@ impl<'a> Worker<'a> {
             let code = error.code().unwrap_or("no answer").to_owned();
             *locked(&self.tally.errors).entry(code).or_default() += 1;
             if self.connection.is_none() {
-                // Whoever is gone is not back at once.
+                // A node that is down needs time to restart.
                 std::thread::sleep(std::time::Duration::from_millis(20));
             }
         }
@@ -127,7 +127,7 @@ impl<'a> Worker<'a> {
             done
         });
         if done.is_err() {
-            // Nobody has asked for a commit.
+            // No commit was sent.
             return self.end(began, Fate::Aborted);
         }
         let fate = match self.with(|client| client.query("COMMIT")) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::error::{ServerError, WireError};
 use super::frame::{Frame, FrameReader, message, startup_message};
 
-/// Where to connect and as whom.
+/// The server, user and database of a connection.
 #[derive(Debug, Clone)]
 pub struct Address {
     /// Host name or address.
@@ -39,8 +39,7 @@ impl Address {
 
     /// A plain TCP connection to the server, nothing sent yet.
     ///
-    /// # Errors
-    /// `Io` when nobody listens.
+    /// Fails with `Io` if the connection is refused.
     pub fn dial(&self) -> Result<TcpStream, WireError> {
         let addresses: Vec<SocketAddr> = (self.host.as_str(), self.port)
             .to_socket_addrs()
@@ -77,7 +76,7 @@ pub struct Outcome {
     pub columns: Option<Vec<Column>>,
     /// Rows in text form; `None` is NULL.
     pub rows: Vec<Vec<Option<String>>>,
-    /// What COPY TO STDOUT sent.
+    /// The output of COPY TO STDOUT.
     pub copied: Vec<u8>,
     /// The command tag, such as `INSERT 0 1`.
     pub tag: String,
@@ -109,8 +108,7 @@ pub struct Client {
 impl Client {
     /// Connects and waits until the session is ready.
     ///
-    /// # Errors
-    /// The server's refusal, or whatever the socket says.
+    /// Fails with the server's error or the socket's.
     pub fn connect(address: &Address) -> Result<Self, WireError> {
         Self::connect_with(address, &[])
     }
@@ -180,7 +178,7 @@ impl Client {
         self.simple_with_copy(sql, None)
     }
 
-    /// As [`Client::simple`]; `data` is what COPY FROM STDIN is fed with.
+    /// As [`Client::simple`], with `data` as the input of COPY FROM STDIN.
     ///
     /// # Errors
     /// As [`Client::simple`].
@@ -239,7 +237,7 @@ impl Client {
         Ok(self.collect(None)?.pop().unwrap_or_default())
     }
 
-    /// Asks the server, over a second connection, to cancel what this session runs.
+    /// Cancels this session's statement, over a second connection.
     ///
     /// # Errors
     /// When the second connection cannot be made.
@@ -279,7 +277,7 @@ impl Client {
         self.receive(deadline)
     }
 
-    /// Reads until ReadyForQuery, collecting what comes; COPY FROM STDIN is fed with `data`.
+    /// Collects results until ReadyForQuery; `data` is the input of COPY FROM STDIN.
     ///
     /// # Errors
     /// As [`Client::simple`].

@@ -1,4 +1,4 @@
-//! What can go wrong while talking to a server: the server's own errors and the connection's.
+//! Errors of a server and of the connection to it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -68,7 +68,7 @@ pub enum WireError {
     /// The socket failed.
     #[error("socket: {0}")]
     Io(std::io::Error),
-    /// The server sent what the protocol does not allow at this place.
+    /// The server violated the protocol.
     #[error("protocol violation by the server: {0}")]
     Protocol(String),
 }

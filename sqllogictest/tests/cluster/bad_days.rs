@@ -1,5 +1,5 @@
-//! Bad days on real processes: what the operator reads, and the way out. With `--nocapture` each test
-//! prints what was said and how long it took.
+//! Operational faults on real processes: the messages that an operator reads, and the recovery. With
+//! `--nocapture` each test prints the messages and durations.
 
 use std::fs::File;
 use std::path::Path;
@@ -11,7 +11,7 @@ use pontoon_sqllogictest::wire::Client;
 
 use super::{Cluster, retry, wait_for};
 
-/// What a command prints to both of its outputs, whether it succeeds or not.
+/// A command's standard output and error, whether it succeeds or not.
 fn command(asked: &PontoonNode, words: &[&str], access: &[&str]) -> String {
     let mut command = Command::new(pontoon_binary());
     command.args(words).args(access);
@@ -26,7 +26,7 @@ fn ask(asked: &PontoonNode, words: &[&str]) -> String {
     command(asked, words, &["--insecure"])
 }
 
-/// Waits until `node status` says something.
+/// Waits until `node status` prints a text.
 fn status_says(asked: &PontoonNode, what: &str) -> String {
     let since = Instant::now();
     let said = wait_for(what, || ask(asked, &["node", "status"]));
@@ -34,7 +34,7 @@ fn status_says(asked: &PontoonNode, what: &str) -> String {
     said
 }
 
-/// What a start says that ends with an error.
+/// The output of a start that fails.
 fn refusal(data_dir: &Path, flags: &[&str]) -> String {
     // The log of an earlier refusal would be read too.
     let _ = std::fs::remove_file(data_dir.with_extension("refusal.log"));
@@ -125,7 +125,7 @@ fn a_living_node_names_the_dead_ones() {
         );
     }
 
-    // A node that starts alone says whom it waits for.
+    // A node that starts alone names the nodes that it waits for.
     cluster.nodes[2].kill9().unwrap();
     cluster.nodes[2].spawn_again().unwrap();
     let last = &cluster.nodes[2];

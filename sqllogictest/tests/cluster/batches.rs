@@ -1,4 +1,4 @@
-//! Statements that a client sends before it reads an answer, to nodes that do not lead what they change.
+//! Pipelined statements, sent to nodes that do not lead the written ranges.
 
 use pontoon_sqllogictest::wire::{Client, Outcome, WireError, bind_body, message};
 
@@ -109,7 +109,7 @@ fn the_rows_of_a_batch_are_asked_for_together() {
             .unwrap();
         let ids: Vec<[i64; 1]> = (1..=100).map(|id| [id]).collect();
         let statements: Vec<(&str, &[i64])> = ids.iter().map(|id| ("take", &id[..])).collect();
-        // The first time it learns who leads.
+        // The first run finds the leaders.
         batch(&mut client, &statements[..1]).unwrap();
         let requests = || cluster.metric_of(node, "pontoon_rpc_sent_total{class=\"data\"}");
         let before = requests();

@@ -1,5 +1,4 @@
-//! Clocks of nodes that somebody sets: a library that is loaded before the others gives a process
-//! another time of day than the machine has.
+//! Changes the wall clocks of single nodes, through a preloaded library.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

@@ -1,15 +1,13 @@
-//! Three nodes, each in a network of its own, and what can go wrong between them: ways that are cut
-//! in both directions, in one, or between two nodes of three; a process that is frozen; a disk that
-//! is slow. Beside each fault clients of every node write and read.
+//! Three nodes in separate network namespaces, under load from clients of every node. The faults are full, one-
+//! way and partial partitions, a frozen process and a slow disk.
 //!
-//! What is asked for: those who can reach a majority go on within [`GOES_ON`]; the others answer,
-//! with an error, within `statement_timeout`; all work again within [`HEALS`] of the end of the
-//! fault; nothing that was acknowledged is lost, half or not seen; and no range is led by one node
-//! after the other without end.
+//! Nodes that reach a majority resume within [`GOES_ON`], and the others return an error within
+//! `statement_timeout`. All work again within [`HEALS`] of the end of the fault. Every acknowledged write is
+//! complete and visible, and leadership settles.
 //!
-//! `PONTOON_FAULT_ROUNDS=n` has every fault n times, each time at whoever coordinates by then.
-//! `PONTOON_FAULT_VERIFY=1` has the checkers of isolation work beside, for which two processors are few:
-//! times and elections are not judged then. Left out, with a word about why, where no network can be made.
+//! `PONTOON_FAULT_ROUNDS=n` injects every fault n times, each time at the current coordinator.
+//! `PONTOON_FAULT_VERIFY=1` adds the isolation checkers; they overload two processors, so times and elections
+//! are then not checked. Without namespaces the test prints the reason and is skipped.
 
 mod lab;
 mod load;
@@ -29,7 +27,7 @@ use super::{Cluster, PATIENCE};
 const GOES_ON: Duration = Duration::from_secs(5);
 /// Every node works again so long after the end of a fault.
 const HEALS: Duration = Duration::from_secs(5);
-/// What an answer may take beyond `statement_timeout`: the way of a client, on a busy machine.
+/// The allowed delay beyond `statement_timeout`, on a busy machine.
 const ANSWERS: Duration = Duration::from_millis(500);
 /// How long a fault lasts: longer than a statement and the time to notice.
 const LASTS: Duration = Duration::from_secs(9);
@@ -47,24 +45,24 @@ struct Trial {
     lab: Lab,
     /// How many ranges there are.
     ranges: u64,
-    /// What was not as it should be.
+    /// The violated expectations.
     failures: Vec<String>,
 }
 
 impl Drop for Trial {
     fn drop(&mut self) {
         self.cluster.nodes.clear();
-        // Before the folder that they lie in.
+        // Dropped before their folder.
         self.disks.clear();
     }
 }
 
-/// What a fault leaves of the cluster.
+/// The expected availability during a fault.
 struct Fault {
     name: &'static str,
-    /// Nodes that must go on.
+    /// Nodes that must keep serving.
     majority: Vec<usize>,
-    /// Nodes that cannot, and must say so.
+    /// Nodes that must return errors.
     minority: Vec<usize>,
     /// The node whose process does not run, if one does not.
     frozen: Option<usize>,
@@ -108,7 +106,7 @@ impl Trial {
         }
     }
 
-    /// The node that coordinates, by what all of them say, and the two others.
+    /// The coordinator on which all nodes agree, and the two others.
     fn coordinator(&self) -> (usize, [usize; 2]) {
         let since = Instant::now();
         loop {
@@ -150,7 +148,7 @@ impl Trial {
         }
     }
 
-    /// Has a fault begin and end, and measures what the clients see.
+    /// Injects and heals a fault, and measures its effect on the clients.
     fn strike<T>(
         &mut self,
         load: &Load,
@@ -169,7 +167,7 @@ impl Trial {
         let ends = load.now();
         end(self, begun);
         println!("{name}, at {:.1} s:", struck.as_secs_f64());
-        // Whoever still waited at the end of the fault has an answer by then.
+        // Requests that were pending at the end of the fault have finished by then.
         for node in 0..3 {
             let healed = self.wait_until_it_works(load, node, ends);
             println!(
@@ -212,13 +210,13 @@ impl Trial {
             self.ranges
         );
         let text = format!("{name}: {all} elections, {late} of them late");
-        // A range that rests is elected for when somebody asks for it, and that may be late; but
-        // none has leaders one after the other.
+        // A quiescent range elects a leader on its first request, which may be late; but none keeps changing
+        // leaders.
         let in_turn = late > 0 && all > self.ranges;
         self.expect(all <= ELECTIONS_A_MINUTE * self.ranges && !in_turn, text);
     }
 
-    /// How long it takes from `since` until the node has done both of what is asked of it.
+    /// The time from `since` until the node has served both a read and a write.
     fn wait_until_it_works(&self, load: &Load, node: usize, since: Duration) -> Duration {
         loop {
             let answers = load.answers(node, since);

@@ -125,7 +125,7 @@ impl Drop for Bench {
     }
 }
 
-/// What the nodes hold: number, replicas, leaders.
+/// For each node: its number, replicas and leaderships.
 fn held(cluster: &Cluster, asked: usize) -> Vec<(u64, u64, u64)> {
     let sql = "SELECT n.node_id, count(r.range_id), count(*) FILTER (WHERE r.is_leader) \
                FROM pontoon_internal.nodes n LEFT JOIN pontoon_internal.replicas r \

@@ -1,6 +1,5 @@
-//! Joins that nodes do side by side: with a small side that each is sent, and with both sides shuffled.
-//! Answers are the same as when one node reads everything; a node that goes away meanwhile costs time
-//! and no error.
+//! Broadcast and shuffle joins return the same results as local ones. The loss of a node delays them without an
+//! error.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -18,11 +17,11 @@ const WAYS: [(&str, &str); 4] = [
         "SET pontoon.distribute = on; RESET pontoon.broadcast_max",
     ),
     ("both are shuffled", "SET pontoon.broadcast_max = 0"),
-    // From what is kept by columns.
+    // From the column cache.
     ("both are shuffled again", "SET pontoon.broadcast_max = 0"),
 ];
 
-/// What is asked. `orders` and `items` are large, `kinds` is small.
+/// The queries. `orders` and `items` are large, `kinds` is small.
 const QUESTIONS: &[&str] = &[
     "SELECT count(*), sum(i.n), max(o.name) FROM orders o JOIN items i ON i.order_id = o.id",
     "SELECT k.name, count(*), sum(i.price) FROM items i JOIN kinds k ON k.id = i.kind \
@@ -111,7 +110,7 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// What EXPLAIN says of how a query is distributed.
+/// The distribution that EXPLAIN shows for a query.
 pub(super) fn explained(client: &mut Client, options: &str, question: &str) -> Vec<String> {
     let sql = format!("EXPLAIN ({options}) {question}");
     let rows = client.query(&sql).unwrap().rows;
@@ -195,8 +194,8 @@ fn joins_are_explained(client: &mut Client) {
     );
 }
 
-/// What parts have read through an index counts as read by the transaction: the rows, though only
-/// the index was asked for, and whoever changes something else of them is in its way.
+/// Rows that plan fragments read through an index are in the transaction's read set, so a change of any of
+/// their columns conflicts.
 fn reads_through_an_index_are_validated(cluster: &Cluster) {
     let question = "SELECT count(*), sum(kind) FROM items WHERE n BETWEEN 210 AND 790";
     let title = "  Aggregate over items through items_n";

@@ -1,5 +1,5 @@
-//! kill -9 of each node in turn, while two clients write and one a node reads: nothing that was
-//! acknowledged is lost, writes go on soon, and what the killed node did not lead is read all the time.
+//! kill -9 of each node in turn, under two writers and a reader per node: no acknowledged write is lost, writes
+//! resume soon, and ranges led by other nodes stay readable.
 //!
 //! `PONTOON_KILLS=n` sets how many kills there are; the times without writes and reads are printed.
 
@@ -21,10 +21,10 @@ const MANY: usize = 20;
 /// Reads that a kill does not concern are without an answer no longer than a busy machine explains;
 /// a new leader takes longer.
 const READS_ON: Duration = Duration::from_secs(1);
-/// What has changed was reported by then.
+/// The nodes have reported any change by then.
 const REPORTED: Duration = Duration::from_millis(1_500);
 
-/// What the writers share.
+/// The writers' shared state.
 struct Load {
     addresses: Vec<Address>,
     stop: AtomicBool,
@@ -35,7 +35,7 @@ struct Load {
     readers: Vec<Reader>,
 }
 
-/// What is read through a node.
+/// The state of one node's reader.
 struct Reader {
     /// Rows of ranges that the node leads itself.
     rows: Mutex<Vec<i64>>,
@@ -47,10 +47,10 @@ struct Pause {
     /// When it got the last one, or began to read other rows.
     since: Instant,
     longest: Duration,
-    /// The row that was read then, and what was said to it before.
+    /// The row that was read then, and the errors before it.
     row: i64,
     said: Vec<String>,
-    /// What has been said since the last answer.
+    /// The errors since the last result.
     errors: Vec<String>,
 }
 
@@ -75,7 +75,7 @@ impl Pause {
     }
 }
 
-/// Reads rows one after the other until told to stop, each as it must be.
+/// Reads and verifies rows until it is stopped.
 fn read(load: &Load, number: usize) {
     let (mut client, reader) = (None, &load.readers[number]);
     for n in 0.. {
@@ -94,7 +94,7 @@ fn read(load: &Load, number: usize) {
             continue;
         };
         let value = format!("SELECT n FROM apart WHERE id = {row}");
-        // A node that is killed says nothing; who reads there begins anew.
+        // A killed node sends no error; its reader starts over.
         match connected.scalar(&value) {
             Ok(value) => {
                 assert_eq!(value, Some((row * 7).to_string()));
@@ -112,8 +112,7 @@ fn read(load: &Load, number: usize) {
     }
 }
 
-/// Who leads range 1, which has the timestamps that every statement needs, and the rows that each node
-/// leads, as the nodes have reported.
+/// The leader of range 1, which issues all timestamps, and the rows that each node leads.
 fn what_they_lead(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>) {
     let sql = "SELECT leader_node, start_key, range_id FROM pontoon_internal.ranges \
                WHERE range_id = 1 OR (table_name = 'apart' AND start_key LIKE '%index 1, %')";
@@ -135,7 +134,7 @@ fn what_they_lead(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64
     (coordinator, led)
 }
 
-/// Has each reader read what its node leads, once no leader moves any more; gives who leads range 1.
+/// Assigns each reader the rows that its node leads, once leadership is stable; returns the leader of range 1.
 fn read_what_they_lead(cluster: &Cluster, load: &Load) -> Option<usize> {
     let mut before = None;
     let since = Instant::now();
@@ -155,7 +154,7 @@ fn read_what_they_lead(cluster: &Cluster, load: &Load) -> Option<usize> {
     coordinator
 }
 
-/// Inserts until told to stop, on whichever node answers.
+/// Inserts on any available node until it is stopped.
 fn write(load: &Load, writer: usize) {
     let mut client: Option<Client> = None;
     let mut node = writer;
@@ -315,7 +314,7 @@ fn kill_9_of_any_node_loses_nothing() {
         most.as_millis()
     );
     println!("without reads of what others lead, the longest: {reads:?}");
-    // The middle of a few says little.
+    // The median of few samples is unreliable.
     let enough = gaps.len() >= MANY;
     assert!(most <= WRITES_AGAIN[0], "{gaps:?}");
     assert!(!enough || half <= WRITES_AGAIN[1], "{gaps:?}");

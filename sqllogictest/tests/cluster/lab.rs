@@ -1,15 +1,13 @@
 //! A network of namespaces on this machine, and disks that can be made slow.
 //!
-//! Each node has a namespace with one interface, all of which meet at a bridge in a namespace of its
-//! own, where no packet filter of the machine sees what passes. The machine itself is at the bridge
-//! too, for clients.
+//! Each node has a namespace with one interface. The interfaces meet at a bridge in a further namespace,
+//! outside the machine's packet filters. The machine is attached to the bridge too, for clients.
 //!
-//! A way from one node to another is cut by giving the other one a hardware address there that
-//! nobody has: what is sent is lost without a word, in this direction only. It takes no module of
-//! the kernel and no packet filter.
+//! A link is cut by a neighbour entry with an unused hardware address: packets are silently lost, in one
+//! direction. That needs no kernel module and no packet filter.
 //!
-//! A disk is a file system of its own in a file, which is frozen again and again: every write and
-//! sync waits meanwhile, by whichever call it was asked for, and the process goes on.
+//! A slow disk is a file system in a file that is frozen repeatedly: every write and sync blocks meanwhile,
+//! while the process keeps running.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -18,16 +16,16 @@ use std::{io, process};
 
 use pontoon_sqllogictest::server::Home;
 
-/// What names of namespaces begin with; the process that made them follows.
+/// The prefix of namespace names; the creating process's id follows.
 const PREFIX: &str = "pontoon-";
-/// A hardware address that nobody has.
+/// An unused hardware address.
 const NOWHERE: &str = "02:00:00:00:de:ad";
 /// Addresses that are set aside for trials of networks (RFC 2544), of which a lab takes 256.
 const NETWORK: &str = "198.18";
-/// The size of a disk, of which what is not written takes no room.
+/// The size of a disk's sparse file.
 const DISK_BYTES: u64 = 4 << 30;
-/// Freezes the file system `$1` for most of the time, until it is told to end or process `$2` has.
-/// Whoever syncs waits for 0.2 s on average.
+/// Freezes the file system `$1` for most of the time, until it is signalled or process `$2` exits. A sync waits
+/// 0.2 s on average.
 const FREEZE: &str = r#"
 trap 'exit' TERM
 while kill -0 "$2" 2>/dev/null; do
@@ -130,7 +128,7 @@ impl Lab {
         ip(&cut).unwrap();
     }
 
-    /// Everything reaches everybody.
+    /// Restores all links.
     pub(super) fn heal(&self) {
         for space in self.spaces.iter().skip(1) {
             ip(&["-n", space, "neigh", "flush", "dev", "eth0", "nud", "all"]).unwrap();
@@ -140,7 +138,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // What is not there need not be removed. The other ends of links go with their namespaces.
+        // A missing object is no error. The other ends of links go with their namespaces.
         let _ = ip(&["link", "del", &self.link]);
         for space in &self.spaces {
             let _ = ip(&["netns", "del", space]);
@@ -148,7 +146,7 @@ impl Drop for Lab {
     }
 }
 
-/// Removes the namespaces of runs that were killed, with what runs in them.
+/// Removes the namespaces of killed runs, with their processes.
 fn remove_left() {
     for line in ip(&["netns", "list"]).unwrap_or_default().lines() {
         let name = line.split(' ').next().unwrap_or_default();
@@ -166,13 +164,13 @@ fn remove_left() {
     }
 }
 
-/// A file system in a file. Dropped, it is gone; nobody may use it by then.
+/// A file system in a file. Dropping it removes it, so it must be unused by then.
 pub(super) struct Disk {
     at: PathBuf,
 }
 
 impl Disk {
-    /// Makes one that lies at `at`, in a file beside that. Fails where no file can be mounted.
+    /// Mounts one at `at`, from a file beside it. Fails where loop mounts are unavailable.
     pub(super) fn make(at: &Path) -> Result<Self, String> {
         let image = at.with_extension("disk");
         let made = || -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Clients of every node that write and read all the time, and what they find.
+//! Clients of every node that write and read continuously, and their findings.
 //!
 //! Every write inserts two rows that lie in two ranges. Every read asks for the two rows of one
 //! write: both must be there if it was acknowledged before the read began, and never one of them.
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
-/// What the clients set `statement_timeout` to.
+/// The clients' `statement_timeout`.
 pub(super) const STATEMENT_MAX: Duration = Duration::from_secs(4);
 /// A client waits no longer for an answer; only a node that does not run at all lets it.
 const ANSWER_MAX: Duration = Duration::from_secs(6);
@@ -20,7 +20,7 @@ const REST: Duration = Duration::from_millis(10);
 /// The second row of a write is so far from the first.
 pub(super) const APART: u64 = 1_000_000_000;
 
-/// What a client asked for.
+/// A client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Asked {
     /// Two rows to be written.
@@ -39,18 +39,18 @@ pub(super) struct Answer {
     pub(super) good: bool,
 }
 
-/// How a write stands.
+/// The outcome of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Write {
     /// It was acknowledged.
     Done,
     /// It was not done.
     Refused,
-    /// Nobody knows, or not yet.
+    /// Unknown or pending.
     Open,
 }
 
-/// What the clients share.
+/// The clients' shared state.
 pub(super) struct Load {
     addresses: Vec<Address>,
     began: Instant,
@@ -60,7 +60,7 @@ pub(super) struct Load {
     /// The write that was acknowledged last.
     newest: AtomicU64,
     answers: Mutex<Vec<Answer>>,
-    /// What must never be.
+    /// The violations found.
     wrong: Mutex<Vec<String>>,
     /// SQLSTATEs, and how often they came.
     codes: Mutex<BTreeMap<String, u64>>,
@@ -210,7 +210,7 @@ impl Load {
         *self.codes.lock().unwrap().entry(code).or_default() += 1;
     }
 
-    /// Judges all writes by what is there now, with the clients stopped.
+    /// Verifies all writes against the table, with the clients stopped.
     pub(super) fn judge_all(&self, client: &mut Client) {
         let rows = client.query("SELECT id FROM kept").unwrap().rows;
         let mut found: BTreeMap<u64, usize> = BTreeMap::new();
@@ -223,12 +223,12 @@ impl Load {
         }
     }
 
-    /// What was found that must never be.
+    /// The violations found.
     pub(super) fn wrong(&self) -> Vec<String> {
         self.wrong.lock().unwrap().clone()
     }
 
-    /// Writes by how they stand, and errors by SQLSTATE, in words.
+    /// A summary of writes by outcome and errors by SQLSTATE.
     pub(super) fn summary(&self) -> String {
         let writes = self.writes.lock().unwrap();
         let count = |of: Write| writes.values().filter(|stands| **stands == of).count();
@@ -255,7 +255,7 @@ impl Load {
     }
 }
 
-/// Stops the clients, also when what they ran beside has failed.
+/// Stops the clients, also after a panic.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {

@@ -49,7 +49,7 @@ impl Shown {
     }
 }
 
-/// Runs `pontoon range`; whether it succeeds, and what it says.
+/// Runs `pontoon range`; returns its success and output.
 pub(super) fn range(cluster: &Cluster, args: &[&str]) -> (bool, String) {
     let mut command = Command::new(pontoon_binary());
     command.arg("range").args(args).stdin(Stdio::null());
@@ -74,7 +74,7 @@ fn range_at(cluster: &Cluster, row: &str) -> Shown {
     found.next().unwrap_or_else(|| panic!("no range at {row}"))
 }
 
-/// Tries something with the range that begins with a row until nothing else changes it.
+/// Retries a command on the range that starts at a row, while other changes of the range interfere.
 fn change(cluster: &Cluster, row: &str, args: impl Fn(&Shown) -> Vec<String>) -> String {
     let since = Instant::now();
     loop {
@@ -129,7 +129,7 @@ fn operators_see_and_change_ranges() {
     let (done, said) = range(&cluster, &["status", &shown.range]);
     assert!(done && said.contains("inventory (2000)"), "{said}");
     assert_eq!(said.matches(" leads\n").count(), 1, "{said}");
-    // It goes on to lead for a while, and to be where it is moved to.
+    // The requested leader and placement stay for a while.
     let led = range_at(&cluster, "inventory (1000)").leader;
     let said = change(&cluster, "inventory (1000)", |range| {
         let (from, to) = (range.follower(), range.absent());
@@ -210,7 +210,7 @@ fn ranges_are_counted(cluster: &Cluster) {
     assert!(page.contains(head), "{page}");
 }
 
-/// Ranges become one when nobody wants them apart any more, and they are on the same nodes.
+/// Ranges merge once their split is unpinned and they are on the same nodes.
 fn ranges_are_merged(cluster: &Cluster) {
     let row = "inventory (2000)";
     let right = range_at(cluster, row);

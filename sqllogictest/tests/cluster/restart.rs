@@ -21,7 +21,7 @@ const WIDTH: u64 = 1_000;
 /// How long is written before the nodes are killed.
 const WRITTEN: Duration = Duration::from_secs(2);
 
-/// A row whose text is as hard to compress as hexadecimal digits of its own are.
+/// A row of distinct hexadecimal digits, which compress poorly.
 fn line(n: u64) -> String {
     let mut mixed = n + 1;
     let words = (0..WIDTH / 16).map(|_| {
@@ -32,7 +32,7 @@ fn line(n: u64) -> String {
     format!("{n}\t{}", words.collect::<String>())
 }
 
-/// Inserts one row after the other until it is told to stop; what was acknowledged stays noted.
+/// Inserts rows until it is stopped, and records the acknowledged ones.
 fn write(address: &Address, stop: &AtomicBool, acknowledged: &Mutex<Vec<u64>>) {
     let Ok(mut client) = Client::connect(address) else {
         return;
@@ -46,7 +46,7 @@ fn write(address: &Address, stop: &AtomicBool, acknowledged: &Mutex<Vec<u64>>) {
     }
 }
 
-/// Starts every node, and says for each when it gave its first answer and took its first row.
+/// Starts every node, and returns the times of its first read and first write.
 fn start_all(cluster: &mut Cluster) -> Vec<(Duration, Duration)> {
     let began = Instant::now();
     let start = |(number, node): (usize, &mut PontoonNode)| {
@@ -92,7 +92,7 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
     let address = cluster.nodes[2].address();
     thread::scope(|all| {
         all.spawn(|| write(&address, &stop, &acknowledged));
-        // The first row may have to wait for what was loaded.
+        // The first write may wait until the loaded rows are applied.
         let since = Instant::now();
         while acknowledged.lock().unwrap().is_empty() && since.elapsed() < PATIENCE {
             thread::sleep(Duration::from_millis(10));

@@ -1,4 +1,4 @@
-//! Nodes with one role: one that answers and holds nothing, one that holds and answers nobody.
+//! Nodes with one role: a query node without replicas, and a data node without SQL clients.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     cluster.nodes[3].start_again().unwrap();
     assert_eq!(counted(&cluster.nodes[3]), "5001");
 
-    // One that loses the role keeps what it has until there is another place for it.
+    // A node that loses the role keeps its replicas until another node can hold them.
     cluster.nodes[1].set_flags(&["--insecure", "--role", "query"]);
     cluster.nodes[1].start_again().unwrap();
     let host = cluster.nodes[0].rpc_address();
@@ -99,7 +99,7 @@ fn roles_that_do_not_fit_are_refused() {
     assert!(said.contains("leave out --listen-sql"), "{said}");
     let said = refused(&["--role", "everything"]);
     assert!(said.contains("data, query"), "{said}");
-    // None of that is in the way of another start.
+    // None of that prevents a restart.
     let flags = ["--role", "query,data"];
     drop(PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap());
 }

@@ -175,7 +175,7 @@ fn long_waits_for_locks_are_logged_on_the_node_of_the_waiter() {
     }
 }
 
-/// What holds for sizes in PostgreSQL too, of 3 MB of rows that do not compress.
+/// Size relations that hold in PostgreSQL too, for 3 MB of incompressible rows.
 fn measure(client: &mut Client) {
     let tables = "CREATE TABLE t (k int PRIMARY KEY, n int, v text); CREATE INDEX t_n ON t (n); \
                   CREATE TABLE empty (k int); CREATE VIEW v AS SELECT 1; \

@@ -24,7 +24,7 @@ fn signal(cluster: &Cluster, node: usize, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-/// Does something to the cluster that its clients must not notice but by errors.
+/// Injects a fault that may cause errors but no anomaly.
 fn harm(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str {
     // Each kind at each node.
     let (round, kind) = (number / HARMS, number % HARMS);
@@ -51,7 +51,7 @@ fn harm(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str 
             };
             for table in ["lists", "accounts", "registers"] {
                 let sql = format!("ALTER TABLE pontoon_verify.{table} {what}");
-                // It may be that nobody leads just now.
+                // The range may have no leader at the moment.
                 let _ = Client::connect(&cluster.nodes[node].address())
                     .and_then(|mut client| client.query(&sql));
             }

@@ -1,5 +1,4 @@
-//! Statements at and beyond the limits of what a server takes, drawn from a seed: each is what a
-//! mistake, a careless program or a curious user sends.
+//! Statements at and beyond a server's limits, drawn from a seed.
 
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -7,7 +6,7 @@ use rand::seq::IndexedRandom;
 
 /// One statement, with its parameters.
 pub(crate) struct Extreme {
-    /// What it is an example of.
+    /// Its category.
     pub(crate) kind: &'static str,
     /// Its text.
     pub(crate) sql: String,

@@ -1,4 +1,4 @@
-//! A client on each node that moves money and notes each transfer, and what it was told of them.
+//! A client on each node that transfers money, and records each transfer with its outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

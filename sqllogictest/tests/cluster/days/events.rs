@@ -1,4 +1,4 @@
-//! What happens on a bad day, and what the operator does about it.
+//! The injected faults, each with the operator's response.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ pub(super) const DISK_MB: u32 = 600;
 pub(super) struct Day<'a> {
     pub(super) site: &'a mut Site,
     pub(super) random: &'a mut SmallRng,
-    /// Faults last, some of them until replicas are made anew.
+    /// Some faults last until replicas are rebuilt.
     pub(super) is_long: bool,
 }
 
@@ -45,7 +45,7 @@ impl Day<'_> {
         last
     }
 
-    /// The others go on writing for as long as a fault lasts.
+    /// The other nodes keep writing during a fault.
     fn write_on(&mut self) {
         let seconds = [0, 2, 5, 10, 20, 70][self.random.random_range(0..6)];
         let (since, time) = (Instant::now(), Duration::from_secs(seconds));
@@ -134,7 +134,7 @@ fn fill_one_disk(day: &mut Day<'_>) {
     let machine = &day.site.machines[chosen];
     let sentence = format!("the disk of {} is full, and writes go on", machine.name);
     crate::wait_for(&sentence, || {
-        // The program also takes what the node frees meanwhile.
+        // The program also takes the space that the node frees meanwhile.
         machine.disk.fill().unwrap();
         day.site.machines[0].ask(&["node", "status"])
     });

@@ -66,7 +66,7 @@ impl Site {
         let name = format!("n{}", self.made);
         let path = self.folder.path().join(&name);
         let disk = SmallDisk::mount(&path.with_extension("disk"), megabytes).unwrap();
-        // The log lies beside the link, and is written when the disk is full.
+        // The log is on another file system, so it is written when the disk is full.
         fs::create_dir(disk.path().join("data")).unwrap();
         symlink(disk.path().join("data"), &path).unwrap();
         let (clock, home) = clock::make(&path.with_extension("clock"), &self.clock_library);
@@ -101,7 +101,7 @@ impl Site {
         machine
     }
 
-    /// Waits until each node says that all answer and can write, and each range has its votes on them.
+    /// Waits until each node reports all nodes alive and writable, and each range has its voters on them.
     pub(super) fn wait_until_well(&mut self) {
         let well = format!("all {} nodes answer\n", self.count());
         for machine in &mut self.machines {
@@ -160,7 +160,7 @@ impl Drop for Site {
 }
 
 impl Machine {
-    /// What a command prints that is run on this machine, by its clock.
+    /// The output of a command that runs with this machine's clock.
     pub(super) fn ask(&self, words: &[&str]) -> String {
         let mut command = Command::new("timeout");
         command
