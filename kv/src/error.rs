@@ -55,7 +55,7 @@ pub enum Error {
     },
     /// The commit would use the disk reserve. Nothing was proposed; reads still work (SQLSTATE 53100).
     #[error("could not extend the data directory: no space left on device")]
-    NoRoom {
+    LowDiskSpace {
         /// Estimated disk space that the commit needs.
         needed_bytes: u64,
         /// Bytes that are free.
@@ -97,7 +97,7 @@ pub enum Error {
         /// Bytes allowed.
         limit: usize,
     },
-    /// [`Self::NoRoom`] on another node that holds a replica of the range (53100).
+    /// [`Self::LowDiskSpace`] on another node that holds a replica of the range (53100).
     #[error("could not extend the data directory of {node}: no space left on device")]
     ReplicaFull {
         /// The node with the full disk.
@@ -160,6 +160,6 @@ impl Error {
 
 pub(crate) fn shutting_down() -> Error {
     Error::Unavailable {
-        message: "the node is going down".into(),
+        message: "the node is shutting down".into(),
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum Fault {
     /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
     /// Async commit recovery checks only the primary intent.
-    LooksNowhere,
+    SkipsProbes,
     /// The commit of a child does not validate that its parent was not removed.
     IgnoresRemovals,
     /// The commit that removes a parent does not validate that it has no new children.
@@ -57,7 +57,7 @@ pub(crate) enum Fault {
     /// Ranges are merged without being frozen.
     SkipFreeze,
     /// A transaction's earlier lookup of a key that it inserts is trusted despite later writes.
-    BelieveInserts,
+    SkipsInsertCheck,
     /// Commits do not validate reads.
     SkipValidation,
     /// Readers do not see intents.
@@ -106,7 +106,7 @@ impl Planted {
 
 impl Planted {
     /// Whether the enabled bug breaks two-phase commits but rarely async commits.
-    pub(crate) fn is_of_records(&self) -> bool {
+    pub(crate) fn needs_txn_record(&self) -> bool {
         self.has(Fault::ForgetsRollbacks) || self.has(Fault::GivesUpAlone)
     }
 }

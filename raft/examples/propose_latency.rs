@@ -139,13 +139,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let text = std::env::args().nth(at);
         text.map_or(Ok(default), |text| text.parse())
     };
-    let here_us = number(2, defaults.here_us)?;
+    let inline_us = number(2, defaults.inline_us)?;
     let directory = Path::new(&directory);
     std::fs::create_dir_all(directory)?;
     let log_directory = directory.join("raftlog");
     let _ = std::fs::remove_dir_all(&log_directory);
     let options = LogOptions {
-        here_us,
+        inline_us,
         ..defaults
     };
     let begun = Instant::now();

@@ -331,7 +331,7 @@ fn leadership_is_handed_over_on_request() {
 }
 
 #[test]
-fn leadership_is_not_handed_to_who_does_not_answer() {
+fn leadership_is_not_transferred_to_a_silent_replica() {
     simulate(async {
         let mut cluster = Cluster::start(4, 3, 1).await;
         cluster.initialize(&[1, 2, 3]).await;

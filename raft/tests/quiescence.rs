@@ -119,7 +119,7 @@ fn an_idle_cluster_sends_nothing() {
 }
 
 #[test]
-fn whoever_uses_a_follower_wakes_the_leader() {
+fn using_a_follower_wakes_the_leader() {
     simulate(async {
         let mut cluster = Cluster::start(2, 3, 1).await;
         cluster.initialize(&[1, 2, 3]).await;

@@ -62,7 +62,7 @@ impl Diagnosis {
     }
 
     /// Whether there is nothing to report.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.silent.is_empty() && self.full.is_empty()
     }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use pontoon_kv::DiskStats;
 use pontoon_kv::counter::{Counter, Histogram};
-use pontoon_sql::room::used_bytes;
+use pontoon_sql::disk_space::used_bytes;
 
 /// Appends a histogram in Prometheus' text format.
 pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
@@ -30,7 +30,7 @@ pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String)
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Figures {
     /// Disk space.
-    pub(crate) room: DiskStats,
+    pub(crate) disk_space: DiskStats,
     /// The size of the column cache.
     pub(crate) column_cache_bytes: u64,
 }
@@ -80,7 +80,7 @@ impl Metrics {
 
     /// In Prometheus' text format.
     pub(crate) fn prometheus(&self, figures: Figures) -> String {
-        let room = figures.room;
+        let disk_space = figures.disk_space;
         let mut text = String::new();
         let mut metric = |name: &str, kind: &str, help: &str, value: u64| {
             // Writing to a string cannot fail.
@@ -125,7 +125,7 @@ impl Metrics {
             "Memory of tables kept by columns.",
             figures.column_cache_bytes,
         );
-        if let Some(free) = room.free_bytes {
+        if let Some(free) = disk_space.free_bytes {
             metric(
                 "disk_free_bytes",
                 "gauge",
@@ -136,14 +136,14 @@ impl Metrics {
                 "disk_floor_bytes",
                 "gauge",
                 "Free bytes below which writes are refused.",
-                room.floor_bytes,
+                disk_space.floor_bytes,
             );
         }
         metric(
             "disk_full",
             "gauge",
             "1 while writes are refused for want of disk.",
-            u64::from(room.refuses),
+            u64::from(disk_space.refuses),
         );
         if let Some(bytes) = used_bytes() {
             metric(

@@ -337,7 +337,7 @@ impl From<pontoon_kv::Error> for SqlError {
             Kv::Unavailable { .. } => SqlState::CANNOT_CONNECT_NOW,
             Kv::TooLarge { .. } => SqlState::OUT_OF_MEMORY,
             Kv::HistoryGone { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            Kv::NoRoom { .. } | Kv::ReplicaFull { .. } | Kv::DiskFull => SqlState::DISK_FULL,
+            Kv::LowDiskSpace { .. } | Kv::ReplicaFull { .. } | Kv::DiskFull => SqlState::DISK_FULL,
             Kv::Storage { .. } | Kv::NotAdmitted { .. } => SqlState::IO_ERROR,
             Kv::Cancelled => SqlState::QUERY_CANCELED,
             Kv::KeyTooLong { .. } | Kv::ValueTooLong { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -357,7 +357,7 @@ impl From<pontoon_kv::Error> for SqlError {
                 .with_detail(detail)
                 .with_hint("See server log for query details."),
             Kv::Conflict { .. } => error.with_hint("The transaction might succeed if retried."),
-            Kv::NoRoom {
+            Kv::LowDiskSpace {
                 needed_bytes,
                 free_bytes,
                 floor_bytes,

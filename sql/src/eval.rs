@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use crate::bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{Steps, caught};
-use crate::room;
+use crate::memory_limit;
 use crate::types::array::check_items;
 use crate::types::elements::{ElementSet, Elements, are_alike, are_many};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
@@ -90,7 +90,7 @@ pub fn cast(
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {
-            let _room = room::take(value.shallow_memory().saturating_mul(2))?;
+            let _room = memory_limit::take(value.shallow_memory().saturating_mul(2))?;
             let mut text = String::new();
             match &value {
                 Datum::Text(s) if !is_array(from.oid) && from.oid != Oid::BPCHAR => {
@@ -98,8 +98,8 @@ pub fn cast(
                 }
                 _ => caught(|| io::output(&value, from, cx, &mut text))?,
             }
-            let _copy = room::take(text.len())?;
-            room::made(text.len())?;
+            let _copy = memory_limit::take(text.len())?;
+            memory_limit::made(text.len())?;
             io::input(&text, ty, cx)
         }
         CastKind::Typmod => typmod::apply(value, ty, explicit),

@@ -276,7 +276,7 @@ impl Bounds {
             return Err(timed_out());
         }
         self.cancel.check_client(now);
-        crate::place::vacate_when_long(now);
+        crate::scheduling::vacate_when_long(now);
         Ok(())
     }
 
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_computes_ends_by_each_of_the_three() {
+    fn each_interrupt_ends_a_computation() {
         assert!(check().is_ok(), "no statement");
         let cancelled = bounds(None);
         cancelled.cancel.cancel();

@@ -176,9 +176,9 @@ fn run_with(command: &str, target: &Target) -> Result<bool, Failed> {
 }
 
 fn open(options: &Options) -> Result<Target, Failed> {
-    let patience = Duration::from_secs(options.timeout_s);
+    let wait_max = Duration::from_secs(options.timeout_s);
     Ok(match connected(options)? {
-        None => Target::start(options.engine, patience)?,
+        None => Target::start(options.engine, wait_max)?,
         Some(address) => Target::existing(options.engine, address),
     })
 }
@@ -191,7 +191,7 @@ fn connected(options: &Options) -> Result<Option<Address>, Failed> {
     let (host, port) = place.rsplit_once(':').ok_or("--connect wants HOST:PORT")?;
     Ok(Some(Address {
         host: host.to_owned(),
-        patience: Duration::from_secs(options.timeout_s),
+        wait_max: Duration::from_secs(options.timeout_s),
         ..Address::local(port.parse()?)
     }))
 }

@@ -14,7 +14,7 @@ pub struct Target {
     engine: Engine,
     server: Option<Server>,
     address: Address,
-    patience: Duration,
+    wait_max: Duration,
     files: u64,
     deaths: u64,
 }
@@ -38,17 +38,17 @@ impl Target {
     ///
     /// # Errors
     /// When it does not start.
-    pub fn start(engine: Engine, patience: Duration) -> Result<Self, TargetFailure> {
+    pub fn start(engine: Engine, wait_max: Duration) -> Result<Self, TargetFailure> {
         let server = Server::start(engine)?;
         let address = Address {
-            patience,
+            wait_max,
             ..server.address()
         };
         Ok(Self {
             engine,
             server: Some(server),
             address,
-            patience,
+            wait_max,
             files: 0,
             deaths: 0,
         })
@@ -56,12 +56,12 @@ impl Target {
 
     /// Uses a server that is already running.
     pub fn existing(engine: Engine, address: Address) -> Self {
-        let patience = address.patience;
+        let wait_max = address.wait_max;
         Self {
             engine,
             server: None,
             address,
-            patience,
+            wait_max,
             files: 0,
             deaths: 0,
         }
@@ -139,7 +139,7 @@ impl Target {
         self.server = None;
         let server = Server::start(self.engine)?;
         self.address = Address {
-            patience: self.patience,
+            wait_max: self.wait_max,
             ..server.address()
         };
         self.server = Some(server);

@@ -80,7 +80,7 @@ fn one_session_at_a_time_has_a_lock() {
 }
 
 #[test]
-fn those_who_share_a_lock_have_it_together() {
+fn shared_locks_are_held_together() {
     let server = start();
     let [mut a, mut b, mut c] = connect(&server);
     value(&mut a, "SELECT pg_advisory_lock_shared(1)");
@@ -159,7 +159,7 @@ fn waiting_ends_in_time_and_not_in_a_circle() {
 
 /// At the default isolation level, a waiter sees the writes of the lock's previous holder.
 #[test]
-fn what_was_done_under_a_lock_is_seen_under_it() {
+fn a_lock_holder_sees_its_predecessors_writes() {
     let server = start();
     let [mut a, mut b, mut c] = connect(&server);
     a.query("CREATE TABLE t (id int PRIMARY KEY, v int)")
@@ -186,7 +186,7 @@ fn what_was_done_under_a_lock_is_seen_under_it() {
 }
 
 #[test]
-fn many_who_take_turns_lose_nothing() {
+fn serialized_writers_lose_no_update() {
     const EACH: usize = 25;
     let server = start();
     let [mut a] = connect(&server);

@@ -309,7 +309,7 @@ fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Give
 }
 
 #[test]
-fn what_postgresql_prevents_is_prevented() {
+fn anomalies_that_postgresql_prevents_are_prevented() {
     let [postgres, pontoon] =
         [Engine::Postgres, Engine::Pontoon].map(|engine| Server::start(engine).unwrap());
     let mut wrong = Vec::new();

@@ -52,7 +52,7 @@ use pontoon_sqllogictest::wire::{Client, WireError};
 use joins::{explained, sum};
 
 /// Longer than anything should take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// Nodes that have joined the first.
 struct Cluster {
@@ -138,7 +138,7 @@ impl Cluster {
                 return;
             }
             assert!(
-                since.elapsed() < PATIENCE,
+                since.elapsed() < WAIT_MAX,
                 "the ranges do not get their replicas: {ranges:#?}\n{}",
                 self.nodes[0].log_tail()
             );
@@ -164,7 +164,7 @@ impl Cluster {
             {
                 return;
             }
-            assert!(since.elapsed() < PATIENCE, "{:#?}", self.ranges());
+            assert!(since.elapsed() < WAIT_MAX, "{:#?}", self.ranges());
             thread::sleep(Duration::from_millis(100));
         }
     }
@@ -178,7 +178,7 @@ fn wait_for(what: &str, mut read: impl FnMut() -> String) -> String {
         if said.contains(what) {
             return said;
         }
-        assert!(since.elapsed() < PATIENCE, "{what:?} is not in: {said}");
+        assert!(since.elapsed() < WAIT_MAX, "{what:?} is not in: {said}");
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -188,7 +188,7 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     loop {
         match what() {
             Ok(done) => return done,
-            Err(error) if since.elapsed() > PATIENCE => panic!("{error}"),
+            Err(error) if since.elapsed() > WAIT_MAX => panic!("{error}"),
             Err(_) => thread::sleep(Duration::from_millis(50)),
         }
     }
@@ -196,16 +196,16 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
 
 /// Runs a command of the binary to its end, and returns what it prints.
 fn run(args: &[&str]) -> String {
-    run_within(PATIENCE, args)
+    run_within(WAIT_MAX, args)
 }
 
 /// The same; it may take so long.
-fn run_within(patience: Duration, args: &[&str]) -> String {
+fn run_within(wait_max: Duration, args: &[&str]) -> String {
     let mut command = Command::new(pontoon_binary());
     command.args(args).stdin(Stdio::null());
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let since = Instant::now();
-    while child.try_wait().unwrap().is_none() && since.elapsed() < patience {
+    while child.try_wait().unwrap().is_none() && since.elapsed() < wait_max {
         thread::sleep(Duration::from_millis(20));
     }
     let in_time = child.try_wait().unwrap().is_some();
@@ -231,7 +231,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
     let asleep = Instant::now();
     // All but range 1, whose leader coordinates.
     while cluster.metric("pontoon_replicas_quiescent") < cluster.metric("pontoon_replicas") - 3 {
-        assert!(asleep.elapsed() < PATIENCE, "idle ranges do not rest");
+        assert!(asleep.elapsed() < WAIT_MAX, "idle ranges do not rest");
         thread::sleep(Duration::from_millis(200));
     }
     println!("asleep after {:?}", asleep.elapsed());
@@ -274,7 +274,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
         let cannot = format!("cannot {scope}: ");
         while !health(&cluster, &format!("?scope={scope}")).starts_with(&cannot) {
             assert!(
-                since.elapsed() < PATIENCE,
+                since.elapsed() < WAIT_MAX,
                 "it can {scope} without the others"
             );
             thread::sleep(Duration::from_millis(50));
@@ -282,7 +282,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
     }
     let since = Instant::now();
     while cluster.metric("pontoon_replicas_without_quorum") < 2 {
-        assert!(since.elapsed() < PATIENCE, "it does not miss the others");
+        assert!(since.elapsed() < WAIT_MAX, "it does not miss the others");
         thread::sleep(Duration::from_millis(50));
     }
     assert_eq!(
@@ -292,7 +292,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
     cluster.nodes[leader].start_again().unwrap();
     let since = Instant::now();
     while !health(&cluster, "?scope=write").starts_with("ok") {
-        assert!(since.elapsed() < PATIENCE, "{}", health(&cluster, ""));
+        assert!(since.elapsed() < WAIT_MAX, "{}", health(&cluster, ""));
     }
 }
 
@@ -499,7 +499,7 @@ fn ranges_become_one_while_rows_are_written() {
         let since = Instant::now();
         while !enough(cluster.ranges().len()) {
             let _ = cluster.client(1).query(what);
-            assert!(since.elapsed() < PATIENCE, "{:#?}", cluster.ranges());
+            assert!(since.elapsed() < WAIT_MAX, "{:#?}", cluster.ranges());
             thread::sleep(Duration::from_millis(100));
         }
     };
@@ -586,7 +586,7 @@ fn the_cluster_is_shown(cluster: &Cluster) {
         let since = Instant::now();
         while ask(whole) != "t" {
             assert!(
-                since.elapsed() < PATIENCE,
+                since.elapsed() < WAIT_MAX,
                 "{}",
                 ask("SELECT string_agg(r::text, ' ') FROM pontoon_internal.ranges r")
             );
@@ -663,7 +663,7 @@ fn the_coordinator_is_missed(node: &PontoonNode) {
             }
             // The connection fails or is closed.
             Err(_) => return,
-            Ok(_) => assert!(since.elapsed() < PATIENCE, "it shows what it cannot know"),
+            Ok(_) => assert!(since.elapsed() < WAIT_MAX, "it shows what it cannot know"),
         }
         thread::sleep(Duration::from_millis(100));
     }

@@ -13,7 +13,7 @@ use pontoon_sqllogictest::wire::Client;
 const OPEN_FILES: usize = 1_024;
 const CONNECTIONS: usize = 1_500;
 /// The timeout for an expected event.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Lets this process have more open files than the connections that it makes.
 fn raise_own_limit() {
@@ -43,7 +43,7 @@ fn connect_in_time(node: &PontoonNode) -> Client {
     loop {
         match Client::connect(&node.address()) {
             Ok(client) => return client,
-            Err(error) => assert!(since.elapsed() < PATIENCE, "{error}; {}", node.log_tail()),
+            Err(error) => assert!(since.elapsed() < WAIT_MAX, "{error}; {}", node.log_tail()),
         }
     }
 }
@@ -84,7 +84,7 @@ fn sessions_take_no_files_from_the_store() {
 }
 
 #[test]
-fn connections_that_say_nothing_keep_nobody_out() {
+fn silent_connections_block_no_client() {
     raise_own_limit();
     let (node, _folder) = node_with_few_files();
     let silent: Vec<_> = (0..CONNECTIONS / 10)

@@ -9,7 +9,7 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client, message};
 
 /// How long an answer may take without optimisation, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_MAX: Duration = Duration::from_secs(180);
 /// Levels of nesting.
 const FEW: usize = 4;
 const MANY: usize = 40;
@@ -36,7 +36,7 @@ fn nested(form: &str, innermost: &str, levels: usize) -> String {
 fn start() -> (PontoonNode, Client) {
     let node = PontoonNode::start_fresh().unwrap();
     let address = Address {
-        patience: PATIENCE,
+        wait_max: WAIT_MAX,
         ..node.address()
     };
     let mut client = Client::connect(&address).unwrap();

@@ -45,7 +45,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(60);
 /// How long a client waits for the end of a statement that has timed out, where times are judged.
 const STATEMENT_MAX: Duration = Duration::from_secs(20);
 /// The timeout for the release of memory and other expected events.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 fn from_env(name: &str) -> Option<u64> {
     let given = std::env::var(name).ok();
@@ -53,9 +53,9 @@ fn from_env(name: &str) -> Option<u64> {
 }
 
 /// A session that waits so long for an answer.
-fn connect(node: &PontoonNode, patience: Duration) -> Client {
+fn connect(node: &PontoonNode, wait_max: Duration) -> Client {
     let address = Address {
-        patience,
+        wait_max,
         ..node.address()
     };
     Client::connect(&address).unwrap_or_else(|e| panic!("{e}; {}", node.log_tail()))
@@ -107,12 +107,12 @@ impl Seen {
 
 fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) {
     let mut random = SmallRng::seed_from_u64(seed);
-    let patience = match from_env(SECONDS) {
+    let wait_max = match from_env(SECONDS) {
         Some(_) => STATEMENT_MAX,
-        None => PATIENCE,
+        None => WAIT_MAX,
     };
     let start = || {
-        let mut client = connect(node, patience);
+        let mut client = connect(node, wait_max);
         client.query(STATEMENT_TIMEOUT).unwrap();
         client
     };
@@ -140,7 +140,7 @@ fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool)
 /// has done, and how long the slowest statement took.
 fn honest_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) -> (u64, Duration) {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut client = connect(node, PATIENCE);
+    let mut client = connect(node, WAIT_MAX);
     let (mut done, mut slowest) = (0, Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {
         let (from, to) = (
@@ -173,7 +173,7 @@ fn honest_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) 
 }
 
 fn prepare(node: &PontoonNode) {
-    let mut client = connect(node, PATIENCE);
+    let mut client = connect(node, WAIT_MAX);
     client.simple(statements::TABLES).unwrap();
     let accounts = format!(
         "CREATE TABLE accounts (id int PRIMARY KEY, balance int); \
@@ -185,7 +185,7 @@ fn prepare(node: &PontoonNode) {
 
 /// Every table can be read and written.
 fn check_tables(node: &PontoonNode) {
-    let mut client = connect(node, PATIENCE);
+    let mut client = connect(node, WAIT_MAX);
     for table in ["long_keys", "plain", "many", "accounts"] {
         client
             .query(&format!("SELECT count(*) FROM {table}"))
@@ -237,7 +237,7 @@ fn run(nodes: &[PontoonNode]) {
     }
     println!("seed {seed}: {done} honest transactions, slowest statement {slowest:?}");
     for node in nodes {
-        let is_idle = node.wait_for_computing(false, PATIENCE);
+        let is_idle = node.wait_for_computing(false, WAIT_MAX);
         assert!(is_idle, "a node computes for a statement that has ended");
     }
     for (node, before) in nodes.iter().zip(before) {
@@ -245,7 +245,7 @@ fn run(nodes: &[PontoonNode]) {
         let peak = node.resident_kib_max().unwrap();
         println!("{before} KiB before, {peak} at most");
         assert!(peak < MEMORY_KIB_MAX, "{}", node.log_tail());
-        let kept = node.wait_for_resident_kib(before + CACHES_KIB_MAX, PATIENCE);
+        let kept = node.wait_for_resident_kib(before + CACHES_KIB_MAX, WAIT_MAX);
         let kept = kept.unwrap();
         println!("{kept} KiB afterwards");
         assert!(

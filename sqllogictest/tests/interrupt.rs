@@ -9,7 +9,7 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::Client;
 
 /// The allowed delay beyond the timeout, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// `s` has 10,000 rows, and `w` has none.
 const RUNAWAYS: &[&str] = &[
@@ -77,7 +77,7 @@ fn every_statement_ends_when_its_time_is_over() {
             .err()
             .unwrap_or_else(|| panic!("it ends by itself: {runaway}"));
         assert_eq!(error.code(), Some("57014"), "{error}: {runaway}");
-        assert!(took < PATIENCE, "{took:?}: {runaway}");
+        assert!(took < WAIT_MAX, "{took:?}: {runaway}");
     }
     let left = client.scalar("SELECT count(*) FROM s").unwrap();
     assert_eq!(left.as_deref(), Some("10000"));

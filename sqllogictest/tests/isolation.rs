@@ -408,7 +408,7 @@ fn a_transaction_that_would_see_the_same_again_commits() {
 }
 
 #[test]
-fn it_is_shown_who_waits_for_whom() {
+fn lock_waits_are_listed() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -434,7 +434,7 @@ fn it_is_shown_who_waits_for_whom() {
 
 /// Row locks are fair: no waiter loses its queue position or is forgotten.
 #[test]
-fn many_who_want_few_rows_all_get_them() {
+fn contended_rows_starve_no_client() {
     const EACH: usize = 25;
     const ROWS: usize = 10;
     // PostgreSQL's default lets in a hundred.

@@ -16,7 +16,7 @@ const BESIDE_MIB: u64 = 200;
 /// The memory that the store may keep: its block cache, its active memtables and their overhead.
 const STORE_MIB: u64 = 300;
 /// How long an answer, and the return of the memory, may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_MAX: Duration = Duration::from_secs(180);
 
 /// Each makes or holds more when nothing stops it.
 const LARGE: &[&str] = &[
@@ -76,7 +76,7 @@ fn start_with_limit(folder: &Path) -> PontoonNode {
 
 fn connect(node: &PontoonNode) -> Client {
     let address = Address {
-        patience: PATIENCE,
+        wait_max: WAIT_MAX,
         ..node.address()
     };
     Client::connect(&address).unwrap()
@@ -84,12 +84,12 @@ fn connect(node: &PontoonNode) -> Client {
 
 /// Waits until the node uses `mib` or less.
 fn wait_for_memory(node: &PontoonNode, mib: u64) {
-    let kept = node.wait_for_resident_kib(mib * 1024, PATIENCE).unwrap() / 1024;
+    let kept = node.wait_for_resident_kib(mib * 1024, WAIT_MAX).unwrap() / 1024;
     assert!(kept <= mib, "the node keeps {kept} MiB, more than {mib}");
 }
 
 #[test]
-fn what_does_not_fit_into_memory_is_refused() {
+fn statements_beyond_the_memory_limit_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with_limit(folder.path());
     let mut client = connect(&node);

@@ -11,7 +11,7 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 
 /// The timeout for an expected event.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The error that the server sends without being asked.
 fn unasked_error(client: &mut Client) -> ServerError {
@@ -86,7 +86,7 @@ fn a_client_connects_over_tls() {
 }
 
 #[test]
-fn a_node_without_a_certificate_says_so_to_who_requires_tls() {
+fn a_node_without_a_certificate_declines_tls() {
     let node = PontoonNode::start_fresh().unwrap();
     let target = format!(
         "host=127.0.0.1 port={} user=postgres sslmode=require",
@@ -163,7 +163,7 @@ fn an_idle_session_is_ended_outside_of_transactions_only() {
 
 /// More statements than there are processors compute without a pause, for minutes.
 #[test]
-fn long_statements_hold_up_nobody_else() {
+fn long_statements_delay_no_other_session() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client.query("CREATE TABLE s (id int PRIMARY KEY)").unwrap();
@@ -228,7 +228,7 @@ fn sessions(node: &PontoonNode) -> u64 {
 /// Statements over large tables that would compute for hours: more of them than there are processors,
 /// ended in each of the three ways.
 #[test]
-fn runaway_joins_hold_up_no_writer_and_end_when_told() {
+fn runaway_joins_delay_no_writer_and_can_be_cancelled() {
     /// Each ends by itself no sooner than after minutes.
     const RUNAWAYS: [&str; 2] = [
         "SELECT count(*) FROM s a JOIN s b ON a.id < b.id JOIN s c ON b.id < c.id",
@@ -269,7 +269,7 @@ fn runaway_joins_hold_up_no_writer_and_end_when_told() {
     let since = Instant::now();
     while sessions(&node) > left {
         assert!(
-            since.elapsed() < PATIENCE,
+            since.elapsed() < WAIT_MAX,
             "statements without a client go on"
         );
         thread::yield_now();
@@ -286,7 +286,7 @@ fn one_connection_too_many_is_refused() {
     let mut clients = Vec::new();
     while clients.len() < 3 {
         clients.extend(Client::connect(&node.address()).ok());
-        assert!(since.elapsed() < PATIENCE);
+        assert!(since.elapsed() < WAIT_MAX);
     }
     let refused = Client::connect(&node.address()).err().unwrap();
     assert_eq!(refused.code(), Some("53300"), "{refused}");
@@ -295,7 +295,7 @@ fn one_connection_too_many_is_refused() {
     }
     clients.pop();
     while Client::connect(&node.address()).is_err() {
-        assert!(since.elapsed() < PATIENCE, "no place becomes free");
+        assert!(since.elapsed() < WAIT_MAX, "no place becomes free");
     }
 }
 

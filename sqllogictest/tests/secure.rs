@@ -11,7 +11,7 @@ use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 /// Longer than anything should take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// A command of the binary, its end, and what it printed.
 fn run(args: &[&str]) -> (bool, String) {
@@ -48,7 +48,7 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     loop {
         match what() {
             Ok(done) => return done,
-            Err(error) if since.elapsed() > PATIENCE => panic!("{error}"),
+            Err(error) if since.elapsed() > WAIT_MAX => panic!("{error}"),
             Err(_) => thread::sleep(Duration::from_millis(50)),
         }
     }
@@ -75,7 +75,7 @@ fn wait_for_replicas(node: &PontoonNode) {
         if done && ranges.len() >= 2 && ranges.iter().all(whole) {
             return;
         }
-        assert!(since.elapsed() < PATIENCE, "{said}\n{}", node.log_tail());
+        assert!(since.elapsed() < WAIT_MAX, "{said}\n{}", node.log_tail());
         thread::sleep(Duration::from_millis(200));
     }
 }
@@ -150,7 +150,7 @@ fn nodes_join_by_token_and_are_one_cluster() {
 }
 
 #[test]
-fn who_may_not_join_is_told_what_to_do() {
+fn a_refused_node_gets_advice() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let ours = PontoonNode::start_secure(&path("ours"), &[]).unwrap();

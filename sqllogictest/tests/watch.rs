@@ -15,7 +15,7 @@ use pontoon_sqllogictest::wire::{Client, WireError};
 use serde_json::Value;
 
 /// Longer than anything should take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_MAX: Duration = Duration::from_secs(90);
 /// A change is heard of far sooner than a watch would look again by itself.
 const AT_ONCE: Duration = Duration::from_secs(5);
 /// Keys at which the table is split, one after the other.
@@ -26,7 +26,7 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     loop {
         match what() {
             Ok(done) => return done,
-            Err(error) if since.elapsed() > PATIENCE => panic!("{error}"),
+            Err(error) if since.elapsed() > WAIT_MAX => panic!("{error}"),
             Err(_) => thread::sleep(Duration::from_millis(50)),
         }
     }
@@ -41,7 +41,7 @@ fn ask(node: &PontoonNode, sql: &str) -> String {
 fn wait_until(node: &PontoonNode, sql: &str) {
     let since = Instant::now();
     while ask(node, sql) != "t" {
-        assert!(since.elapsed() < PATIENCE, "{sql}\n{}", node.log_tail());
+        assert!(since.elapsed() < WAIT_MAX, "{sql}\n{}", node.log_tail());
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -87,7 +87,7 @@ impl Watch {
     fn wait_for(&self, what: impl Fn(&Self) -> bool) {
         let since = Instant::now();
         while !what(self) {
-            assert!(since.elapsed() < PATIENCE, "{:#?}", self.lines());
+            assert!(since.elapsed() < WAIT_MAX, "{:#?}", self.lines());
             thread::sleep(Duration::from_millis(20));
         }
     }

@@ -21,7 +21,7 @@ pub(crate) struct CoordinatorHint {
 
 #[derive(Debug, Default)]
 struct HintState {
-    believed: Option<NodeId>,
+    presumed: Option<NodeId>,
     /// The last leader hint from the local replica of range 1.
     hint: Option<NodeId>,
     /// The round-robin position; it advances on failed attempts.
@@ -39,16 +39,16 @@ impl CoordinatorHint {
     ) -> Option<Recipient> {
         let mut state = self.state.lock();
         if hint.is_some() && hint != state.hint {
-            state.believed = hint;
+            state.presumed = hint;
         }
         state.hint = hint;
         // A presumed coordinator that is skipped never fails, so it would stay and stall the
         // round-robin.
-        if leave_out.is_some() && state.believed == leave_out {
-            state.believed = None;
+        if leave_out.is_some() && state.presumed == leave_out {
+            state.presumed = None;
         }
-        if let Some(believed) = state.believed {
-            return Some(Recipient::Node(believed));
+        if let Some(presumed) = state.presumed {
+            return Some(Recipient::Node(presumed));
         }
         let asked = |node: &NodeId| Some(*node) != leave_out;
         let members = view_cache.system();
@@ -63,16 +63,16 @@ impl CoordinatorHint {
     /// Records that `node` responded as the coordinator.
     pub(crate) fn found(&self, node: NodeId) {
         let mut state = self.state.lock();
-        state.believed = Some(node);
+        state.presumed = Some(node);
         state.turn = 0;
     }
 
     /// Records that `asked` is not the coordinator, and its redirect target, if any.
-    pub(crate) fn sent_on(&self, asked: &Recipient, named: Option<NodeId>) {
+    pub(crate) fn redirected(&self, asked: &Recipient, named: Option<NodeId>) {
         self.failed(asked);
         if named.is_some() {
             let mut state = self.state.lock();
-            state.believed = named;
+            state.presumed = named;
             state.turn = state.turn.wrapping_add(1);
         }
     }
@@ -80,8 +80,8 @@ impl CoordinatorHint {
     /// Records that `asked` did not respond.
     pub(crate) fn failed(&self, asked: &Recipient) {
         let mut state = self.state.lock();
-        match (state.believed, asked) {
-            (Some(believed), Recipient::Node(asked)) if believed == *asked => state.believed = None,
+        match (state.presumed, asked) {
+            (Some(presumed), Recipient::Node(asked)) if presumed == *asked => state.presumed = None,
             // Another caller has found a different coordinator meanwhile.
             (Some(_), _) => {}
             (None, _) => state.turn = state.turn.wrapping_add(1),
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(next(None), Some(Recipient::Node(NodeId(2))));
         // The local replica reports a new leader.
         assert_eq!(next(Some(NodeId(3))), Some(Recipient::Node(NodeId(3))));
-        search.sent_on(&Recipient::Node(NodeId(3)), Some(NodeId(1)));
+        search.redirected(&Recipient::Node(NodeId(3)), Some(NodeId(1)));
         assert_eq!(next(Some(NodeId(3))), Some(Recipient::Node(NodeId(1))));
         // The failure of an older request changes nothing.
         search.failed(&Recipient::Node(NodeId(2)));
@@ -189,7 +189,7 @@ mod tests {
                 Recipient::Node(NodeId(1)) => Some(NodeId(2)),
                 _ => None,
             };
-            search.sent_on(&recipient, named);
+            search.redirected(&recipient, named);
             asked.push(recipient);
         }
         assert!(asked.contains(&Recipient::Node(NodeId(4))), "{asked:?}");

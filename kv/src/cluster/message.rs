@@ -62,7 +62,7 @@ pub enum Call {
     /// Transfers leadership of all ranges away from the node.
     Drain,
     /// A forwarded [`Self::Heartbeat`], which is not forwarded again.
-    PassedOn(Report),
+    Relayed(Report),
     /// Waits until the node's replica of a range is durably frozen for a merge.
     Settle(FrozenRange),
     /// Asks whether the node knows that a range was merged into another.
@@ -102,7 +102,7 @@ pub enum Call {
     /// Requests the contended row locks in the ranges that the node leads.
     Locks,
     /// Asks the coordinator for the time since a node's last heartbeat.
-    SilenceOf(NodeId),
+    HeartbeatAgeOf(NodeId),
     /// Transfers the row locks of a range to the node that is about to lead it.
     Inherit {
         /// The range.
@@ -356,7 +356,7 @@ pub enum Answer {
     Blocked(Option<Blocked>),
     /// To [`Call::Locks`].
     Locks(Vec<LockInfo>),
-    /// To [`Call::SilenceOf`], in milliseconds.
+    /// To [`Call::HeartbeatAgeOf`], in milliseconds.
     Silence(u64),
     /// To [`Call::OldestRead`]; `None` when there is no such transaction.
     OldestRead(Option<Timestamp>),

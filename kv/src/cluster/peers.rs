@@ -7,7 +7,7 @@ use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Answer, Call};
-use crate::range::{Refusal, plain};
+use crate::range::{Refusal, into_error};
 
 /// Why a request to another node failed.
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum PeerError {
     #[error("no answer")]
     Lost,
     /// The other node has refused it.
-    #[error("{}", plain(.0.clone()))]
+    #[error("{}", into_error(.0.clone()))]
     Refused(Refusal),
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A statement that changes millions of rows locks them all. Uncontended rows are locked in runs that store
 //! only a hash per key. A request for such a row converts it into a regular lock with a wait queue
-//! ([`CompressedLocks::meet`]). A hash collision, one pair of keys in four billion, causes only an unnecessary
+//! ([`CompressedLocks::decompress_row`]). A hash collision, one pair of keys in four billion, causes only an unnecessary
 //! wait.
 
 use std::collections::BTreeMap;
@@ -110,7 +110,7 @@ impl CompressedLocks {
     }
 
     /// Returns the holders of a row and records its conversion to a regular lock.
-    pub(super) fn meet(&mut self, key: &Bytes) -> Vec<(Owner, LockStrength)> {
+    pub(super) fn decompress_row(&mut self, key: &Bytes) -> Vec<(Owner, LockStrength)> {
         let mut holders = Vec::new();
         for own in self.0.values_mut() {
             if let Some(strength) = own.strength(key) {

@@ -325,7 +325,7 @@ impl LockTable {
             if rows.key_runs.held_by(txn, key) >= Some(strength) {
                 return Ok(LockOutcome::Held);
             }
-            met = rows.key_runs.meet(key);
+            met = rows.key_runs.decompress_row(key);
         }
         if remote_holder {
             rows.remote_holders
@@ -392,7 +392,7 @@ impl LockTable {
     }
 
     /// Takes compressed locks on an uncontended prefix of the sorted `keys` and returns its length, or 0 if
-    /// it is too short. The locks are released together ([`Self::disperse`]).
+    /// it is too short. The locks are released together ([`Self::release_compressed`]).
     pub fn acquire_many(
         &self,
         owner: Owner,
@@ -424,7 +424,7 @@ impl LockTable {
     }
 
     /// Releases the locks that a transaction took with [`Self::acquire_many`].
-    pub fn disperse(&self, txn: TxnId) {
+    pub fn release_compressed(&self, txn: TxnId) {
         let mut rows = self.rows.lock();
         for key in rows.key_runs.remove(txn) {
             if let Some(row) = rows.rows.get_mut(&key) {
@@ -536,8 +536,8 @@ impl LockTable {
     }
 
     /// Releases all locks and queue positions of a remote transaction.
-    pub fn dismiss(&self, txn: TxnId) {
-        self.disperse(txn);
+    pub fn release_remote(&self, txn: TxnId) {
+        self.release_compressed(txn);
         let mut rows = self.rows.lock();
         let from = Owner {
             txn,

@@ -302,7 +302,7 @@ fn one_that_gives_up_leaves_the_queue() {
 }
 
 #[test]
-fn it_is_told_who_is_in_the_way() {
+fn blockers_are_reported() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");
     let ask = |txn, strength| table.acquire(owner(txn), &key, strength, true).unwrap();
@@ -329,7 +329,7 @@ fn it_is_told_who_is_in_the_way() {
 }
 
 #[test]
-fn a_guest_keeps_its_place_while_nobody_listens() {
+fn a_parked_remote_waiter_keeps_its_position() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");
     let remote_holder = Owner {
@@ -355,7 +355,7 @@ fn a_guest_keeps_its_place_while_nobody_listens() {
     assert_eq!(ready(&mut again), Some(true));
     assert!(ready(&mut last).is_none());
     assert_eq!(table.remote_holders(), [remote_holder]);
-    table.dismiss(Timestamp(2));
+    table.release_remote(Timestamp(2));
     assert_eq!(ready(&mut last), Some(true));
     assert!(table.remote_holders().is_empty());
     // A lock granted to a parked waiter is held until its transaction is dismissed.
@@ -365,12 +365,12 @@ fn a_guest_keeps_its_place_while_nobody_listens() {
     ticket.park();
     table.release(Timestamp(3), [&key]);
     assert!(matches!(ask(remote_holder), LockOutcome::Held));
-    table.dismiss(Timestamp(2));
+    table.release_remote(Timestamp(2));
     assert!(table.is_empty());
 }
 
 #[test]
-fn clearing_sends_those_who_wait_away() {
+fn clearing_wakes_the_waiters() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");
     let ask = |txn| {
@@ -425,14 +425,14 @@ fn many_rows_are_locked_at_once_and_each_can_be_waited_for() {
             assert!(taken(&other, 3, key), "{key}");
         }
         assert!(other.remote_holders().contains(&owner(1)));
-        other.dismiss(owner(1).txn);
+        other.release_remote(owner(1).txn);
         assert!(
             !taken(&other, 3, "c") && taken(&other, 3, "b"),
             "2 has waited"
         );
     }
     assert!(taken(&locks, 3, "a"));
-    locks.disperse(owner(1).txn);
+    locks.release_compressed(owner(1).txn);
     assert!(!taken(&locks, 3, "a"));
     drop(ticket);
 }

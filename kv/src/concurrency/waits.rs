@@ -21,7 +21,7 @@ fn waiter(owner: &Owner) -> WaiterId {
 
 impl Owner {
     /// Whether both belong to one session, so that neither proceeds while the other waits.
-    pub fn is_one_with(&self, other: &Self) -> bool {
+    pub fn is_same_waiter(&self, other: &Self) -> bool {
         self.node == other.node && waiter(self) == waiter(other)
     }
 }

@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for a heartbeat request.
 const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Timeout for a forwarded heartbeat; the original sender waits for [`RPC_TIMEOUT`].
-const PASSED_ON: Duration = Duration::from_millis(700);
+const RELAY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The last published generation and membership position of each range.
 type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
@@ -121,9 +121,9 @@ impl Coordinator {
                         self.router.coordinator_hint.found(view.coordinator);
                         Ok(view)
                     }
-                    Some(Err(PeerError::Refused(Refusal::Elsewhere(leader)))) => {
+                    Some(Err(PeerError::Refused(Refusal::NotLeader(leader)))) => {
                         let named = leader.map(|leader| leader.place.node);
-                        self.router.coordinator_hint.sent_on(&recipient, named);
+                        self.router.coordinator_hint.redirected(&recipient, named);
                         return;
                     }
                     _ => {
@@ -140,7 +140,7 @@ impl Coordinator {
                 self.learn(view).await;
             }
             Err(refusal) => {
-                tracing::debug!(error = %crate::range::plain(refusal), "not heard");
+                tracing::debug!(error = %crate::range::into_error(refusal), "not heard");
             }
         }
     }
@@ -150,16 +150,16 @@ impl Coordinator {
     pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
         let from = report.row.place.node;
         let refused = match self.receive_report(report.clone()) {
-            Err(Refusal::Elsewhere(Some(leader))) if leader.place.node != from => leader,
+            Err(Refusal::NotLeader(Some(leader))) if leader.place.node != from => leader,
             heard => return heard.map(Answer::View),
         };
-        let elsewhere = Err(Refusal::Elsewhere(Some(refused)));
+        let elsewhere = Err(Refusal::NotLeader(Some(refused)));
         let Some(peers) = &self.router.peers else {
             return elsewhere;
         };
         let recipient = Recipient::Node(refused.place.node);
-        let called = peers.call(recipient, Call::PassedOn(report));
-        match self.runtime.timeout(PASSED_ON, called).await {
+        let called = peers.call(recipient, Call::Relayed(report));
+        match self.runtime.timeout(RELAY_TIMEOUT, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),
             _ => elsewhere,
         }

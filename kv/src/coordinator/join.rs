@@ -110,7 +110,7 @@ impl Coordinator {
         let node = row.place.node;
         let mut view = self.router.view_cache.view();
         if view.system.is_empty() {
-            let system = self.router.system().ok_or(Refusal::Elsewhere(None))?;
+            let system = self.router.system().ok_or(Refusal::NotLeader(None))?;
             view = self.view_of(&system);
         }
         // The new node needs at least one peer address, even if the view is still incomplete.

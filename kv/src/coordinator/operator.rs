@@ -103,9 +103,12 @@ impl Coordinator {
     /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
     ///
     /// Invariant: the range changes only if it still has the membership that the operator saw.
-    pub(crate) async fn operate_range(&self, wish: OperatorRequest) -> Result<(), Refusal> {
+    pub(crate) async fn operate_range(
+        &self,
+        operator_request: OperatorRequest,
+    ) -> Result<(), Refusal> {
         let (system, leadership) = self.router.coordinating()?;
-        let (number, now) = (wish.range, self.runtime.monotonic());
+        let (number, now) = (operator_request.range, self.runtime.monotonic());
         // Refresh the local report without waiting for a heartbeat.
         self.node_reports.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
@@ -120,17 +123,21 @@ impl Coordinator {
             let message = format!("range {number} is being changed at this moment; try it again");
             return Err(refuse(message));
         }
-        if range.membership.position != wish.membership {
+        if range.membership.position != operator_request.membership {
             let message = format!("the members of range {number} have changed; look at it again");
             return Err(refuse(message));
         }
         let placement_config = &self.router.config.placement;
-        if let Some(why) = placement::objection(&planner_input, placement_config, range, &wish.what)
-        {
+        if let Some(why) = placement::objection(
+            &planner_input,
+            placement_config,
+            range,
+            &operator_request.what,
+        ) {
             return Err(refuse(why));
         }
-        tracing::debug!(range = number, what = ?wish.what, "an operator wants a range changed");
-        let what = match wish.what {
+        tracing::debug!(range = number, what = ?operator_request.what, "an operator wants a range changed");
+        let what = match operator_request.what {
             OperatorAction::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.
                 let wanted = (from, to, now);
@@ -166,7 +173,7 @@ impl Coordinator {
         now: Duration,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let Some(strong) = self.myself.upgrade() else {
-            return future::ready(Err(refuse("the node is going down"))).boxed();
+            return future::ready(Err(refuse("the node is shutting down"))).boxed();
         };
         let (number, leader) = (range.descriptor.range, range.leader.place.node);
         let begun = Move {

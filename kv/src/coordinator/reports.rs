@@ -14,7 +14,7 @@ use crate::coordinator::operator::OperatorRequests;
 use crate::placement;
 
 /// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
-const FAILURES_APART: Duration = Duration::from_secs(45);
+const FAILURE_INTERVAL: Duration = Duration::from_secs(45);
 /// A leadership transfer that no report confirms within this time has failed.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
@@ -42,7 +42,7 @@ struct ReportState {
     /// Counts all updates; part of the view's revision.
     changes: u64,
     /// Counts the updates that affect planning.
-    news: u64,
+    report_changes: u64,
     rows: BTreeMap<NodeId, NodeRow>,
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// Range changes in progress, with their start times.
@@ -85,7 +85,7 @@ impl NodeReports {
         let node = report.row.place.node;
         let known = heard.reports.get(&node);
         let holds = known.is_some_and(|(known, _)| known.still_holds(&report));
-        heard.news += u64::from(!holds);
+        heard.report_changes += u64::from(!holds);
         heard.reports.insert(node, (report, now));
     }
 
@@ -95,12 +95,12 @@ impl NodeReports {
     }
 
     /// Whether a node has sent a heartbeat in this term.
-    pub(super) fn has_heard_of(&self, node: NodeId) -> bool {
+    pub(super) fn has_report_of(&self, node: NodeId) -> bool {
         self.heard.lock().reports.contains_key(&node)
     }
 
     /// The time since a node's last heartbeat or, without one, since this term's state was created.
-    pub(super) fn silence_of(&self, node: NodeId, now: Duration) -> Duration {
+    pub(super) fn time_since_report(&self, node: NodeId, now: Duration) -> Duration {
         let heard = self.heard.lock();
         let report = heard.reports.get(&node);
         now.saturating_sub(report.map_or(heard.since, |(_, at)| *at))
@@ -108,8 +108,8 @@ impl NodeReports {
 
     /// A counter that increases when planner input changes: node reports, range changes or lost
     /// members. Elapsed time and disk usage do not affect it.
-    pub(super) fn news(&self) -> u64 {
-        self.heard.lock().news
+    pub(super) fn report_changes(&self) -> u64 {
+        self.heard.lock().report_changes
     }
 
     /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
@@ -211,14 +211,14 @@ impl NodeReports {
     /// Records that a member's node has removed it permanently.
     pub(super) fn lose(&self, member: (u64, ReplicaId)) {
         let mut heard = self.heard.lock();
-        heard.news += 1;
+        heard.report_changes += 1;
         heard.lost.insert(member);
     }
 
     /// Records the start of a range change.
     pub(super) fn begin_change(&self, change: Move, now: Duration) {
         let mut heard = self.heard.lock();
-        heard.news += 1;
+        heard.report_changes += 1;
         heard.changing.insert(change.range, (change, now));
     }
 
@@ -248,7 +248,7 @@ impl NodeReports {
         let failures = &mut self.heard.lock().failures;
         let first = match failures.remove(&range) {
             _ if is_done => return Duration::ZERO,
-            Some((first, last)) if now <= last + FAILURES_APART => first,
+            Some((first, last)) if now <= last + FAILURE_INTERVAL => first,
             _ => now,
         };
         failures.insert(range, (first, now));
@@ -258,7 +258,7 @@ impl NodeReports {
     /// Records the end of a range change.
     pub(super) fn end_change(&self, range: u64) {
         let mut heard = self.heard.lock();
-        heard.news += 1;
+        heard.report_changes += 1;
         heard.changing.remove(&range);
     }
 

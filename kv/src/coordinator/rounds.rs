@@ -14,17 +14,17 @@ use crate::cluster::{
 use crate::coordinator::Coordinator;
 use crate::error::Error;
 use crate::placement::{self, Step};
-use crate::range::{Refusal, plain};
-use crate::routing::mismatch;
+use crate::range::{Refusal, into_error};
+use crate::routing::unexpected_response;
 
 /// The interval between coordinator rounds.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The replanning interval when no input has changed: nodes still time out, and disks fill up.
-const PLANNED_ANEW: Duration = Duration::from_secs(2);
+const REPLAN_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for a cluster overview request.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of range changes started per round.
-const BEGUN_MAX: usize = 8;
+const STARTED_CHANGES_MAX: usize = 8;
 
 /// A change is logged after failing this long. Late reports and restarts cause shorter failure streaks.
 const FAILING_LOGGED: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ struct Planned {
     term: u64,
     /// The count of metadata writes.
     metadata_writes: u64,
-    news: u64,
+    report_changes: u64,
     at: Duration,
 }
 
@@ -64,7 +64,7 @@ impl Planned {
     /// Whether a plan made now would be the same.
     fn holds(&self, now: &Self) -> bool {
         let at = self.at;
-        now.at.saturating_sub(at) < PLANNED_ANEW && *self == Self { at, ..*now }
+        now.at.saturating_sub(at) < REPLAN_INTERVAL && *self == Self { at, ..*now }
     }
 }
 
@@ -89,7 +89,7 @@ impl Coordinator {
         let now = self.runtime.monotonic();
         self.node_reports.begin(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
-        if !self.node_reports.has_heard_of(self.router.me.place.node) {
+        if !self.node_reports.has_report_of(self.router.me.place.node) {
             self.node_reports.note(self.store.report(), now);
         }
         // Sample the counter before reading the metadata, so that no write is missed.
@@ -113,7 +113,7 @@ impl Coordinator {
         let plan = Planned {
             term: leadership.term,
             metadata_writes,
-            news: self.node_reports.news(),
+            report_changes: self.node_reports.report_changes(),
             at: now,
         };
         if planned.as_ref().is_some_and(|before| before.holds(&plan)) {
@@ -142,7 +142,7 @@ impl Coordinator {
             self.spawn_open(node, opening);
         }
         let steps = placement::plan(&planner_input, &self.router.config.placement);
-        for step in steps.into_iter().take(BEGUN_MAX) {
+        for step in steps.into_iter().take(STARTED_CHANGES_MAX) {
             // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(taker) = step.repairs_on() {
                 tracing::info!(
@@ -184,11 +184,11 @@ impl Coordinator {
         let Ok((system, leadership)) = self.router.coordinating() else {
             return match self
                 .router
-                .ask_coordinator(Call::Overview, OVERVIEW_TIMEOUT)
+                .call_coordinator(Call::Overview, OVERVIEW_TIMEOUT)
                 .await?
             {
                 Answer::Overview(overview) => Ok(overview),
-                _ => Err(mismatch()),
+                _ => Err(unexpected_response()),
             };
         };
         // Refresh the local report without waiting for a heartbeat.
@@ -198,7 +198,7 @@ impl Coordinator {
         // A new coordinator must load the node rows first, or it would report an empty cluster.
         while !self.node_reports.knows_nodes() {
             if self.runtime.monotonic() - now >= OVERVIEW_TIMEOUT {
-                return Err(Refusal::Elsewhere(None));
+                return Err(Refusal::NotLeader(None));
             }
             self.runtime.sleep(self.router.every(INTERVAL) / 10).await;
         }
@@ -245,9 +245,9 @@ impl Coordinator {
             let done = strong.router.call_node(node, call).await;
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
-            let is_over = matches!(done, Ok(_) | Err(Refusal::Elsewhere(_) | Refusal::Moved));
+            let is_over = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
             let failing = range.map(|range| strong.node_reports.note_outcome(range, is_over, now));
-            match (done.map_err(plain), range.zip(failing)) {
+            match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {
                     tracing::warn!(
@@ -276,7 +276,7 @@ impl Coordinator {
                 Ok(Answer::Closed) => strong.node_reports.lose(member),
                 Ok(_) => {}
                 Err(refusal) => {
-                    let error = plain(refusal);
+                    let error = into_error(refusal);
                     tracing::debug!(%node, %error, "not done, it will be tried again");
                 }
             }
@@ -288,6 +288,6 @@ impl Coordinator {
         let (_, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
         self.node_reports.begin(leadership.term, now);
-        Ok(self.node_reports.silence_of(node, now))
+        Ok(self.node_reports.time_since_report(node, now))
     }
 }

@@ -100,7 +100,7 @@ impl Coordinator {
                 let message = format!("{TOKENS_MAX} join tokens wait to be used already");
                 return Err(Error::Unavailable { message });
             }
-            let used = sweep(&txn, keys::let_in_span(), |stored| {
+            let used = sweep(&txn, keys::admission_span(), |stored| {
                 Ok(decode_row::<UsedToken>(stored)?.until_ms <= now_ms)
             });
             used.await?;
@@ -121,7 +121,7 @@ impl Coordinator {
 pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Result<bool, Error> {
     // Expiry uses cluster time, not the local clock.
     let now_ms = txn.start_timestamp().millis();
-    let (unused, used) = (keys::join_token_key(token), keys::let_in_key(birth));
+    let (unused, used) = (keys::join_token_key(token), keys::admission_key(birth));
     let (unused, used) = (Bytes::from(unused), Bytes::from(used));
     if let Some(stored) = txn.get(&unused).await? {
         let UnusedToken { until_ms } = decode_row(&stored)?;
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_left_or_belongs_elsewhere_is_not_let_in() {
+    async fn removed_and_foreign_nodes_are_not_admitted() {
         let node = node().await;
         let gone = NodeRow {
             birth: 5,

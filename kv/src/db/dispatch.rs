@@ -47,7 +47,7 @@ impl Node {
                 Ok(Answer::Done)
             }
             Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
-            Call::PassedOn(report) => self.coordinator.receive_report(report).map(Answer::View),
+            Call::Relayed(report) => self.coordinator.receive_report(report).map(Answer::View),
             Call::Open(request) => {
                 let opened = self.store.open_member(&request).await?;
                 Ok(opened.map_or(Answer::Closed, Answer::Opened))
@@ -67,13 +67,13 @@ impl Node {
             }
             Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
             Call::Overview => self.coordinator.overview().await.map(Answer::Overview),
-            Call::Watch(asked) => self.metadata.watch_here(&asked).await.map(Answer::Watched),
+            Call::Watch(asked) => self.metadata.watch_local(&asked).await.map(Answer::Watched),
             Call::SetNodeState { node, state } => {
                 self.coordinator.set_node_state(node, state).await?;
                 Ok(Answer::Done)
             }
-            Call::Operate(wish) => {
-                self.coordinator.operate_range(wish).await?;
+            Call::Operate(operator_request) => {
+                self.coordinator.operate_range(operator_request).await?;
                 Ok(Answer::Done)
             }
             Call::OpenTxns(txns) => {
@@ -84,20 +84,20 @@ impl Node {
             Call::BlockersOf(owner) => {
                 Ok(Answer::Blocked(self.gateway.blockers_of_own(&owner).await))
             }
-            Call::SilenceOf(node) => {
+            Call::HeartbeatAgeOf(node) => {
                 let silence = self.coordinator.time_since_heartbeat(node)?;
                 Ok(Answer::Silence(whole_ms(silence)))
             }
             Call::SettledBefore(at) => Ok(Answer::Settled(self.store.settled_before(at).await)),
             Call::Discard { span, at } => {
-                Ok(Answer::Discarded(self.store.discard_here(span, at).await?))
+                Ok(Answer::Discarded(self.store.discard_local(span, at).await?))
             }
             Call::Full(node) | Call::Exhausted(node) => {
                 self.store
                     .note_full(node, matches!(call, Call::Exhausted(_)));
                 Ok(Answer::Done)
             }
-            Call::Locks => Ok(Answer::Locks(self.gateway.locks_here())),
+            Call::Locks => Ok(Answer::Locks(self.gateway.local_locks())),
             Call::Inherit { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
                 replica.state().inherit(locks);

@@ -16,7 +16,7 @@ use crate::db::node::{DataStats, Node};
 use crate::db::open::{self, ClusterOptions, NoTransport};
 use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
-use crate::range::plain;
+use crate::range::into_error;
 use crate::shell::{OwnRuntime, Scratch, Volume};
 use crate::storage::{DiskStats, MemoryEngine, MemoryScratch, Reserve};
 use crate::timestamp::Timestamp;
@@ -76,7 +76,7 @@ pub(crate) async fn start_in_memory(
     })
     .await?;
     for replica in node.router.replicas() {
-        replica.lead().await.map_err(plain)?;
+        replica.lead().await.map_err(into_error)?;
     }
     Ok(node)
 }
@@ -145,7 +145,7 @@ impl Db {
 
     /// Begins a read-only transaction at the read timestamp of a transaction on another node. With
     /// `notes_reads` it records its read set, for that transaction to validate.
-    pub fn read_for_another(&self, at: Timestamp, notes_reads: bool) -> Txn {
+    pub fn fragment_reader(&self, at: Timestamp, notes_reads: bool) -> Txn {
         Txn::begin_at(&self.node.gateway, at, notes_reads)
     }
 
@@ -160,8 +160,8 @@ impl Db {
     }
 
     /// Disk space metrics.
-    pub fn room(&self) -> DiskStats {
-        self.node.store.room.stats()
+    pub fn disk_stats(&self) -> DiskStats {
+        self.node.store.disk_budget.stats()
     }
 
     /// Scratch space in the data directory, for data that spills from memory.

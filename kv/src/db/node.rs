@@ -138,7 +138,7 @@ impl Node {
             .run(async move { host.shutdown().await })
             .await;
         let persisted = self.store.persist().await;
-        if persisted.is_ok() && !self.store.room.stats().refuses {
+        if persisted.is_ok() && !self.store.disk_budget.stats().refuses {
             let engine = Arc::clone(&self.engine);
             // Only speeds up the next start: the data is already in the Raft log and the journal.
             if let Some(Err(error)) = self.router.runtime.blocking(move || engine.flush()).await {

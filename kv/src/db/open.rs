@@ -302,7 +302,7 @@ async fn join(
             },
         };
         let called = with.joining.ask(address.clone(), candidate);
-        let reason = match runtime.timeout(JOIN_ANSWER, called).await {
+        let reason = match runtime.timeout(JOIN_TIMEOUT, called).await {
             Some(Ok(joined)) => return identity.accept(joined, &with.view_cache),
             Some(Err(NotJoined::Here(message))) if !addresses.is_empty() => {
                 tracing::warn!("an address is left out: {message}");
@@ -319,7 +319,7 @@ async fn join(
              --listen-rpc of a node that runs."
         );
         addresses.push_back(address);
-        runtime.sleep(JOIN_AGAIN).await;
+        runtime.sleep(JOIN_RETRY_DELAY).await;
     }
 }
 
@@ -374,9 +374,9 @@ fn with_data(cluster_options: &Option<ClusterOptions>) -> bool {
 }
 
 /// Timeout for a join request.
-const JOIN_ANSWER: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between join attempts.
-const JOIN_AGAIN: Duration = Duration::from_secs(1);
+const JOIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Opens the store in a directory, as a cluster node or, without `cluster_options`, standalone.
 pub(super) async fn open(

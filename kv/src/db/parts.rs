@@ -107,7 +107,7 @@ impl NodeParts {
         };
         runtime.try_blocking(settle).await?;
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
-        let room = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
+        let disk_budget = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
         Ok(ReplicaOpener {
             host,
             engine: Arc::clone(&self.engine),
@@ -118,7 +118,7 @@ impl NodeParts {
             },
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
-            room,
+            disk_budget,
             news,
             before_replica: self.config.before_replica,
         })
@@ -192,7 +192,7 @@ impl NodeParts {
             volume_bytes: volume_bytes.unwrap_or_default(),
             events: Arc::clone(&self.events),
             log: Arc::clone(&self.log),
-            room: Arc::clone(&opener.room),
+            disk_budget: Arc::clone(&opener.disk_budget),
             reclaim: Arc::default(),
             full_nodes: FullNodes::default(),
             opener,

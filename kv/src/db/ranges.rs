@@ -6,7 +6,7 @@ use crate::cluster::{Call, ChangeKind, RangeChange};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys::{self, Span};
-use crate::range::{Refusal, plain};
+use crate::range::{Refusal, into_error};
 use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 impl Db {
@@ -86,8 +86,8 @@ impl Db {
             let leader = node.router.led_by(&left).or_else(|| left.recipient());
             let leader = leader.unwrap_or(node.id());
             match node.router.call_node(leader, Call::Change(change)).await {
-                Err(Refusal::Elsewhere(Some(other))) => {
-                    left.ask_another(other.place.node);
+                Err(Refusal::NotLeader(Some(other))) => {
+                    left.try_other_node(other.place.node);
                     Err(Refusal::Moved)
                 }
                 done => done.map(|_| ()),
@@ -96,7 +96,7 @@ impl Db {
         node.router
             .while_ranges_move(&node.router.deadline(), merged)
             .await
-            .map_err(plain)
+            .map_err(into_error)
     }
 }
 

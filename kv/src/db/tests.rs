@@ -440,10 +440,13 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
         let txn = db.begin(TxnOptions::default()).await.unwrap();
         txn.put(key("k"), "2".into()).unwrap();
         let refused = txn.commit().await;
-        assert!(matches!(refused, Err(Error::NoRoom { free_bytes: 0, .. })));
+        assert!(matches!(
+            refused,
+            Err(Error::LowDiskSpace { free_bytes: 0, .. })
+        ));
         assert_eq!(get(&db, "k").await.unwrap(), "1");
     }
-    assert!(db.room().refuses);
+    assert!(db.disk_stats().refuses);
     assert_eq!(
         disk.ballast.load(Ordering::SeqCst),
         32 * MIB,
@@ -467,7 +470,10 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
         .await;
     let txn = db.begin(TxnOptions::default()).await.unwrap();
     txn.put(key("large"), vec![0; MIB as usize].into()).unwrap();
-    assert!(matches!(txn.commit().await, Err(Error::NoRoom { .. })));
+    assert!(matches!(
+        txn.commit().await,
+        Err(Error::LowDiskSpace { .. })
+    ));
     put(&db, "k", Some("4")).await;
 }
 

@@ -6,7 +6,7 @@ use crate::cluster::{Topic, WatchRequest, WatchResponse};
 use crate::db::Db;
 use crate::error::Error;
 use crate::metadata::WAIT_MAX;
-use crate::range::plain;
+use crate::range::into_error;
 use crate::timestamp::Timestamp;
 
 /// The retry delay when no coordinator is found.
@@ -46,7 +46,7 @@ impl Db {
                     since = watched.revision;
                     lost_at = now + time_limit;
                 }
-                Err(refusal) => match plain(refusal) {
+                Err(refusal) => match into_error(refusal) {
                     error @ Error::Unavailable { .. }
                         if node.router.runtime.monotonic() < lost_at =>
                     {

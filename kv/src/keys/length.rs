@@ -4,7 +4,7 @@
 //! key: for its versions in `history`, an intent, a transaction record, and the address of a range that
 //! starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte per zero.
 //!
-//! Invariant: every written key satisfies [`has_room`]. Stores written by older releases may contain longer
+//! Invariant: every written key satisfies [`is_within_limit`]. Stores written by older releases may contain longer
 //! keys: these have no versions in `history` and can only be deleted.
 
 use crate::keys::space::USER_MIN;
@@ -13,9 +13,9 @@ use crate::keys::space::USER_MIN;
 pub const ENGINE_KEY_BYTES_MAX: usize = 65_535;
 /// Maximum bytes that a derived key adds. The longest is a merge record: a kind, a terminator and two
 /// numbers.
-const SYSTEM_ROOM: usize = 32;
+const SYSTEM_KEY_HEADROOM: usize = 32;
 /// The same for user keys, which can also be embedded in keys of the system range.
-const USER_ROOM: usize = 64;
+const USER_KEY_HEADROOM: usize = 64;
 
 /// Length of a key with its zeros escaped.
 fn escaped_bytes(key: &[u8]) -> usize {
@@ -24,15 +24,15 @@ fn escaped_bytes(key: &[u8]) -> usize {
 
 fn limit(key: &[u8]) -> usize {
     let room = if key < USER_MIN {
-        SYSTEM_ROOM
+        SYSTEM_KEY_HEADROOM
     } else {
-        USER_ROOM
+        USER_KEY_HEADROOM
     };
     ENGINE_KEY_BYTES_MAX - room
 }
 
 /// Whether every key derived from `key` fits the engine's limit.
-pub fn has_room(key: &[u8]) -> bool {
+pub fn is_within_limit(key: &[u8]) -> bool {
     let limit = limit(key);
     // Most keys are so short that their zeros need not be counted.
     key.len() <= limit / 2 || escaped_bytes(key) <= limit
@@ -47,9 +47,9 @@ pub struct TooLong {
     pub limit: usize,
 }
 
-/// Refuses a key for which [`has_room`] does not hold.
-pub fn check_room(key: &[u8]) -> Result<(), TooLong> {
-    if has_room(key) {
+/// Refuses a key for which [`is_within_limit`] does not hold.
+pub fn check_key_length(key: &[u8]) -> Result<(), TooLong> {
+    if is_within_limit(key) {
         return Ok(());
     }
     Err(TooLong {
@@ -76,12 +76,12 @@ mod tests {
             let mut keys = (0..=most)
                 .rev()
                 .map(|bytes| [USER_MIN, &vec![filler; bytes][..]].concat());
-            let key = keys.find(|key| has_room(key)).unwrap();
+            let key = keys.find(|key| is_within_limit(key)).unwrap();
             let refused = [&key[..], &[filler]].concat();
-            let TooLong { bytes, limit } = check_room(&refused).unwrap_err();
+            let TooLong { bytes, limit } = check_key_length(&refused).unwrap_err();
             assert!(bytes > limit && bytes <= limit + 2, "{bytes} {limit}");
             let address = address_key(&key);
-            assert!(has_room(&address), "a range may begin there");
+            assert!(is_within_limit(&address), "a range may begin there");
             let forms = |key: &[u8]| {
                 [
                     history_key(key, Timestamp::ZERO).len() + 1,

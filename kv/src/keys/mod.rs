@@ -46,16 +46,16 @@ pub use encode::{
     encode_i64, encode_not_null, encode_null, encode_str,
 };
 pub(crate) use length::fits_engine;
-pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_room, has_room};
+pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
 pub(crate) use space::is_watched;
 pub use space::{
-    ADDRESS, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
-    LET_IN, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING,
-    SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, authority_key,
-    catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span,
-    let_in_key, let_in_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
-    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
-    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
+    ADDRESS, ADMISSION, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS,
+    JOIN_TOKEN, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK,
+    SETTING, SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, admission_key,
+    admission_span, authority_key, catalog_prefix, decode_table_prefix, index_span, jobs_prefix,
+    join_token_key, join_token_span, next_node_key, next_range_key, next_replica_key, node_key,
+    node_span, pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span,
+    probe_key, session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
     sql_state_prefix, system_span, table_prefix, table_span, user_span,
 };
 pub(crate) use span::after;

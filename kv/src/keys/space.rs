@@ -17,7 +17,7 @@ pub const AUTHORITY: u8 = 0x07;
 /// Join tokens that may be used, by their hashes.
 pub const JOIN_TOKEN: u8 = 0x08;
 /// Used join tokens, by the random store id of the node that joined.
-pub const LET_IN: u8 = 0x09;
+pub const ADMISSION: u8 = 0x09;
 /// Manually requested split points.
 pub const PINNED_SPLIT: u8 = 0x0a;
 /// Placement rules of tables.
@@ -162,13 +162,13 @@ pub fn join_token_span() -> Span {
 }
 
 /// The join token that a node used; `birth` is the random id of its store.
-pub fn let_in_key(birth: u64) -> Vec<u8> {
-    with_id(LET_IN, birth)
+pub fn admission_key(birth: u64) -> Vec<u8> {
+    with_id(ADMISSION, birth)
 }
 
 /// All used join tokens.
-pub fn let_in_span() -> Span {
-    Span::prefix(&[LET_IN])
+pub fn admission_span() -> Span {
+    Span::prefix(&[ADMISSION])
 }
 
 /// A cluster setting.

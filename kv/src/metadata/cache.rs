@@ -19,7 +19,7 @@ use crate::cluster::{
 use crate::error::Error;
 use crate::keys::Span;
 use crate::metadata::MetadataWatch;
-use crate::range::{Replica, plain};
+use crate::range::{Replica, into_error};
 use crate::timestamp::Timestamp;
 
 /// The topics that every node watches.
@@ -143,13 +143,13 @@ impl MetadataWatch {
 
     /// Waits for changes and applies them.
     async fn learn_changes(&self) -> Result<(), Error> {
-        let asked = self.next_question(WAIT_MS);
+        let asked = self.next_request(WAIT_MS);
         let since = asked.since;
-        let watched = self.watch(asked).await.map_err(plain)?;
+        let watched = self.watch(asked).await.map_err(into_error)?;
         self.take_over(since, watched, None)
     }
 
-    fn next_question(&self, wait_ms: u32) -> WatchRequest {
+    fn next_request(&self, wait_ms: u32) -> WatchRequest {
         WatchRequest {
             topics: TOPICS.to_vec(),
             since: self.known.lock().revision,
@@ -178,7 +178,7 @@ impl MetadataWatch {
         term: u64,
     ) -> Result<(Vec<NodeRow>, BTreeSet<Bytes>, Rules), Error> {
         loop {
-            // Sample the counter before the read: see `watch_here`.
+            // Sample the counter before the read: see `watch_local`.
             let metadata_writes = Some((term, system.state().metadata_writes.count()));
             {
                 let known = self.known.lock();
@@ -189,8 +189,8 @@ impl MetadataWatch {
                     return Ok((rows, known.splits.clone(), rules.collect()));
                 }
             }
-            let asked = self.next_question(0);
-            let watched = self.watch_here(&asked).await.map_err(plain)?;
+            let asked = self.next_request(0);
+            let watched = self.watch_local(&asked).await.map_err(into_error)?;
             self.take_over(asked.since, watched, metadata_writes)?;
         }
     }

@@ -18,7 +18,7 @@ use crate::keys::Span;
 use crate::metadata::MetadataWatch;
 use crate::mvcc::KeyChange;
 use crate::range::{ChangePage, Refusal, Replica};
-use crate::routing::{PushPolicy, mismatch};
+use crate::routing::{PushPolicy, unexpected_response};
 use crate::timestamp::Timestamp;
 
 /// The longest that one request waits for a change.
@@ -36,24 +36,24 @@ impl MetadataWatch {
     /// Sends one watch request to the coordinator, which may be this node.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`] if the target is not the coordinator, with a hint if it has one.
+    /// [`Refusal::NotLeader`] if the target is not the coordinator, with a hint if it has one.
     pub(crate) async fn watch(&self, asked: WatchRequest) -> Result<WatchResponse, Refusal> {
         if self.router.coordinating().is_ok() {
-            return self.watch_here(&asked).await;
+            return self.watch_local(&asked).await;
         }
         let time_limit = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX) + RPC_TIMEOUT;
         match self
             .router
-            .ask_coordinator(Call::Watch(asked), time_limit)
+            .call_coordinator(Call::Watch(asked), time_limit)
             .await?
         {
             Answer::Watched(watched) => Ok(watched),
-            _ => Err(mismatch()),
+            _ => Err(unexpected_response()),
         }
     }
 
     /// Serves a watch on the coordinator. Returns as soon as there are events, or when the wait ends.
-    pub(crate) async fn watch_here(&self, asked: &WatchRequest) -> Result<WatchResponse, Refusal> {
+    pub(crate) async fn watch_local(&self, asked: &WatchRequest) -> Result<WatchResponse, Refusal> {
         let wait = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
         let until = self.runtime.monotonic() + wait;
         loop {
@@ -94,7 +94,7 @@ impl MetadataWatch {
             }
             self.router.coordinating()?;
             if self.router.stopping.load(Ordering::Relaxed) {
-                return Err(Refusal::Elsewhere(None));
+                return Err(Refusal::NotLeader(None));
             }
         }
     }
@@ -114,11 +114,11 @@ impl MetadataWatch {
             match told {
                 Ok(told) => break (told, at),
                 Err(Refusal::Intent(foreign)) => {
-                    let wish = PushPolicy {
+                    let policy = PushPolicy {
                         upto: at,
                         force: false,
                     };
-                    self.router.settle(&foreign, wish).await?;
+                    self.router.wait_for_intent(&foreign, policy).await?;
                 }
                 Err(refusal) => {
                     // Usually the leader has changed meanwhile.

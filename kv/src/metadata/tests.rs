@@ -81,7 +81,7 @@ async fn a_watch_begins_with_the_rows_and_goes_on_with_every_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_waits_for_a_change_of_its_topics_and_no_longer_than_it_is_told() {
+async fn a_watch_waits_for_its_topics_until_its_timeout() {
     let (node, db) = db_with(DbConfig::default()).await;
     let rows = settings(&db, Timestamp::ZERO, MINUTE).await;
     assert!(rows.events.is_empty());
@@ -204,7 +204,7 @@ async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nodes_write_of_themselves_is_watched() {
+async fn node_rows_are_watched() {
     let (node, db) = db_with(DbConfig::default()).await;
     let split = Bytes::from(keys::table_prefix(7, 1));
     db.pin_split(&split).await.unwrap();

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_announced_is_told_with_every_later_timestamp() {
+    fn later_timestamps_carry_the_announcement() {
         let window = Window::default();
         assert_eq!(window.announce(1, 5), None);
         window.open(1, 0, 0, u64::MAX);

@@ -10,7 +10,7 @@ use crate::range::SYSTEM_RANGE;
 /// The maximum number of rebalancing moves per round.
 pub(super) const BALANCING_MAX: usize = 2;
 /// Leader counts may differ by this much if that balances load.
-pub(super) const LEADERS_APART: usize = 2;
+pub(super) const LEADER_IMBALANCE_MAX: usize = 2;
 
 impl Plan<'_> {
     /// Plans the first few steps that `next` proposes for `calm`, in order. Each step updates the
@@ -44,34 +44,34 @@ impl Plan<'_> {
         }
         let voters = range.membership.voters();
         let candidates = self.candidates(range);
-        let least = candidates.min_by_key(|(node, spot)| (spot.replicas, **node));
+        let least = candidates.min_by_key(|(node, node_state)| (node_state.replicas, **node));
         let full = voters
             .iter()
-            .filter(|replica| !self.is_only_seat(range, &voters, **replica))
-            .filter_map(|replica| self.spot(range, *replica));
-        let most = full.max_by_key(|spot| spot.replicas);
+            .filter(|replica| !self.is_only_preferred_voter(range, &voters, **replica))
+            .filter_map(|replica| self.node_state(range, *replica));
+        let most = full.max_by_key(|node_state| node_state.replicas);
         if let (Some((node, least)), Some(most)) = (least, most)
             && least.replicas + 2 <= most.replicas
-            && self.keeps_apart(range, least.status, most.status)
+            && self.keeps_diversity(range, least.status, most.status)
         {
             return Some((
                 ChangeKind::Add(*node),
                 "nodes hold unequal numbers of replicas",
             ));
         }
-        let leader = self.spots.get(&range.leader.place.node)?;
+        let leader = self.node_states.get(&range.leader.place.node)?;
         let to = self.successor(range, &self.equals(range))?;
-        let successor = self.spot(range, to)?;
+        let successor = self.node_state(range, to)?;
         let more = leader.leaders.checked_sub(successor.leaders)?;
         // Within the tolerance for load, move a leader only if load does not become less even.
         let alike = leader.requests.saturating_sub(successor.requests) >= range.requests;
-        let uneven =
-            more > LEADERS_APART || more == LEADERS_APART && (alike || range.requests == 0);
+        let uneven = more > LEADER_IMBALANCE_MAX
+            || more == LEADER_IMBALANCE_MAX && (alike || range.requests == 0);
         uneven.then_some((ChangeKind::Lead(to), "nodes lead unequal numbers of ranges"))
     }
 
     /// Whether replacing `old` by `new` preserves the locality diversity of the replicas.
-    pub(super) fn keeps_apart(
+    pub(super) fn keeps_diversity(
         &self,
         range: &RangeReport,
         new: &NodeStatus,
@@ -82,7 +82,7 @@ impl Plan<'_> {
             .members
             .values()
             .filter(|place| place.node != old.row.place.node)
-            .filter_map(|place| self.spots.get(&place.node))
+            .filter_map(|place| self.node_states.get(&place.node))
             .collect();
         let near = |node: &NodeStatus| -> usize {
             others.iter().map(|other| shared(node, other.status)).sum()

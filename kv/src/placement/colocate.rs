@@ -37,7 +37,7 @@ impl Colocation {
     }
 
     /// Whether `range` is the moving range and already has a learner.
-    pub(super) fn is_under_way(&self, range: &RangeReport) -> bool {
+    pub(super) fn is_in_progress(&self, range: &RangeReport) -> bool {
         self.range == range.descriptor.range && !range.membership.learners().is_empty()
     }
 
@@ -89,7 +89,11 @@ fn approach(
 ) -> Option<Colocation> {
     let numbers = [left, right].map(|range| range.descriptor.range);
     let all: BTreeSet<NodeId> = nodes(left).union(&nodes(right)).copied().collect();
-    let takes = |node: &NodeId| plan.spots.get(node).is_some_and(|spot| spot.takes);
+    let takes = |node: &NodeId| {
+        plan.node_states
+            .get(node)
+            .is_some_and(|node_state| node_state.takes)
+    };
     let alike = votes(left) == votes(right);
     if !alike || !all.iter().all(takes) || numbers.iter().any(|of| planner_input.held.contains(of))
     {
@@ -140,12 +144,12 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
 /// The shared locality tiers, summed over all pairs of voters.
 fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
-    let spots: Vec<_> = voters
+    let node_states: Vec<_> = voters
         .iter()
-        .filter_map(|of| plan.spot(range, *of))
+        .filter_map(|of| plan.node_state(range, *of))
         .collect();
-    let pairs = spots.iter().enumerate().flat_map(|(n, one)| {
-        let others = spots.iter().skip(n + 1);
+    let pairs = node_states.iter().enumerate().flat_map(|(n, one)| {
+        let others = node_states.iter().skip(n + 1);
         others.map(move |other| shared(one.status, other.status))
     });
     pairs.sum()
@@ -156,11 +160,16 @@ fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
 /// replicas.
 fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(NodeId, NodeId)> {
     let (here, there) = (nodes(moves), nodes(other));
-    let count = |node: &NodeId| plan.spots.get(node).map_or(0, |spot| spot.replicas);
+    let count = |node: &NodeId| {
+        plan.node_states
+            .get(node)
+            .map_or(0, |node_state| node_state.replicas)
+    };
     let rule = plan.rule(moves);
     let prefers = |node: &NodeId| {
-        let spot = plan.spots.get(node);
-        spot.is_some_and(|spot| rule.is_none_or(|rule| rule.prefers(&spot.status.row)))
+        let node_state = plan.node_states.get(node);
+        node_state
+            .is_some_and(|node_state| rule.is_none_or(|rule| rule.prefers(&node_state.status.row)))
     };
     let from = here.difference(&there).copied();
     let from = from.max_by_key(|node| (count(node), *node))?;

@@ -111,7 +111,7 @@ fn they_are_brought_together_only_where_that_lasts() {
 }
 
 #[test]
-fn what_an_operator_has_placed_becomes_one_where_it_is() {
+fn pinned_ranges_merge_in_place() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![2, 3, 1], MIB, 10)];
     let mut model = Model::small(4, &shapes);
     model.planner_input.held.insert(2);

@@ -4,7 +4,7 @@
 //! much less loaded node. If there is none, a replica moves to such a node first, and leadership
 //! follows once it is a voter. A replica is moved only if leadership would follow.
 //!
-//! Invariant: replica counts end as even as they were, and leader counts within [`LEADERS_APART`].
+//! Invariant: replica counts end as even as they were, and leader counts within [`LEADER_IMBALANCE_MAX`].
 //! If a move would unbalance them, a less loaded range moves the other way. So rebalancing
 //! converges: each step removes a fraction of the load difference, and [`super::balance`] undoes
 //! none. A preparatory move, which only lowers a node's replica count, changes no load; it starts
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::balance::{BALANCING_MAX, LEADERS_APART};
+use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
 use crate::placement::follow_workload::is_led_at_source;
 use crate::placement::hypothetical::{joined, moved, stays, voter};
 use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
@@ -30,9 +30,10 @@ const LOAD_MIN: u64 = 1_000;
 /// The maximum number of candidate replica moves evaluated per round, best first.
 const TRIED_MAX: usize = 64;
 
-const LEADS: &str = "nodes are used unequally";
-const COMES: &str = "nodes are used unequally, and one that is used less shall lead it";
-const GOES: &str = "it makes room on a node that is used less and shall lead another range";
+const REASON_LEAD: &str = "nodes are used unequally";
+const REASON_ADD: &str = "nodes are used unequally, and one that is used less shall lead it";
+const REASON_REMOVE: &str =
+    "it makes room on a node that is used less and shall lead another range";
 
 /// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]
@@ -42,10 +43,10 @@ struct NodeLoad {
 }
 
 impl NodeLoad {
-    fn of(spot: &PlannedNode<'_>) -> Self {
+    fn of(node_state: &PlannedNode<'_>) -> Self {
         Self {
-            ranges: spot.leaders,
-            requests: spot.requests,
+            ranges: node_state.leaders,
+            requests: node_state.requests,
         }
     }
 
@@ -69,7 +70,7 @@ impl NodeLoad {
     }
 
     /// Like [`Self::evens`], with the higher thresholds that justify copying the range.
-    fn is_worth_a_copy(self, other: u64, moves: u64) -> bool {
+    fn justifies_move(self, other: u64, moves: u64) -> bool {
         self.more(other).is_some_and(|more| {
             let much = more > LOAD_MIN * 2 && more > self.requests / 2;
             much && moves > (more / 5).min(self.little()) && moves < more / 5 * 3
@@ -102,7 +103,7 @@ impl<'a> Plan<'a> {
                 left.retain(|of| of.descriptor.range != range.descriptor.range);
                 let what = ChangeKind::Lead(to);
                 self.note(&what, range);
-                planned.push((range, what, LEADS));
+                planned.push((range, what, REASON_LEAD));
             }
             moves += 1;
         }
@@ -114,21 +115,21 @@ impl<'a> Plan<'a> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
         }
-        let leader = self.spots.get(&range.leader.place.node)?;
+        let leader = self.node_states.get(&range.leader.place.node)?;
         let others = self.successors(range, &self.equals(range)).into_iter();
         let mut others: Vec<(ReplicaId, &PlannedNode<'_>)> = others
-            .filter_map(|to| Some((to, self.spot(range, to)?)))
+            .filter_map(|to| Some((to, self.node_state(range, to)?)))
             .collect();
-        others.sort_by_key(|(to, spot)| (spot.requests, *to));
-        let mut reliefs = others
-            .into_iter()
-            .filter_map(|(to, spot)| Some((to, self.in_return(range, leader, spot, calm)?)));
+        others.sort_by_key(|(to, node_state)| (node_state.requests, *to));
+        let mut reliefs = others.into_iter().filter_map(|(to, node_state)| {
+            Some((to, self.counter_move(range, leader, node_state, calm)?))
+        });
         reliefs.next()
     }
 
     /// The leadership that `other` must give up in exchange for this range: `Some(None)` if the
     /// leader counts need no exchange, `None` if the transfer would not improve balance.
-    fn in_return<'r>(
+    fn counter_move<'r>(
         &self,
         range: &RangeReport,
         leader: &PlannedNode<'_>,
@@ -173,17 +174,20 @@ impl<'a> Plan<'a> {
             .then_some((back, transfer_target))
     }
 
-    /// Whether all leader counts stay within [`LEADERS_APART`] of each other when one leadership
+    /// Whether all leader counts stay within [`LEADER_IMBALANCE_MAX`] of each other when one leadership
     /// moves from `less` to `more`.
     fn stays_even(&self, less: &PlannedNode<'_>, more: &PlannedNode<'_>) -> bool {
-        let spots = self.spots.values().filter(|spot| spot.leads);
-        let counts = || spots.clone().map(|spot| spot.leaders);
+        let node_states = self
+            .node_states
+            .values()
+            .filter(|node_state| node_state.leads);
+        let counts = || node_states.clone().map(|node_state| node_state.leaders);
         let least = counts()
             .min()
             .unwrap_or(0)
             .min(less.leaders.saturating_sub(1));
         let most = counts().max().unwrap_or(0).max(more.leaders + 1);
-        most - least <= LEADERS_APART
+        most - least <= LEADER_IMBALANCE_MAX
     }
 
     /// Plans a replica move to a node much less loaded than the range's leader, and any move needed
@@ -194,23 +198,23 @@ impl<'a> Plan<'a> {
         planner_input: &PlannerInput,
         calm: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let under_way = under_way(planner_input);
+        let in_progress = in_progress(planner_input);
         let mut best = Vec::new();
         for range in calm
             .iter()
             .filter(|range| is_copied(range) && !is_led_at_source(range))
         {
             let from = range.leader.place.node;
-            let Some(leader) = self.spots.get(&from) else {
+            let Some(leader) = self.node_states.get(&from) else {
                 continue;
             };
-            if under_way.contains(&from) {
+            if in_progress.contains(&from) {
                 continue;
             }
-            for (node, spot) in self.candidates(range) {
-                let (most, least) = (leader.requests, spot.requests);
-                let worth = NodeLoad::of(leader).is_worth_a_copy(least, range.requests);
-                if worth && !under_way.contains(node) {
+            for (node, node_state) in self.candidates(range) {
+                let (most, least) = (leader.requests, node_state.requests);
+                let worth = NodeLoad::of(leader).justifies_move(least, range.requests);
+                if worth && !in_progress.contains(node) {
                     let more = most.saturating_sub(least);
                     // Proportional to the decrease in the sum of squared loads.
                     let gain = range.requests * (more - range.requests);
@@ -228,12 +232,12 @@ impl<'a> Plan<'a> {
         }
         // Invariant: only one preparatory move runs at a time. A second could fill the slot that
         // the first frees.
-        if !under_way.is_empty() {
+        if !in_progress.is_empty() {
             return Vec::new();
         }
         let mut room = tried
             .iter()
-            .filter_map(|(_, _, node, range)| self.make_room(range, *node, calm));
+            .filter_map(|(_, _, node, range)| self.free_slot(range, *node, calm));
         room.next().into_iter().collect()
     }
 
@@ -248,32 +252,35 @@ impl<'a> Plan<'a> {
         let Some(leaves) = self.leaves_for(range, node, calm) else {
             return Vec::new();
         };
-        let comes = (range, ChangeKind::Add(node), COMES);
+        let comes = (range, ChangeKind::Add(node), REASON_ADD);
         let (here, there) = (self.count(node), self.count(leaves));
         if here < there {
             return vec![comes];
         }
         // The target has at least as many replicas as the source. Move another replica the opposite
         // way, unless counts would be too uneven while both moves run.
-        let takers = self.spots.values().filter(|spot| spot.takes);
-        let fewest = takers.map(|spot| spot.replicas).min();
+        let takers = self
+            .node_states
+            .values()
+            .filter(|node_state| node_state.takes);
+        let fewest = takers.map(|node_state| node_state.replicas).min();
         if fewest.is_none_or(|fewest| here > fewest) {
             return Vec::new();
         }
         self.note(&comes.1, range);
         let mut others = calm.iter().filter(|other| !is_same(other, range));
         if let Some(other) = others.find(|other| self.can_go(other, node, leaves)) {
-            return vec![comes, (*other, ChangeKind::Add(leaves), GOES)];
+            return vec![comes, (*other, ChangeKind::Add(leaves), REASON_REMOVE)];
         }
-        if let Some(spot) = self.spots.get_mut(&node) {
-            spot.replicas -= 1;
+        if let Some(node_state) = self.node_states.get_mut(&node) {
+            node_state.replicas -= 1;
         }
         Vec::new()
     }
 
     /// A preparatory move: takes another replica off `node`, so that it can receive one of `range`.
     /// This move leaves the counts as even as they are.
-    fn make_room<'r>(
+    fn free_slot<'r>(
         &mut self,
         range: &RangeReport,
         node: NodeId,
@@ -283,8 +290,8 @@ impl<'a> Plan<'a> {
         let here = self.count(node);
         for other in calm.iter().filter(|other| !is_same(other, range)) {
             let candidates = self.candidates(other);
-            let fewer = candidates.filter(|(_, spot)| spot.replicas < here);
-            let fewest = fewer.min_by_key(|(to, spot)| (spot.replicas, **to));
+            let fewer = candidates.filter(|(_, node_state)| node_state.replicas < here);
+            let fewest = fewer.min_by_key(|(to, node_state)| (node_state.replicas, **to));
             let Some(to) = fewest.map(|(to, _)| *to) else {
                 continue;
             };
@@ -293,26 +300,29 @@ impl<'a> Plan<'a> {
             }
             self.shift(node, to);
             let leaves = self.leaves_for(range, node, calm);
-            let has_room = leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
+            let is_within_limit =
+                leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
             self.shift(to, node);
-            if has_room {
-                return Some((*other, ChangeKind::Add(to), GOES));
+            if is_within_limit {
+                return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
             }
         }
         None
     }
 
     fn count(&self, node: NodeId) -> usize {
-        self.spots.get(&node).map_or(0, |spot| spot.replicas)
+        self.node_states
+            .get(&node)
+            .map_or(0, |node_state| node_state.replicas)
     }
 
     /// Moves one replica from one node's count to another's.
     fn shift(&mut self, from: NodeId, to: NodeId) {
-        if let Some(spot) = self.spots.get_mut(&from) {
-            spot.replicas = spot.replicas.saturating_sub(1);
+        if let Some(node_state) = self.node_states.get_mut(&from) {
+            node_state.replicas = node_state.replicas.saturating_sub(1);
         }
-        if let Some(spot) = self.spots.get_mut(&to) {
-            spot.replicas += 1;
+        if let Some(node_state) = self.node_states.get_mut(&to) {
+            node_state.replicas += 1;
         }
     }
 
@@ -333,9 +343,9 @@ impl<'a> Plan<'a> {
         let (with, new) = joined(range, node);
         let voters = with.membership.voters();
         let old = self.surplus(&with, &voters, &BTreeSet::from([new]))?;
-        let (comes, goes) = (self.spots.get(&node)?, self.spot(range, old)?);
+        let (comes, goes) = (self.node_states.get(&node)?, self.node_state(range, old)?);
         let after = moved(range, old, node);
-        (self.keeps_apart(range, comes.status, goes.status) && stays(self, after))
+        (self.keeps_diversity(range, comes.status, goes.status) && stays(self, after))
             .then_some(goes.status.row.place.node)
     }
 
@@ -347,24 +357,26 @@ impl<'a> Plan<'a> {
         leaves: NodeId,
         calm: &[&RangeReport],
     ) -> bool {
-        let spots = |node: NodeId| self.spots.get(&node);
-        let (Some(leader), Some(comes)) = (spots(range.leader.place.node), spots(node)) else {
+        let node_states = |node: NodeId| self.node_states.get(&node);
+        let (Some(leader), Some(comes)) = (node_states(range.leader.place.node), node_states(node))
+        else {
             return false;
         };
         let rule = self.rule(range);
-        let prefers =
-            |spot: &PlannedNode<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
+        let prefers = |node_state: &PlannedNode<'_>| {
+            rule.is_none_or(|rule| rule.prefers(&node_state.status.row))
+        };
         if prefers(leader) && !prefers(comes) {
             return false;
         }
         if leaves != range.leader.place.node {
-            return self.in_return(range, leader, comes, calm).is_some();
+            return self.counter_move(range, leader, comes, calm).is_some();
         }
         // The leader's replica is removed, so another member leads in the interim.
         let voters = range.membership.voters();
         let transfer_target = self.successor(range, &voters);
         let transfer_target =
-            transfer_target.and_then(|transfer_target| self.spot(range, transfer_target));
+            transfer_target.and_then(|transfer_target| self.node_state(range, transfer_target));
         transfer_target.is_some_and(|transfer_target| {
             let meanwhile = NodeLoad {
                 ranges: transfer_target.leaders + 1,
@@ -399,7 +411,7 @@ fn is_copied(range: &RangeReport) -> bool {
 }
 
 /// The nodes of ranges with a learner, and the leaders of ranges that are being changed.
-fn under_way(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
+fn in_progress(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {

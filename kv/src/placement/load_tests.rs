@@ -143,7 +143,7 @@ fn moves_that_make_room_do_not_take_it_from_each_other() {
 }
 
 #[test]
-fn one_range_alone_is_nobodys_to_spread_and_little_is_left() {
+fn a_single_range_and_a_small_load_are_not_spread() {
     let mut model = Model::new(5, 31);
     model.settle();
     model.planner_input.ranges[7].requests = 50_000;
@@ -264,7 +264,7 @@ fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
 }
 
 #[test]
-fn leaders_go_to_who_uses_their_ranges_and_stay() {
+fn leaders_follow_the_workload_and_stay() {
     let shapes: Vec<Shape> = (0..9).map(|_| (vec![1, 2, 3], 2_000)).collect();
     let mut model = Model::used(3, &shapes);
     model.settle();

@@ -38,7 +38,7 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
                 && !planner_input.rules.parts(key)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.
-        .filter(|(left, _)| keys::has_room(&left.descriptor.span.start))
+        .filter(|(left, _)| keys::is_within_limit(&left.descriptor.span.start))
         .filter(|pair| {
             bytes(pair) <= placement_config.merge_bytes && placement_config.merge_bytes > 0
         })

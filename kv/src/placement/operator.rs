@@ -97,7 +97,11 @@ fn against_lead(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<St
     if range.leader.replica == replica {
         return Some(format!("{node} leads range {number} already"));
     }
-    if !plan.spots.get(&node).is_some_and(|spot| spot.leads) {
+    if !plan
+        .node_states
+        .get(&node)
+        .is_some_and(|node_state| node_state.leads)
+    {
         let why = unfit(plan, node).unwrap_or_default();
         return Some(format!("{node} cannot lead: {why}"));
     }
@@ -169,11 +173,11 @@ fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) 
 
 /// Why a node cannot receive replicas.
 fn unfit(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
-    let Some(spot) = plan.spots.get(&node) else {
+    let Some(node_state) = plan.node_states.get(&node) else {
         return Some("there is no such node");
     };
-    let status = spot.status;
-    match spot.takes {
+    let status = node_state.status;
+    match node_state.takes {
         true => None,
         false if status.row.state != NodeState::Active => Some("it leaves the cluster"),
         false if !status.row.roles.data => Some("it does not have the role data"),

@@ -74,7 +74,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
 }
 
 #[test]
-fn what_would_be_undone_is_not_begun() {
+fn a_request_that_would_be_undone_is_refused() {
     let mut model = Model::new(5, 9);
     model.node(5).0.row.roles.data = false;
     model.settle();

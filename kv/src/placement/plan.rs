@@ -135,7 +135,7 @@ pub(super) struct Plan<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
     lost: &'a BTreeSet<(u64, ReplicaId)>,
-    pub(super) spots: BTreeMap<NodeId, PlannedNode<'a>>,
+    pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
 }
 
 /// The next steps, the most urgent first.
@@ -151,7 +151,7 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
             continue;
         }
         if !range.settled {
-            steps.extend(half_done(range));
+            steps.extend(unfinished_change(range));
             continue;
         }
         let wanted = planner_input.requested_moves.get(&range.descriptor.range);
@@ -172,7 +172,7 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
 
 /// Completes a joint configuration whose leader failed midway. Until then every commit needs a
 /// quorum of both the old and the new voters.
-fn half_done(range: &RangeReport) -> Option<Step> {
+fn unfinished_change(range: &RangeReport) -> Option<Step> {
     let [_, wanted] = range.membership.configs.as_slice() else {
         return None;
     };
@@ -249,8 +249,10 @@ impl Members {
     /// The target number of voters.
     fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
         let wanted = plan.wanted(range);
-        let takes = |spot: &&PlannedNode<'_>| spot.takes && plan.admits(range, spot.status);
-        let takers = plan.spots.values().filter(takes).count();
+        let takes = |node_state: &&PlannedNode<'_>| {
+            node_state.takes && plan.admits(range, node_state.status)
+        };
+        let takers = plan.node_states.values().filter(takes).count();
         let possible = odd(wanted.min(takers));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
@@ -277,7 +279,7 @@ impl<'a> Plan<'a> {
         planner_input: &'a PlannerInput,
         placement_config: &'a PlacementConfig,
     ) -> Self {
-        let spot = |(status, silent): &'a (NodeStatus, Duration)| {
+        let node_state = |(status, silent): &'a (NodeStatus, Duration)| {
             let dead = *silent >= placement_config.dead_after;
             let active = status.row.state == NodeState::Active;
             let usage = &status.usage;
@@ -285,11 +287,11 @@ impl<'a> Plan<'a> {
             let was_full = planner_input.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
-            let (is_full, has_room) = (was_full(FULL_FOR), works && !full);
-            let spot = PlannedNode {
+            let (is_full, is_within_limit) = (was_full(FULL_FOR), works && !full);
+            let node_state = PlannedNode {
                 status,
-                takes: has_room && !was_full(SPARED_FOR),
-                is_spared: has_room && was_full(SPARED_FOR) && !is_full,
+                takes: is_within_limit && !was_full(SPARED_FOR),
+                is_spared: is_within_limit && was_full(SPARED_FOR) && !is_full,
                 is_full,
                 bad: dead || !active || !status.row.roles.data || is_full,
                 leads: works && !is_full,
@@ -298,76 +300,83 @@ impl<'a> Plan<'a> {
                 leaders: 0,
                 requests: 0,
             };
-            (status.row.place.node, spot)
+            (status.row.place.node, node_state)
         };
         let mut plan = Self {
             placement_config,
             rules: &planner_input.rules,
             lost: &planner_input.lost,
-            spots: planner_input.nodes.iter().map(spot).collect(),
+            node_states: planner_input.nodes.iter().map(node_state).collect(),
         };
         // Range 1 is not counted: it is small, and ranges led on the oracle's node get timestamps
         // faster.
         let counted = planner_input.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
             for place in range.membership.members.values() {
-                if let Some(spot) = plan.spots.get_mut(&place.node) {
-                    spot.replicas += 1;
+                if let Some(node_state) = plan.node_states.get_mut(&place.node) {
+                    node_state.replicas += 1;
                 }
             }
-            if let Some(spot) = plan.spots.get_mut(&range.leader.place.node) {
+            if let Some(node_state) = plan.node_states.get_mut(&range.leader.place.node) {
                 let moves = planner_input
                     .next_leaders
                     .contains_key(&range.descriptor.range);
-                spot.leaders += usize::from(!moves);
-                spot.requests += range.requests;
+                node_state.leaders += usize::from(!moves);
+                node_state.requests += range.requests;
             }
         }
         for (range, node) in &planner_input.next_leaders {
-            if let Some(spot) = plan.spots.get_mut(node) {
-                spot.leaders += usize::from(*range != SYSTEM_RANGE);
+            if let Some(node_state) = plan.node_states.get_mut(node) {
+                node_state.leaders += usize::from(*range != SYSTEM_RANGE);
             }
         }
         plan
     }
 
-    pub(super) fn spot(&self, range: &RangeReport, replica: ReplicaId) -> Option<&PlannedNode<'a>> {
+    pub(super) fn node_state(
+        &self,
+        range: &RangeReport,
+        replica: ReplicaId,
+    ) -> Option<&PlannedNode<'a>> {
         let place = range.membership.members.get(&replica)?;
-        self.spots.get(&place.node)
+        self.node_states.get(&place.node)
     }
 
     /// Whether a member must be replaced.
     fn is_bad(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let lost = self.lost.contains(&(range.descriptor.range, replica));
-        let spot = self.spot(range, replica);
-        lost || spot.is_none_or(|spot| spot.bad || !self.admits(range, spot.status))
+        let node_state = self.node_state(range, replica);
+        lost || node_state
+            .is_none_or(|node_state| node_state.bad || !self.admits(range, node_state.status))
     }
 
     /// Updates the per-node counts for a planned step.
     pub(super) fn note(&mut self, what: &ChangeKind, range: &RangeReport) {
         match what {
             ChangeKind::Add(node) => {
-                if let Some(spot) = self.spots.get_mut(node) {
-                    spot.replicas += 1;
+                if let Some(node_state) = self.node_states.get_mut(node) {
+                    node_state.replicas += 1;
                 }
             }
             ChangeKind::Lead(to) => {
-                if let Some(spot) = self.spots.get_mut(&range.leader.place.node) {
-                    spot.leaders = spot.leaders.saturating_sub(1);
-                    spot.requests = spot.requests.saturating_sub(range.requests);
+                if let Some(node_state) = self.node_states.get_mut(&range.leader.place.node) {
+                    node_state.leaders = node_state.leaders.saturating_sub(1);
+                    node_state.requests = node_state.requests.saturating_sub(range.requests);
                 }
                 let place = range.membership.members.get(to);
-                if let Some(spot) = place.and_then(|place| self.spots.get_mut(&place.node)) {
-                    spot.leaders += 1;
-                    spot.requests += range.requests;
+                if let Some(node_state) =
+                    place.and_then(|place| self.node_states.get_mut(&place.node))
+                {
+                    node_state.leaders += 1;
+                    node_state.requests += range.requests;
                 }
             }
             ChangeKind::Voters(voters) => {
                 for (member, place) in &range.membership.members {
-                    if let Some(spot) = self.spots.get_mut(&place.node)
+                    if let Some(node_state) = self.node_states.get_mut(&place.node)
                         && !voters.contains(member)
                     {
-                        spot.replicas = spot.replicas.saturating_sub(1);
+                        node_state.replicas = node_state.replicas.saturating_sub(1);
                     }
                 }
             }
@@ -386,7 +395,7 @@ impl<'a> Plan<'a> {
         let part = part.map(|what| (what, "a placement rule holds for a part of it"));
         part.or_else(|| match wanted {
             Some(wanted) => operator::next(self, range, *wanted),
-            None => match approach.filter(|approach| approach.is_under_way(range)) {
+            None => match approach.filter(|approach| approach.is_in_progress(range)) {
                 Some(approach) => approach.step(self, range),
                 None => self.repair_members(range),
             },
@@ -445,8 +454,9 @@ impl<'a> Plan<'a> {
     /// The next step that repairs a range's membership or leader placement.
     pub(super) fn repair_members(&self, range: &RangeReport) -> Option<(ChangeKind, &'static str)> {
         let members = Members::of(self, range);
-        let leaves = self.spots.get(&range.leader.place.node);
-        if leaves.is_some_and(|spot| !spot.leads || !self.admits(range, spot.status))
+        let leaves = self.node_states.get(&range.leader.place.node);
+        if leaves
+            .is_some_and(|node_state| !node_state.leads || !self.admits(range, node_state.status))
             && let Some(to) = self.successor(range, &members.good)
         {
             return Some((ChangeKind::Lead(to), "its leader's node is not to lead it"));
@@ -458,8 +468,9 @@ impl<'a> Plan<'a> {
             ));
         }
         let lost = |learner: &&ReplicaId| {
-            let spot = self.spot(range, **learner);
-            self.is_bad(range, **learner) || spot.is_none_or(|spot| !spot.status.alive)
+            let node_state = self.node_state(range, **learner);
+            self.is_bad(range, **learner)
+                || node_state.is_none_or(|node_state| !node_state.status.alive)
         };
         if let Some(learner) = members.learners.iter().find(lost) {
             return Some((
@@ -469,7 +480,7 @@ impl<'a> Plan<'a> {
         }
         let target = members.target(self, range);
         let needed = target.saturating_sub(members.good.len());
-        let seats = usize::from(self.wants_seat(range, &members));
+        let seats = usize::from(self.needs_preferred_voter(range, &members));
         if members.learners.len() < needed.max(seats)
             && let Some(node) = self.candidate(range)
         {
@@ -493,8 +504,8 @@ impl<'a> Plan<'a> {
     ) -> Option<ReplicaId> {
         let successors = self.successors(range, among).into_iter();
         successors.min_by_key(|replica| {
-            let spot = self.spot(range, *replica);
-            let leaders = spot.map_or(usize::MAX, |spot| spot.leaders);
+            let node_state = self.node_state(range, *replica);
+            let leaders = node_state.map_or(usize::MAX, |node_state| node_state.leaders);
             (self.rank(range, *replica), leaders, *replica)
         })
     }
@@ -509,8 +520,8 @@ impl<'a> Plan<'a> {
             .iter()
             .filter(|replica| **replica != range.leader.replica)
             .filter(|replica| {
-                let spot = self.spot(range, **replica);
-                spot.is_some_and(|spot| spot.leads && spot.heard)
+                let node_state = self.node_state(range, **replica);
+                node_state.is_some_and(|node_state| node_state.leads && node_state.heard)
             })
             .filter(|replica| has_caught_up(range, **replica))
             .copied()
@@ -525,15 +536,17 @@ impl<'a> Plan<'a> {
         let stay: Vec<ReplicaId> = stay.copied().collect();
         let others: Vec<&NodeStatus> = stay
             .iter()
-            .filter_map(|replica| self.spot(range, *replica))
-            .map(|spot| spot.status)
+            .filter_map(|replica| self.node_state(range, *replica))
+            .map(|node_state| node_state.status)
             .collect();
-        let rule = self.rule(range).filter(|_| self.unseated(range, &stay));
+        let rule = self
+            .rule(range)
+            .filter(|_| self.without_preferred_voter(range, &stay));
         self.candidates(range)
-            .min_by_key(|(node, spot)| {
-                let seat = rule.is_none_or(|rule| rule.prefers(&spot.status.row));
-                let near: usize = others.iter().map(|o| shared(spot.status, o)).sum();
-                (!seat, near, spot.replicas, **node)
+            .min_by_key(|(node, node_state)| {
+                let seat = rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
+                let near: usize = others.iter().map(|o| shared(node_state.status, o)).sum();
+                (!seat, near, node_state.replicas, **node)
             })
             .map(|(node, _)| *node)
             .or_else(|| self.last_resort(range))
@@ -543,11 +556,14 @@ impl<'a> Plan<'a> {
     fn last_resort(&self, range: &RangeReport) -> Option<NodeId> {
         let members = &range.membership.members;
         let is_lost = |replica: &ReplicaId| {
-            self.is_bad(range, *replica) && self.spot(range, *replica).is_none_or(|of| !of.is_full)
+            self.is_bad(range, *replica)
+                && self
+                    .node_state(range, *replica)
+                    .is_none_or(|of| !of.is_full)
         };
-        let mut spared = self.spots.iter().filter(|(node, spot)| {
+        let mut spared = self.node_states.iter().filter(|(node, node_state)| {
             let is_member = members.values().any(|place| place.node == **node);
-            spot.is_spared && !is_member && self.admits(range, spot.status)
+            node_state.is_spared && !is_member && self.admits(range, node_state.status)
         });
         let (node, _) = spared.next()?;
         members.keys().any(is_lost).then_some(*node)
@@ -563,23 +579,25 @@ impl<'a> Plan<'a> {
         new: &BTreeSet<ReplicaId>,
     ) -> Option<ReplicaId> {
         let near = |replica: ReplicaId| -> usize {
-            let Some(spot) = self.spot(range, replica) else {
+            let Some(node_state) = self.node_state(range, replica) else {
                 return usize::MAX;
             };
             let others = voters.iter().filter(|other| **other != replica);
-            let others = others.filter_map(|other| self.spot(range, *other));
-            others.map(|other| shared(spot.status, other.status)).sum()
+            let others = others.filter_map(|other| self.node_state(range, *other));
+            others
+                .map(|other| shared(node_state.status, other.status))
+                .sum()
         };
         voters
             .iter()
             .filter(|replica| !new.contains(replica))
             .max_by_key(|replica| {
-                let spot = self.spot(range, **replica);
+                let node_state = self.node_state(range, **replica);
                 let bad = self.is_bad(range, **replica);
-                let many = spot.map_or(usize::MAX, |spot| spot.replicas);
+                let many = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
-                let seat = self.is_only_seat(range, voters, **replica);
-                let silent = spot.is_none_or(|spot| !spot.status.alive);
+                let seat = self.is_only_preferred_voter(range, voters, **replica);
+                let silent = node_state.is_none_or(|node_state| !node_state.status.alive);
                 (
                     bad,
                     silent,

@@ -19,7 +19,10 @@ impl<'a> Plan<'a> {
     /// The key at which to split a range so that each part has one rule. On a single node only
     /// rules that set a retention need a split.
     pub(super) fn part(&self, range: &RangeReport) -> Option<Bytes> {
-        let takers = self.spots.values().filter(|spot| spot.takes);
+        let takers = self
+            .node_states
+            .values()
+            .filter(|node_state| node_state.takes);
         let span = &range.descriptor.span;
         let part = self.rules.part(span)?;
         let matters = takers.count() > 1 || self.rules.keeps_history(span);
@@ -43,9 +46,10 @@ impl<'a> Plan<'a> {
     /// Whether a replica matches its range's leader preference.
     fn is_preferred(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let rule = self.rule(range);
-        let prefers =
-            |spot: &PlannedNode<'_>| rule.is_none_or(|rule| rule.prefers(&spot.status.row));
-        self.spot(range, replica).is_some_and(prefers)
+        let prefers = |node_state: &PlannedNode<'_>| {
+            rule.is_none_or(|rule| rule.prefers(&node_state.status.row))
+        };
+        self.node_state(range, replica).is_some_and(prefers)
     }
 
     /// Nodes that could get a replica of a range.
@@ -54,30 +58,35 @@ impl<'a> Plan<'a> {
         range: &'p RangeReport,
     ) -> impl Iterator<Item = (&'p NodeId, &'p PlannedNode<'a>)> {
         let members = &range.membership.members;
-        self.spots.iter().filter(move |(node, spot)| {
+        self.node_states.iter().filter(move |(node, node_state)| {
             let held = members.values().any(|place| place.node == **node);
-            spot.takes && !held && self.admits(range, spot.status)
+            node_state.takes && !held && self.admits(range, node_state.status)
         })
     }
 
     /// Whether none of these replicas matches the leader preference.
-    pub(super) fn unseated(&self, range: &RangeReport, replicas: &[ReplicaId]) -> bool {
+    pub(super) fn without_preferred_voter(
+        &self,
+        range: &RangeReport,
+        replicas: &[ReplicaId],
+    ) -> bool {
         let mut replicas = replicas.iter();
         !replicas.any(|replica| self.is_preferred(range, *replica))
     }
 
     /// Whether a range needs a new replica to satisfy its leader preference, and a node is available.
-    pub(super) fn wants_seat(&self, range: &RangeReport, members: &Members) -> bool {
+    pub(super) fn needs_preferred_voter(&self, range: &RangeReport, members: &Members) -> bool {
         let Some(rule) = self.rule(range) else {
             return false;
         };
         let stay: Vec<_> = members.good.union(&members.learners).copied().collect();
         let mut candidates = self.candidates(range);
-        self.unseated(range, &stay) && candidates.any(|(_, spot)| rule.prefers(&spot.status.row))
+        self.without_preferred_voter(range, &stay)
+            && candidates.any(|(_, node_state)| rule.prefers(&node_state.status.row))
     }
 
     /// Whether a replica is the only one of `voters` that matches the leader preference.
-    pub(super) fn is_only_seat(
+    pub(super) fn is_only_preferred_voter(
         &self,
         range: &RangeReport,
         voters: &BTreeSet<ReplicaId>,
@@ -86,7 +95,7 @@ impl<'a> Plan<'a> {
         let others = voters.iter().filter(|other| **other != replica);
         let others: Vec<_> = others.copied().collect();
         let prefers = self.rule(range).is_some_and(|rule| rule.leaders.is_some());
-        prefers && self.is_preferred(range, replica) && self.unseated(range, &others)
+        prefers && self.is_preferred(range, replica) && self.without_preferred_voter(range, &others)
     }
 
     /// The transfer target if the leader does not match the leader preference.

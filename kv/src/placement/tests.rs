@@ -278,7 +278,7 @@ fn nodes_get_equal_numbers_of_replicas_and_leaders() {
 }
 
 #[test]
-fn who_has_just_fallen_silent_is_not_to_lead() {
+fn a_recently_silent_node_gets_no_leadership() {
     let mut model = Model::new(3, 12);
     model.settle();
     model.node(2).1 = Duration::from_secs(2);

@@ -14,17 +14,17 @@ impl Replica {
     /// Admits writes that need `bytes` bytes of storage.
     ///
     /// # Errors
-    /// [`Error::NoRoom`], [`Error::ReplicaFull`].
+    /// [`Error::LowDiskSpace`], [`Error::ReplicaFull`].
     pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
         let node = NodeId(self.state().full_voter.load(Ordering::Relaxed));
         if node != NodeId::default() && self.relief(writes)?.is_none() {
             return Err(Error::ReplicaFull { node });
         }
-        let Err(refusal) = self.room.admit(bytes) else {
+        let Err(refusal) = self.disk_budget.admit(bytes) else {
             return Ok(());
         };
         match self.relief(writes)? {
-            Some(relief) if self.room.admits_from_reserve(bytes, relief) => Ok(()),
+            Some(relief) if self.disk_budget.admits_from_reserve(bytes, relief) => Ok(()),
             _ => Err(refusal),
         }
     }

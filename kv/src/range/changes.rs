@@ -33,7 +33,7 @@ impl Replica {
         let replaced = self.replaced();
         for span in spans.iter().filter(|_| waits) {
             let read = ReadSpan::Range(span.clone());
-            self.settle(&read, NO_TXN, at).await?;
+            self.prepare_read(&read, NO_TXN, at).await?;
         }
         let snapshot = self.state().engine.snapshot();
         self.not_replaced(replaced)?;

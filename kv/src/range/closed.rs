@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
     /// Returns a closed timestamp and the log position at which all commits up to it are applied.
-    pub async fn close_upto(
+    pub async fn close_timestamp(
         &self,
         timestamps: &dyn TimestampSource,
     ) -> Result<(Timestamp, Option<LogPosition>), Refusal> {

@@ -294,10 +294,10 @@ impl Command {
             }
             Body::Thaw => {}
             Body::Merge(merge_right) => merge_right.put(&mut to),
-            Body::AbortMerge(renounce) => {
-                put_bytes(&mut to, &renounce.start);
-                to.extend_from_slice(&renounce.right.to_be_bytes());
-                to.extend_from_slice(&renounce.generation.to_be_bytes());
+            Body::AbortMerge(abort) => {
+                put_bytes(&mut to, &abort.start);
+                to.extend_from_slice(&abort.right.to_be_bytes());
+                to.extend_from_slice(&abort.generation.to_be_bytes());
             }
         }
         to.into()

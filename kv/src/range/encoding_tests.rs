@@ -146,7 +146,7 @@ fn encodings_are_as_pinned() {
         keys::node_key(1),
         keys::authority_key(),
         keys::join_token_key(&[1; 32]),
-        keys::let_in_key(1),
+        keys::admission_key(1),
         keys::setting_key("k"),
     ] {
         samples.add("system key", key);

@@ -37,7 +37,7 @@ pub(crate) fn holds_bytes(engine: &dyn Engine, span: &Span, least: usize) -> Res
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
     let _gate = state.writes.lock();
     let (engine, own) = (&*state.engine, state.descriptor());
-    let is_ready = own.frozen.is_none() && state.is_placed() && state.safe_point() >= at;
+    let is_ready = own.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
     if !is_ready || !span.covers(&own.span) || !holds_bytes(engine, &own.span, 1)? {
         return Ok(false);
     }

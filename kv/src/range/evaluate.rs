@@ -100,7 +100,7 @@ pub(super) fn check_writes(
     let mut replaced = Vec::with_capacity(request.writes.len());
     let mut conflict = false;
     let quiet_from = quiet_from(state, request, timestamps);
-    let believes = state.planted.has(Fault::BelieveInserts);
+    let believes = state.planted.has(Fault::SkipsInsertCheck);
     let last = request.writes.last_key_value();
     let last = last.map_or(&[][..], |(key, _)| key);
     let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);

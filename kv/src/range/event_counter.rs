@@ -9,14 +9,14 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(crate) struct EventCounter {
     count: AtomicU64,
-    bell: Notify,
+    notify: Notify,
 }
 
 impl EventCounter {
     /// Counts an event and wakes the waiters.
     pub(crate) fn add(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
-        self.bell.notify_waiters();
+        self.notify.notify_waiters();
     }
 
     /// The number of events so far.
@@ -28,7 +28,7 @@ impl EventCounter {
     pub(crate) async fn beyond(&self, seen: u64) {
         loop {
             // Register before checking the count, so that no notification is missed.
-            let rung = self.bell.notified();
+            let rung = self.notify.notified();
             if self.count() > seen {
                 return;
             }

@@ -54,14 +54,14 @@ mod tests {
 
     #[test]
     fn a_transaction_is_lost_when_nothing_was_heard_for_long() {
-        let (heard, key) = (TxnHeartbeats::default(), Bytes::from_static(b"k"));
+        let (heartbeats, key) = (TxnHeartbeats::default(), Bytes::from_static(b"k"));
         let (start, second) = (Timestamp(7), Duration::from_secs(1));
-        assert!(!heard.is_lost(&key, start, second));
-        assert!(!heard.is_lost(&key, start, second * 3));
-        assert!(heard.is_lost(&key, start, second * 4));
-        heard.note(&key, start, second * 4);
-        assert!(!heard.is_lost(&key, start, second * 5));
-        heard.forget(&key, start);
-        assert!(!heard.is_lost(&key, start, second * 50));
+        assert!(!heartbeats.is_lost(&key, start, second));
+        assert!(!heartbeats.is_lost(&key, start, second * 3));
+        assert!(heartbeats.is_lost(&key, start, second * 4));
+        heartbeats.note(&key, start, second * 4);
+        assert!(!heartbeats.is_lost(&key, start, second * 5));
+        heartbeats.forget(&key, start);
+        assert!(!heartbeats.is_lost(&key, start, second * 50));
     }
 }

@@ -138,7 +138,7 @@ pub(super) fn remove_keys(
 }
 
 /// Whether the replica has an interrupted snapshot installation.
-pub(super) fn is_half_done(engine: &dyn Engine, range: u64) -> Result<bool, Error> {
+pub(super) fn is_interrupted(engine: &dyn Engine, range: u64) -> Result<bool, Error> {
     let mark = engine.get(Space::Meta, &meta::installing(range))?;
     Ok(mark.is_some())
 }
@@ -177,8 +177,8 @@ fn finish_one(
     let pieces = spool.find(GroupId(range), number)?;
     let mut pieces = pieces.ok_or_else(|| StorageError::new("its file is missing"))?;
     let head = SnapshotHeader::take(&mut *pieces, range)?;
-    let absorbed = merged_into(&*engine.snapshot(), &head.descriptor)?;
-    replace(engine, &head, &absorbed, &applied, &mut *pieces)?;
+    let merged_range = merged_into(&*engine.snapshot(), &head.descriptor)?;
+    replace(engine, &head, &merged_range, &applied, &mut *pieces)?;
     pieces.discard();
     tracing::info!("the copy of range {range} that a crash has interrupted is completed");
     Ok(())
@@ -214,7 +214,7 @@ impl SnapshotHeader {
 fn replace(
     engine: &dyn Engine,
     head: &SnapshotHeader,
-    absorbed: &[Descriptor],
+    merged_range: &[Descriptor],
     applied: &AppliedState,
     pieces: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
@@ -227,7 +227,7 @@ fn replace(
         let current = Descriptor::decode(&stored).map_err(|_| snapshot::malformed())?;
         cleared.extend(current.span.without(&descriptor.span));
     }
-    let others = absorbed.iter();
+    let others = merged_range.iter();
     cleared.extend(others.flat_map(|other| other.span.without(&descriptor.span)));
     for span in &cleared {
         remove_rows(engine, span).map_err(storage_error)?;
@@ -238,7 +238,7 @@ fn replace(
         engine.write(batch).map_err(storage_error)?;
     }
     let mut batch = WriteBatch::default();
-    for other in absorbed {
+    for other in merged_range {
         stage_merged(other.range, &mut batch);
     }
     let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
@@ -272,17 +272,17 @@ pub(super) fn install(
         return install_position(state, applied);
     }
     // Before writing the marker, so that a rejected snapshot changes nothing.
-    let absorbed = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
+    let merged_range = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, number, &applied)?;
     // Before the first row changes.
     state.withdraw(false);
-    replace(&*state.engine, &head, &absorbed, &applied, pieces)?;
+    replace(&*state.engine, &head, &merged_range, &applied, pieces)?;
     pieces.discard();
-    for other in absorbed {
-        state.tell(ReplicaEvent::Merged(other.range));
+    for other in merged_range {
+        state.report_event(ReplicaEvent::Merged(other.range));
     }
     take_over(state, head, applied)?;
-    state.tell(ReplicaEvent::Placed(state.range));
+    state.report_event(ReplicaEvent::SnapshotInstalled(state.range));
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use pontoon_raft::{AppliedState, GroupId, MemorySpool, SnapshotSpool, StateMachine};
 
-use super::install::{finish, is_half_done};
+use super::install::{finish, is_interrupted};
 use super::merge_tests::{Held, MEMBERS_AT, merge_right, two};
 use super::{InitialState, RangeMachine, RangeState};
 use crate::error::Error;
@@ -102,7 +102,7 @@ fn installed(
     let state = Arc::clone(&left.state);
     let done = left.machine.install_snapshot(applied, &mut *pieces).is_ok();
     if content(&behind) != before {
-        let marked = is_half_done(&*behind, 2).unwrap();
+        let marked = is_interrupted(&*behind, 2).unwrap();
         let replaced = state.replaced.load(Ordering::SeqCst);
         assert!(
             replaced == 1 || marked,
@@ -127,7 +127,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
             let spool = MemorySpool::default();
             let (done, engine, before) = installed(writes, loses_power, &spool);
             let engine = Arc::new(engine);
-            let half = is_half_done(&*engine, 2).unwrap();
+            let half = is_interrupted(&*engine, 2).unwrap();
             let (told, _news) = tokio::sync::mpsc::unbounded_channel();
             let descriptor = super::Descriptor::nothing(2);
             let beginning = InitialState::Empty(descriptor);
@@ -152,7 +152,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
 fn a_snapshot_that_is_missing_is_not_taken_for_installed() {
     let spool = MemorySpool::default();
     let (done, engine, _) = installed(4, true, &spool);
-    assert!(!done && is_half_done(&engine, 2).unwrap());
+    assert!(!done && is_interrupted(&engine, 2).unwrap());
     let error = finish(&engine, &MemorySpool::default()).unwrap_err();
     assert!(error.to_string().contains("range 2"), "{error}");
     assert!(error.to_string().contains("missing"), "{error}");

@@ -33,7 +33,7 @@ const RUN_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
 /// Maximum number of intents in a run loaded from the store.
 const RUN_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
 /// Maximum number of transactions with a cached lower bound on their commit timestamp.
-const PASSED_MAX: usize = 1_024;
+const MIN_COMMITS_MAX: usize = 1_024;
 
 #[derive(Clone, Debug)]
 struct IntentHeader {
@@ -118,7 +118,7 @@ struct IntentIndex {
     /// Number of intents in compressed runs.
     compressed_count: usize,
     /// Known exclusive lower bounds on commit timestamps, by transaction.
-    passed: BTreeMap<Timestamp, Timestamp>,
+    min_commits: BTreeMap<Timestamp, Timestamp>,
 }
 
 impl IntentIndex {
@@ -160,7 +160,7 @@ impl IntentIndex {
 
     /// Whether an intent of transaction `start` blocks a read by transaction `own` at `before`.
     fn counts(&self, start: Timestamp, own: Timestamp, before: Timestamp) -> bool {
-        let above = || self.passed.get(&start);
+        let above = || self.min_commits.get(&start);
         start != own && start < before && above().is_none_or(|above| *above < before)
     }
 }
@@ -168,7 +168,7 @@ impl IntentIndex {
 /// The intents of a range.
 pub(crate) struct Intents {
     engine: Arc<dyn Engine>,
-    known: RwLock<IntentIndex>,
+    index_lock: RwLock<IntentIndex>,
     /// Number of intents, to skip the lock when there are none.
     count: AtomicUsize,
     /// Notified when intents are removed.
@@ -180,7 +180,7 @@ impl Intents {
     pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
         Self {
             engine,
-            known: RwLock::default(),
+            index_lock: RwLock::default(),
             count: AtomicUsize::new(0),
             gone: Notify::new(),
         }
@@ -204,11 +204,11 @@ impl Intents {
         for (start, (primary, keys)) in rows {
             found.place(start, &primary, keys);
         }
-        let mut known = self.known.write();
-        found.passed = std::mem::take(&mut known.passed);
+        let mut index_lock = self.index_lock.write();
+        found.min_commits = std::mem::take(&mut index_lock.min_commits);
         self.count.store(found.len(), Ordering::SeqCst);
-        *known = found;
-        drop(known);
+        *index_lock = found;
+        drop(index_lock);
         self.gone.notify_waiters();
         Ok(())
     }
@@ -246,22 +246,22 @@ impl Intents {
         primary: &Bytes,
         keys: impl Iterator<Item = &'a Bytes>,
     ) {
-        let mut known = self.known.write();
-        known.place(start, primary, keys.cloned().collect());
-        self.count.store(known.len(), Ordering::SeqCst);
+        let mut index_lock = self.index_lock.write();
+        index_lock.place(start, primary, keys.cloned().collect());
+        self.count.store(index_lock.len(), Ordering::SeqCst);
     }
 
     /// Removes resolved intents, which must have been indexed.
     pub(crate) fn remove<'a>(&self, start: Timestamp, keys: impl Iterator<Item = &'a Bytes>) {
-        let mut known = self.known.write();
+        let mut index_lock = self.index_lock.write();
         for key in keys {
-            known.remove(start, key);
+            index_lock.remove(start, key);
         }
-        if known.len() == 0 {
-            known.passed.clear();
+        if index_lock.len() == 0 {
+            index_lock.min_commits.clear();
         }
-        self.count.store(known.len(), Ordering::SeqCst);
-        drop(known);
+        self.count.store(index_lock.len(), Ordering::SeqCst);
+        drop(index_lock);
         self.gone.notify_waiters();
     }
 
@@ -271,8 +271,8 @@ impl Intents {
             return Ok(());
         }
         let cut = {
-            let known = self.known.read();
-            let mut key_runs = known
+            let index_lock = self.index_lock.read();
+            let mut key_runs = index_lock
                 .key_runs
                 .values()
                 .flat_map(|key_runs| &key_runs.by_first);
@@ -281,10 +281,10 @@ impl Intents {
         if cut {
             return self.load(span);
         }
-        let mut known = self.known.write();
-        known.by_key.retain(|key, _| span.contains(key));
-        self.count.store(known.len(), Ordering::SeqCst);
-        drop(known);
+        let mut index_lock = self.index_lock.write();
+        index_lock.by_key.retain(|key, _| span.contains(key));
+        self.count.store(index_lock.len(), Ordering::SeqCst);
+        drop(index_lock);
         self.gone.notify_waiters();
         Ok(())
     }
@@ -292,12 +292,12 @@ impl Intents {
     /// Records that transaction `start` can only commit above `at`, so reads up to `at` skip its intents.
     ///
     /// Invariant: the bound holds permanently.
-    pub(crate) fn pass(&self, start: Timestamp, at: Timestamp) {
-        let mut known = self.known.write();
-        if known.passed.len() >= PASSED_MAX {
-            known.passed.clear();
+    pub(crate) fn raise_min_commit(&self, start: Timestamp, at: Timestamp) {
+        let mut index_lock = self.index_lock.write();
+        if index_lock.min_commits.len() >= MIN_COMMITS_MAX {
+            index_lock.min_commits.clear();
         }
-        let above = known.passed.entry(start).or_default();
+        let above = index_lock.min_commits.entry(start).or_default();
         *above = at.max(*above);
     }
 
@@ -313,12 +313,12 @@ impl Intents {
             return Ok(None);
         }
         let suspects: Vec<(Timestamp, Bytes, Span)> = {
-            let known = self.known.read();
-            let counts = |start| known.counts(start, own, before);
+            let index_lock = self.index_lock.read();
+            let counts = |start| index_lock.counts(start, own, before);
             let of_note = |(_, head): &(&Bytes, &IntentHeader)| counts(head.start);
             let found = match read {
-                ReadSpan::Point(key) => known.by_key.get_key_value(key).filter(of_note),
-                ReadSpan::Range(span) if span.start < span.end => known
+                ReadSpan::Point(key) => index_lock.by_key.get_key_value(key).filter(of_note),
+                ReadSpan::Range(span) if span.start < span.end => index_lock
                     .by_key
                     .range::<Bytes, _>((Bound::Included(&span.start), Bound::Excluded(&span.end)))
                     .find(of_note),
@@ -331,14 +331,17 @@ impl Intents {
                     primary: head.primary.clone(),
                 }));
             }
-            if known.key_runs.is_empty() {
+            if index_lock.key_runs.is_empty() {
                 return Ok(None);
             }
             let span = match read {
                 ReadSpan::Point(key) => Span::point(key),
                 ReadSpan::Range(span) => span.clone(),
             };
-            let key_runs = known.key_runs.iter().filter(|(start, _)| counts(**start));
+            let key_runs = index_lock
+                .key_runs
+                .iter()
+                .filter(|(start, _)| counts(**start));
             let near = key_runs.flat_map(|(start, key_runs)| {
                 let within = key_runs.within(&span);
                 within.map(|part| (*start, key_runs.primary.clone(), part))
@@ -372,11 +375,11 @@ impl Intents {
         if self.is_empty() {
             return Some(false);
         }
-        let known = self.known.read();
-        if let Some(head) = known.by_key.get(key) {
+        let index_lock = self.index_lock.read();
+        if let Some(head) = index_lock.by_key.get(key) {
             return Some(head.start == start);
         }
-        let key_runs = known.key_runs.get(&start);
+        let key_runs = index_lock.key_runs.get(&start);
         let around = key_runs.and_then(|key_runs| key_runs.around(key));
         around.is_none().then_some(false)
     }
@@ -423,13 +426,14 @@ impl Intents {
         most: usize,
     ) -> Result<Vec<Bytes>, Error> {
         let (mut keys, key_runs) = {
-            let known = self.known.read();
+            let index_lock = self.index_lock.read();
             let bounds = (Bound::Included(&span.start), Bound::Excluded(&span.end));
-            let within = (span.start < span.end).then(|| known.by_key.range::<Bytes, _>(bounds));
+            let within =
+                (span.start < span.end).then(|| index_lock.by_key.range::<Bytes, _>(bounds));
             let within = within.into_iter().flatten();
             let of = within.filter(|(_, head)| head.start == start);
             let keys: Vec<Bytes> = of.map(|(key, _)| key.clone()).take(most).collect();
-            let key_runs = known.key_runs.get(&start);
+            let key_runs = index_lock.key_runs.get(&start);
             let key_runs = key_runs
                 .into_iter()
                 .flat_map(|key_runs| key_runs.within(span));
@@ -464,8 +468,8 @@ impl Intents {
         }
         let mut found = BTreeMap::new();
         let key_runs: Vec<(Timestamp, Bytes, Span)> = {
-            let known = self.known.read();
-            for (key, head) in &known.by_key {
+            let index_lock = self.index_lock.read();
+            for (key, head) in &index_lock.by_key {
                 if head.start < before && found.len() < most {
                     found.entry(head.start).or_insert_with(|| ForeignIntent {
                         key: key.clone(),
@@ -474,7 +478,7 @@ impl Intents {
                     });
                 }
             }
-            let old = known.key_runs.range(..before).take(most);
+            let old = index_lock.key_runs.range(..before).take(most);
             let first = old.filter_map(|(start, key_runs)| {
                 let (first, key_run) = key_runs.by_first.first_key_value()?;
                 let span = Span {
@@ -545,7 +549,7 @@ impl IntentIndex {
 impl Intents {
     /// Verifies the invariants.
     pub(crate) fn check(&self, span: &Span) -> Result<(), Violation> {
-        let index = self.known.read();
+        let index = self.index_lock.read();
         let runs = || index.key_runs.values().map(|runs| &runs.by_first);
         ensure(
             runs().all(|runs| {

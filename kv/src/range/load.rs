@@ -22,7 +22,7 @@ const SAMPLED_EVERY: u64 = 64;
 /// Number of samples whose median becomes the candidate.
 const KEYS: usize = 64;
 /// Number of samples that test a candidate.
-const JUDGED_BY: u32 = 128;
+const SAMPLES_MIN: u32 = 128;
 /// Each side of a split needs at least `1 / SHARE` of those samples.
 const SHARE: u32 = 4;
 
@@ -58,7 +58,7 @@ struct LastSample {
     /// Requests per second, smoothed.
     rate: f64,
     /// Decaying request count per node.
-    lately: BTreeMap<NodeId, f64>,
+    recent_requests: BTreeMap<NodeId, f64>,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +86,7 @@ impl Load {
     }
 
     /// Attributes some of the counted requests to another node.
-    pub(crate) fn note_other(&self, node: NodeId, requests: u64) {
+    pub(crate) fn note_remote_use(&self, node: NodeId, requests: u64) {
         if requests > 0 {
             *self.of_others.lock().entry(node).or_default() += requests;
         }
@@ -103,13 +103,13 @@ impl Load {
         looked.requests = requests;
         looked.rate = (looked.rate + new as f64 / passed.max(0.001)) / 2.0;
         let kept = 0.5_f64.powf(passed / HALVED_AFTER.as_secs_f64());
-        looked.lately.retain(|_, requests| {
+        looked.recent_requests.retain(|_, requests| {
             *requests *= kept;
             *requests >= 1.0
         });
         let here = new.saturating_sub(others.values().sum());
         for (node, new) in others.into_iter().chain([(own, here)]) {
-            *looked.lately.entry(node).or_default() += new as f64;
+            *looked.recent_requests.entry(node).or_default() += new as f64;
         }
         looked.rate as u64
     }
@@ -123,11 +123,14 @@ impl Load {
     /// The node with the most requests as of the last `look`; `None` if the range is idle.
     pub(crate) fn user(&self) -> Option<RequestSource> {
         let looked = self.looked.lock();
-        let most = looked.lately.iter().max_by(|(_, a), (_, b)| a.total_cmp(b));
+        let most = looked
+            .recent_requests
+            .iter()
+            .max_by(|(_, a), (_, b)| a.total_cmp(b));
         let user = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
-            of: looked.lately.values().sum::<f64>() as u64,
+            of: looked.recent_requests.values().sum::<f64>() as u64,
         });
         user.filter(|user| user.requests > 0)
     }
@@ -161,7 +164,7 @@ impl Samples {
     }
 
     fn middle(&mut self) -> Option<Bytes> {
-        let judged = |c: &&SplitCandidate| c.below + c.above >= JUDGED_BY;
+        let judged = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
         let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(judged)?;
         let even = (*below).min(*above) >= (below + above) / SHARE;
         let found = even.then(|| key.clone());
@@ -179,7 +182,7 @@ mod tests {
     }
 
     /// Requests needed to pick and test a candidate.
-    const ENOUGH: u64 = SAMPLED_EVERY * (KEYS as u64 + JUDGED_BY as u64 - 1) + 1;
+    const ENOUGH: u64 = SAMPLED_EVERY * (KEYS as u64 + SAMPLES_MIN as u64 - 1) + 1;
 
     #[test]
     fn keys_all_over_are_parted_in_their_middle() {
@@ -221,12 +224,12 @@ mod tests {
     }
 
     #[test]
-    fn who_uses_it_most_is_known_beyond_a_pause() {
+    fn the_main_request_source_survives_a_pause() {
         let load = Load::default();
         let seconds = |n: u64, own: u64, other: u64| {
             for _ in 0..n {
                 (0..own + other).for_each(|n| load.note(&key(n)));
-                load.note_other(NodeId(2), other);
+                load.note_remote_use(NodeId(2), other);
                 load.look(Duration::from_secs(1), NodeId(1));
             }
             load.user()

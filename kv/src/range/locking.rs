@@ -15,7 +15,7 @@ use crate::range::replica::{Refusal, Replica};
 use crate::timestamp::Timestamp;
 
 /// Maximum bytes of rows that one request prefetches.
-const AHEAD_BYTES_MAX: usize = 1 << 20;
+const PREFETCH_BYTES_MAX: usize = 1 << 20;
 
 /// A remote transaction's request for row locks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub enum Locked {
 
 /// A remote transaction's request to prefetch and lock rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AheadRequest {
+pub struct PrefetchRequest {
     /// The requesting transaction.
     pub owner: Owner,
     /// The rows, in order of use.
@@ -91,7 +91,7 @@ impl PrefetchLock {
 
 /// A prefetched row or index entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RowAhead {
+pub struct PrefetchedRow {
     /// Its key.
     pub key: Bytes,
     /// Its value.
@@ -114,7 +114,7 @@ pub enum Unlock {
 impl Replica {
     /// Asks for a row lock; `None` when this replica does not lead or does not hold the key. With
     /// `queue` false a row that is not free is [`Error::LockNotAvailable`].
-    pub fn ask_lock(
+    pub fn request_lock(
         &self,
         owner: Owner,
         key: &Bytes,
@@ -137,7 +137,12 @@ impl Replica {
     }
 
     /// Locks many rows at once, as far as they are free: see [`LockTable::acquire_many`].
-    pub fn ask_many_locks(&self, owner: Owner, keys: &[Bytes], strength: LockStrength) -> usize {
+    pub fn request_many_locks(
+        &self,
+        owner: Owner,
+        keys: &[Bytes],
+        strength: LockStrength,
+    ) -> usize {
         self.many_locks(owner, keys, strength, false)
     }
 
@@ -163,7 +168,7 @@ impl Replica {
 
     /// Locks rows in order for a remote transaction. The response covers a prefix of the keys: it ends before
     /// the first row whose wait times out.
-    pub async fn lock_for_another(&self, asked: &LockRequest) -> Result<Vec<Locked>, Refusal> {
+    pub async fn lock_for_gateway(&self, asked: &LockRequest) -> Result<Vec<Locked>, Refusal> {
         if self.leadership().is_none() {
             self.lead().await?;
         }
@@ -185,7 +190,7 @@ impl Replica {
                     let ms = Duration::from_millis(ms.unwrap_or_default());
                     match self.runtime.timeout(ms, ticket.granted()).await {
                         Some(true) => {}
-                        Some(false) => return Err(Refusal::Elsewhere(None)),
+                        Some(false) => return Err(Refusal::NotLeader(None)),
                         None => {
                             ticket.park();
                             break;
@@ -215,7 +220,7 @@ impl Replica {
 
     /// Prefetches and locks rows for a remote transaction, stopping at the first that cannot be locked or
     /// read immediately. A missing row is not locked, since there is nothing to update.
-    pub async fn read_ahead(&self, asked: &AheadRequest) -> Result<Vec<RowAhead>, Refusal> {
+    pub async fn prefetch(&self, asked: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
             self.lead().await?;
         }
@@ -226,7 +231,7 @@ impl Replica {
                 let Ok(entry) = self.get(key, asked.at).await else {
                     break;
                 };
-                found.push(RowAhead {
+                found.push(PrefetchedRow {
                     key: key.clone(),
                     value: entry.clone(),
                     locked: None,
@@ -234,12 +239,12 @@ impl Replica {
                 let Some(entry) = entry else { continue };
                 row = [&prefix[..], &entry].concat().into();
             }
-            let Some(read) = self.read_one_ahead(asked, row, lock.strength()).await? else {
+            let Some(read) = self.prefetch_row(asked, row, lock.strength()).await? else {
                 break;
             };
             bytes += read.key.len() + read.value.as_ref().map_or(0, Bytes::len);
             found.push(read);
-            if bytes >= AHEAD_BYTES_MAX {
+            if bytes >= PREFETCH_BYTES_MAX {
                 break;
             }
         }
@@ -247,12 +252,12 @@ impl Replica {
     }
 
     /// Reads a row and locks it if it exists; `None` if it is not immediately available.
-    async fn read_one_ahead(
+    async fn prefetch_row(
         &self,
-        asked: &AheadRequest,
+        asked: &PrefetchRequest,
         key: Bytes,
         strength: Option<LockStrength>,
-    ) -> Result<Option<RowAhead>, Refusal> {
+    ) -> Result<Option<PrefetchedRow>, Refusal> {
         let (txn, mut is_new) = (asked.owner.txn, false);
         if let Some(strength) = strength {
             let Some(table) = self.locks_of(&key) else {
@@ -276,17 +281,17 @@ impl Replica {
             };
             locked = Some(written);
         }
-        Ok(Some(RowAhead { key, value, locked }))
+        Ok(Some(PrefetchedRow { key, value, locked }))
     }
 
     /// Releases locks of a remote transaction.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`] when this replica does not lead: the locks may have moved to the new leader.
-    pub fn unlock_for_another(&self, txn: Timestamp, what: &Unlock) -> Result<(), Refusal> {
-        let locks = self.row_locks().ok_or(Refusal::Elsewhere(None))?;
+    /// [`Refusal::NotLeader`] when this replica does not lead: the locks may have moved to the new leader.
+    pub fn unlock_for_gateway(&self, txn: Timestamp, what: &Unlock) -> Result<(), Refusal> {
+        let locks = self.row_locks().ok_or(Refusal::NotLeader(None))?;
         match what {
-            Unlock::All => locks.dismiss(txn),
+            Unlock::All => locks.release_remote(txn),
             Unlock::Keys(keys) => locks.release(txn, keys),
             Unlock::Place(key) => {
                 locks.leave(key, txn);

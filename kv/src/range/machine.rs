@@ -51,7 +51,7 @@ struct Effects {
     descriptor: Option<Descriptor>,
     children: Vec<Descriptor>,
     /// The ranges merged into this one, in order.
-    absorbed: Vec<Descriptor>,
+    merged_range: Vec<Descriptor>,
     /// The membership after the staged entries.
     membership: Bytes,
 }
@@ -66,7 +66,7 @@ impl RangeMachine {
     /// # Errors
     /// Also fails if a disk error interrupted a snapshot installation; reopening the store completes it.
     pub fn new(state: Arc<RangeState>) -> Result<Self, StorageError> {
-        if install::is_half_done(&*state.engine, state.range).map_err(storage_error)? {
+        if install::is_interrupted(&*state.engine, state.range).map_err(storage_error)? {
             return Err(StorageError::new(format!(
                 "range {} is half replaced by a snapshot: restart the node",
                 state.range
@@ -180,9 +180,9 @@ impl RangeMachine {
             }),
             Body::Thaw => self.stage_bounds(effects, |bounds| bounds.frozen = None),
             Body::Merge(merge_right) => return self.stage_merge(merge_right, effects),
-            Body::AbortMerge(renounce) => {
+            Body::AbortMerge(abort) => {
                 let merge_outcome =
-                    meta::merge_outcome(&renounce.start, renounce.right, renounce.generation);
+                    meta::merge_outcome(&abort.start, abort.right, abort.generation);
                 effects.batch.put(Space::Meta, merge_outcome, MERGE_ABORTED);
             }
             Body::Window(bound) => effects.window = effects.window.max(*bound),
@@ -309,7 +309,7 @@ impl RangeMachine {
         self.state
             .bytes
             .fetch_add(merge_right.bytes, Ordering::Relaxed);
-        effects.absorbed.push(right.clone());
+        effects.merged_range.push(right.clone());
         Ok(Outcome::Applied)
     }
 
@@ -374,20 +374,20 @@ impl RangeMachine {
             }
         }
         if let Some(descriptor) = effects.descriptor {
-            let reshaped = match effects.absorbed.last() {
+            let reshaped = match effects.merged_range.last() {
                 Some(last) => state.widen(descriptor, last.span.end.clone()),
                 None => state.narrow(descriptor),
             };
             reshaped.map_err(storage_error)?;
-            for absorbed in effects.absorbed {
-                state.tell(ReplicaEvent::Merged(absorbed.range));
+            for merged_range in effects.merged_range {
+                state.report_event(ReplicaEvent::Merged(merged_range.range));
             }
             // Highest first: each child takes the remaining locks from its start key on.
             let mut children = effects.children;
             children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
             for child in children {
                 let locks = state.locks.split_off(&child.span.start);
-                state.tell(ReplicaEvent::Child(child, locks));
+                state.report_event(ReplicaEvent::Child(child, locks));
             }
         }
         state.changes.fetch_add(1, Ordering::AcqRel);
@@ -411,7 +411,7 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Thaw
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,
-        Body::AbortMerge(renounce) => span.contains(&renounce.start),
+        Body::AbortMerge(abort) => span.contains(&abort.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
         Body::Close(close) => span.contains(&close.primary),
         Body::Split(split) => span.contains(&split.key) && span.start < split.key,
@@ -432,7 +432,7 @@ impl StateMachine for RangeMachine {
             return Ok(Vec::new());
         };
         let state = Arc::clone(&self.state);
-        if !state.is_placed() {
+        if !state.is_initialized() {
             return Err(StorageError::new(format!(
                 "Invariant: range {} is given entries before the snapshot that it begins with",
                 state.range
@@ -450,7 +450,7 @@ impl StateMachine for RangeMachine {
             requests: Vec::new(),
             descriptor: None,
             children: Vec::new(),
-            absorbed: Vec::new(),
+            merged_range: Vec::new(),
             membership: applied.membership.clone(),
         };
         let (window, safe_point) = (effects.window, effects.safe_point);

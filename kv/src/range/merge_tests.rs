@@ -20,7 +20,7 @@ use crate::timestamp::Timestamp;
 pub(super) struct Held {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
-    news: UnboundedReceiver<ReplicaEvent>,
+    events: UnboundedReceiver<ReplicaEvent>,
     applied: u64,
 }
 
@@ -33,7 +33,7 @@ impl Held {
         start: &'static str,
         end: &'static str,
     ) -> Self {
-        let (told, news) = unbounded_channel();
+        let (told, events) = unbounded_channel();
         let descriptor = Descriptor {
             range,
             generation: 1,
@@ -50,7 +50,7 @@ impl Held {
         Self {
             state,
             machine,
-            news,
+            events,
             applied,
         }
     }
@@ -98,8 +98,8 @@ impl Held {
     }
 
     fn told(&mut self) -> Vec<String> {
-        let told = std::iter::from_fn(|| self.news.try_recv().ok());
-        told.map(|news| format!("{news:?}")).collect()
+        let told = std::iter::from_fn(|| self.events.try_recv().ok());
+        told.map(|events| format!("{events:?}")).collect()
     }
 }
 

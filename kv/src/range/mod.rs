@@ -56,10 +56,12 @@ pub(crate) use install::{NONE_EVER, awaits_local_merge, finish as finish_install
 pub use intents::ForeignIntent;
 pub use load::RequestSource;
 pub use local_replicas::LocalReplicas;
-pub use locking::{AheadRequest, LockRequest, Locked, PrefetchLock, PrefetchRow, RowAhead, Unlock};
+pub use locking::{
+    LockRequest, Locked, PrefetchLock, PrefetchRequest, PrefetchRow, PrefetchedRow, Unlock,
+};
 pub use machine::RangeMachine;
 pub use push::{Probe, Push, Status};
-pub(crate) use replica::plain;
+pub(crate) use replica::into_error;
 pub use replica::{Refusal, Replica};
 pub use reshape::{FrozenRange, MergeOutcome};
 pub(crate) use snapshot::bounds as snapshot_bounds;

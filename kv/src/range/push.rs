@@ -30,7 +30,7 @@ pub enum Status {
     Open,
     /// An async commit that needs recovery, because its heartbeat expired or a rollback was requested. It is
     /// committed if all other keys have its intents too.
-    Scattered {
+    AsyncUndecided {
         /// The timestamp of its intent at the primary key.
         from: Timestamp,
         /// The other keys.
@@ -45,7 +45,7 @@ pub enum Status {
 
 impl Status {
     /// The status for a caller that found one of its intents: a forgotten commit has no intents left.
-    pub fn of_met(self) -> Self {
+    pub fn given_intent(self) -> Self {
         match self {
             Self::Forgotten => Self::Ended(Ending::RolledBack),
             known => known,
@@ -123,12 +123,12 @@ impl Replica {
         push: Push,
     ) -> Result<Status, Refusal> {
         let now = self.runtime.monotonic();
-        let gives_up = self.state().heard.is_lost(primary, start, now) || push != Push::Ask;
+        let gives_up = self.state().heartbeats.is_lost(primary, start, now) || push != Push::Ask;
         let evaluate = || self.evaluate_push(primary, start, push, gives_up);
         let keys = Arc::from([primary.clone()]);
         let status = self.under_latches(&keys, evaluate).await?;
         if matches!(status, Status::Ended(_)) {
-            self.state().heard.forget(primary, start);
+            self.state().heartbeats.forget(primary, start);
         }
         Ok(status)
     }
@@ -156,7 +156,7 @@ impl Replica {
             Some(Mark::Open) if spares => return Ok(Evaluated::Done(Status::Open)),
             _ if !gives_up => return Ok(Evaluated::Done(Status::Pending)),
             Some(Mark::Async { from, others }) if push != Push::EndFenced => {
-                return Ok(Evaluated::Done(Status::Scattered { from, others }));
+                return Ok(Evaluated::Done(Status::AsyncUndecided { from, others }));
             }
             _ => {}
         }
@@ -207,7 +207,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::Conflict`] when it was rolled back.
-    pub async fn close_open(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
+    pub async fn finish_prewrites(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
         let evaluate = || {
             self.holds_all(Some(primary), None)?;
             let Some(intent) = self.state().intents.get(primary, start)? else {
@@ -231,7 +231,7 @@ impl Replica {
     /// Records a heartbeat of a transaction whose primary key is in this range.
     pub fn heartbeat(&self, primary: &Bytes, start: Timestamp) {
         let now = self.runtime.monotonic();
-        self.state().heard.note(primary, start, now);
+        self.state().heartbeats.note(primary, start, now);
     }
 
     /// Removes the record of a transaction that has no intents any more.

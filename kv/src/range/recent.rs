@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_applied_before_anybody_asked_is_not_known() {
+    fn writes_before_the_cache_is_enabled_are_unknown() {
         let mut recent = RecentWrites::default();
         note(&mut recent, 7, &[1]);
         assert_eq!(recent.quiet_from(), None);

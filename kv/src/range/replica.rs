@@ -28,7 +28,7 @@ use crate::timestamp::Timestamp;
 pub(super) const RETRY: Duration = Duration::from_millis(20);
 /// If the simulator enables delays, every nth proposal is delayed.
 #[cfg(test)]
-const LINGERS_EVERY: u64 = 4;
+const DELAY_EVERY: u64 = 4;
 /// Attempts to commit before giving up.
 pub(super) const ATTEMPTS_MAX: usize = 64;
 /// The interval at which a request that waits for latches checks that its replica still leads.
@@ -43,7 +43,7 @@ pub struct Replica {
     /// How long an operation waits for this replica to lead.
     pub(super) time_limit: Duration,
     /// Admission of commits by free space on the disk.
-    pub(super) room: Arc<DiskBudget>,
+    pub(super) disk_budget: Arc<DiskBudget>,
 }
 
 /// Placeholder transaction id for readers, which have no intents yet.
@@ -79,7 +79,7 @@ pub enum Refusal {
     /// Anything else.
     Error(Error),
     /// This replica is not the leader; holds the leader, if known. Nothing happened.
-    Elsewhere(Option<Peer>),
+    NotLeader(Option<Peer>),
     /// The catalog may have changed, so the commit must validate its catalog reads at their range. Nothing
     /// happened.
     Announced,
@@ -98,14 +98,14 @@ impl Replica {
         state: Arc<RangeState>,
         runtime: Runtime,
         time_limit: Duration,
-        room: Arc<DiskBudget>,
+        disk_budget: Arc<DiskBudget>,
     ) -> Self {
         Self {
             group,
             state,
             runtime,
             time_limit,
-            room,
+            disk_budget,
         }
     }
 
@@ -130,7 +130,7 @@ impl Replica {
         self.group.leads()
     }
 
-    /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::Elsewhere`] as soon as another
+    /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::NotLeader`] as soon as another
     /// leader is known.
     pub async fn lead(&self) -> Result<Leadership, Refusal> {
         self.lead_within(self.time_limit).await
@@ -167,7 +167,7 @@ impl Replica {
                 Some(Err(BarrierError::NotLeader { hint: Some(peer) }))
                     if peer.replica != self.group.replica() =>
                 {
-                    return Err(Refusal::Elsewhere(Some(peer)));
+                    return Err(Refusal::NotLeader(Some(peer)));
                 }
                 Some(Err(_)) => {
                     if let Some(reason) = self.group.failure() {
@@ -244,7 +244,7 @@ impl Replica {
     pub async fn get(&self, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Refusal> {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
         let replaced = self.replaced();
-        self.settle(&span, NO_TXN, at).await?;
+        self.prepare_read(&span, NO_TXN, at).await?;
         self.state.load.note(key);
         self.check_history(at)?;
         let value = mvcc::get(&*self.state.engine, key, at)?;
@@ -267,7 +267,7 @@ impl Replica {
     ///
     /// Invariant: on success the read sees every commit at or below `at`. A multi-range transaction takes its
     /// commit timestamp after its intents are applied, so one without intents here commits above `at`.
-    pub(super) async fn settle(
+    pub(super) async fn prepare_read(
         &self,
         span: &ReadSpan,
         own: Timestamp,
@@ -301,7 +301,7 @@ impl Replica {
         at: Timestamp,
     ) -> Result<Option<Vec<Bytes>>, Refusal> {
         let read = ReadSpan::Range(within.clone());
-        self.settle(&read, NO_TXN, at).await?;
+        self.prepare_read(&read, NO_TXN, at).await?;
         self.check_history(at)?;
         if watch.is_of(&self.state.watches) {
             Ok(watch.written_until(within, at))
@@ -324,7 +324,7 @@ impl Replica {
     ) -> Result<VersionScan, Refusal> {
         let read = ReadSpan::Range(span.clone());
         let replaced = self.replaced();
-        self.settle(&read, NO_TXN, at).await?;
+        self.prepare_read(&read, NO_TXN, at).await?;
         self.state.load.note(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
@@ -344,7 +344,7 @@ impl Replica {
     /// later, and so gets a later timestamp.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`] when this replica stops leading first.
+    /// [`Refusal::NotLeader`] when this replica stops leading first.
     pub(crate) async fn wait_for_commits(
         &self,
         span: &ReadSpan,
@@ -362,7 +362,7 @@ impl Replica {
             }
         };
         let waited = self.while_leading(over).boxed().await;
-        waited.ok_or_else(|| Refusal::Elsewhere(self.group.leader_hint()))
+        waited.ok_or_else(|| Refusal::NotLeader(self.group.leader_hint()))
     }
 
     /// Takes latches; `None` when this replica has stopped leading while it waited for them.
@@ -394,7 +394,7 @@ impl Replica {
     ) -> Result<(), Refusal> {
         let replaced = self.replaced();
         for read in reads {
-            self.settle(&read.span, own, upto).await?;
+            self.prepare_read(&read.span, own, upto).await?;
             // Tombstones written since the read may have been collected: the safe point can pass a
             // transaction of another node.
             self.check_history(read.at)?;
@@ -413,7 +413,7 @@ impl Replica {
         upto: Timestamp,
     ) -> Result<Option<Timestamp>, Refusal> {
         let replaced = self.replaced();
-        self.settle(&ReadSpan::Point(key.clone()), NO_TXN, upto)
+        self.prepare_read(&ReadSpan::Point(key.clone()), NO_TXN, upto)
             .await?;
         let newest = mvcc::newest(&*self.state.engine, key)?;
         self.not_replaced(replaced)?;
@@ -470,7 +470,7 @@ impl Replica {
     ///
     /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
     /// its writes. An unknown outcome is looked up in the next term, by the start timestamp in the versions;
-    /// [`Error::Ambiguous`] if this replica cannot do so. [`Error::NoRoom`] if the disk is too full: nothing
+    /// [`Error::Ambiguous`] if this replica cannot do so. [`Error::LowDiskSpace`] if the disk is too full: nothing
     /// was proposed. Cancellation: dropping the future leaves the outcome unknown.
     pub async fn commit(
         &self,
@@ -504,7 +504,7 @@ impl Replica {
                 Ok(Attempt::Unknown) => unknown = true,
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
-                    | Refusal::Elsewhere(_),
+                    | Refusal::NotLeader(_),
                 ) if unknown => return Err(Error::Ambiguous.into()),
                 Err(refusal) => return Err(refusal),
             }
@@ -615,7 +615,7 @@ impl Replica {
             body,
         };
         #[cfg(test)]
-        self.linger().await;
+        self.delay_proposal().await;
         // Invariant: a frozen range proposes only `Thaw`. Freezing latches the whole range, so every later
         // latch holder sees the frozen state.
         if self.state.is_frozen() && command.body != Body::Thaw {
@@ -626,18 +626,18 @@ impl Replica {
         // Invariant: a proposal runs to completion even if the caller is cancelled, because a rejected
         // proposal has no entry that would release its latches.
         let replicated = replicate(self.group.clone(), guard, command);
-        self.runtime.through(replicated).await
+        self.runtime.run_to_completion(replicated).await
     }
 
     /// Delays some proposals before they reach the log.
     #[cfg(test)]
-    async fn linger(&self) {
-        let most = self.state.lingers_ms.load(Ordering::Relaxed);
+    async fn delay_proposal(&self) {
+        let most = self.state.proposal_delay_ms.load(Ordering::Relaxed);
         if most == 0 {
             return;
         }
-        let turn = self.state.lingered.fetch_add(1, Ordering::Relaxed);
-        if turn.is_multiple_of(LINGERS_EVERY) {
+        let turn = self.state.delayed_proposals.fetch_add(1, Ordering::Relaxed);
+        if turn.is_multiple_of(DELAY_EVERY) {
             let wait = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) % most;
             self.runtime.sleep(Duration::from_millis(wait)).await;
         }
@@ -714,8 +714,8 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
     guard.in_flight(command.term);
     let encoded = command.encode();
     // A merge can be rejected on apply for reasons other than term and bounds.
-    let is_told_late = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_BYTES_MAX;
-    let proposed = if is_told_late {
+    let waits_for_apply = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_BYTES_MAX;
+    let proposed = if waits_for_apply {
         group.propose(encoded).await.map(Committed::Applied)
     } else {
         group.propose_unapplied(encoded, command.term).await
@@ -748,11 +748,11 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
 }
 
 /// Converts a refusal into an error, for operations that intents do not block.
-pub(crate) fn plain(refusal: Refusal) -> Error {
+pub(crate) fn into_error(refusal: Refusal) -> Error {
     match refusal {
         Refusal::Error(error) => error,
         Refusal::Intent(foreign) => Error::Unavailable {
-            message: format!("an intent of {} is in the way", foreign.start),
+            message: format!("blocked by an intent of {}", foreign.start),
         },
         Refusal::Announced => Error::Conflict {
             reason: ConflictReason::ReadWrite,
@@ -760,7 +760,7 @@ pub(crate) fn plain(refusal: Refusal) -> Error {
         Refusal::Moved => Error::Unavailable {
             message: "the range does not hold the key any more".into(),
         },
-        Refusal::Elsewhere(leader) => Error::Unavailable {
+        Refusal::NotLeader(leader) => Error::Unavailable {
             message: match leader {
                 Some(leader) => format!("the range is led by {}", leader.place.node),
                 None => "the range is led elsewhere".into(),

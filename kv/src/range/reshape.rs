@@ -173,12 +173,12 @@ impl Replica {
         if before.frozen.is_some() || before.span.end != right.span.start {
             return Err(Refusal::Moved);
         }
-        let renounce = AbortMerge {
+        let abort = AbortMerge {
             start: before.span.start.clone(),
             right: right.range,
             generation: right.generation,
         };
-        if self.recorded_merge_outcome(&renounce)?.is_some() {
+        if self.recorded_merge_outcome(&abort)?.is_some() {
             return Err(unavailable(format!(
                 "range {} was not absorbed in time",
                 right.range

@@ -39,16 +39,16 @@ pub struct RangeState {
     /// only if present.
     pub(crate) records: AtomicUsize,
     /// Heartbeats of the transactions whose primary key is in this range.
-    pub(crate) heard: TxnHeartbeats,
+    pub(crate) heartbeats: TxnHeartbeats,
     pub(crate) planted: Planted,
     /// Not a bug: maximum delay between evaluating and proposing some commands, so that leadership can move
     /// away and back in between.
     #[cfg(test)]
-    pub(crate) lingers_ms: AtomicU64,
+    pub(crate) proposal_delay_ms: AtomicU64,
     #[cfg(test)]
-    pub(crate) lingered: AtomicU64,
+    pub(crate) delayed_proposals: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
-    news: UnboundedSender<ReplicaEvent>,
+    events: UnboundedSender<ReplicaEvent>,
     /// The bounds that an uninitialized replica expects in its first snapshot.
     awaited: Mutex<Option<Descriptor>>,
     /// Held during a membership change, a freeze or a merge.
@@ -96,7 +96,7 @@ pub enum ReplicaEvent {
     /// A split created this range, which must be opened with these row locks.
     Child(Descriptor, MovedLocks),
     /// The range installed a snapshot.
-    Placed(u64),
+    SnapshotInstalled(u64),
     /// The range was merged into another.
     Merged(u64),
 }
@@ -115,7 +115,7 @@ impl RangeState {
     pub fn open(
         engine: Arc<dyn Engine>,
         beginning: InitialState,
-        news: UnboundedSender<ReplicaEvent>,
+        events: UnboundedSender<ReplicaEvent>,
     ) -> Result<Arc<Self>, Error> {
         let (InitialState::Empty(initial) | InitialState::Awaits(initial)) = &beginning;
         let range = initial.range;
@@ -159,14 +159,14 @@ impl RangeState {
             watches: Arc::default(),
             intents,
             records: AtomicUsize::new(records),
-            heard: TxnHeartbeats::default(),
+            heartbeats: TxnHeartbeats::default(),
             full_voter: AtomicU64::new(0),
             #[cfg(test)]
-            lingers_ms: AtomicU64::default(),
+            proposal_delay_ms: AtomicU64::default(),
             planted: Planted::default(),
             #[cfg(test)]
-            lingered: AtomicU64::default(),
-            news,
+            delayed_proposals: AtomicU64::default(),
+            events,
             awaited: Mutex::new(awaited),
             reshaping: tokio::sync::Mutex::default(),
             descriptor: RwLock::new(descriptor),
@@ -258,7 +258,7 @@ impl RangeState {
     }
 
     /// Whether the replica is initialized; otherwise it waits for a snapshot.
-    pub fn is_placed(&self) -> bool {
+    pub fn is_initialized(&self) -> bool {
         self.descriptor.read().generation > 0
     }
 
@@ -278,7 +278,10 @@ impl RangeState {
 
     /// The bounds that an uninitialized replica expects.
     pub(crate) fn awaited(&self) -> Option<Descriptor> {
-        self.awaited.lock().clone().filter(|_| !self.is_placed())
+        self.awaited
+            .lock()
+            .clone()
+            .filter(|_| !self.is_initialized())
     }
 
     /// Whether an uninitialized replica accepts a snapshot with these bounds.
@@ -344,9 +347,9 @@ impl RangeState {
     }
 
     /// Reports an event to the node.
-    pub(crate) fn tell(&self, news: ReplicaEvent) {
+    pub(crate) fn report_event(&self, events: ReplicaEvent) {
         // The receiver is gone during shutdown; the next start finds the change in the store.
-        let _ = self.news.send(news);
+        let _ = self.events.send(events);
     }
 
     /// Signals that cluster metadata may have changed.

@@ -200,7 +200,7 @@ fn a_key_written_twice_in_one_batch_keeps_its_history() {
 }
 
 #[test]
-fn what_was_not_synced_is_applied_again_from_the_log() {
+fn unsynced_state_is_replayed_from_the_log() {
     let engine = Arc::new(MemoryEngine::with_crashes());
     let entries: Vec<Entry> = (1..=20)
         .map(|i| {

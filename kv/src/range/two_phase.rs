@@ -60,7 +60,7 @@ pub enum DecidedBy {
     /// need not wait.
     RecordLater,
     /// The presence of all its intents (async commit).
-    Presence {
+    AllIntents {
         /// All keys that it writes but the primary one.
         others: Arc<[Bytes]>,
         /// As [`super::CommitRequest::catalog_at`].
@@ -72,7 +72,7 @@ pub enum DecidedBy {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Prewritten {
     /// The intents are written. Holds the minimum commit timestamp of an async commit.
-    There(Timestamp),
+    Written(Timestamp),
     /// This intent of another transaction conflicts; nothing was written.
     Blocked(ForeignIntent),
 }
@@ -92,7 +92,7 @@ impl PrewriteRequest {
         match &self.by {
             DecidedBy::Record => Mark::None,
             DecidedBy::RecordLater => Mark::Open,
-            DecidedBy::Presence { others, .. } => Mark::Async {
+            DecidedBy::AllIntents { others, .. } => Mark::Async {
                 from: now,
                 others: Arc::clone(others),
             },
@@ -151,7 +151,7 @@ impl Replica {
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
                     | Refusal::Moved
-                    | Refusal::Elsewhere(_),
+                    | Refusal::NotLeader(_),
                 ) if unknown => return Err(Error::Ambiguous.into()),
                 Err(refusal) => return Err(refusal),
             }
@@ -216,8 +216,8 @@ impl Replica {
         if let Some(first) = keys.first() {
             self.state().load.note(first);
         }
-        let by_presence = matches!(request.by, DecidedBy::Presence { .. });
-        let timestamps = by_presence.then_some(timestamps);
+        let async_writes = matches!(request.by, DecidedBy::AllIntents { .. });
+        let timestamps = async_writes.then_some(timestamps);
         let evaluate = |moment| self.evaluate_prewrite(request, moment);
         self.under_latches_at(&keys, timestamps, evaluate).await
     }
@@ -257,9 +257,9 @@ impl Replica {
             intents.push((key.clone(), write.value.clone()));
         }
         if intents.is_empty() {
-            return Ok(Evaluated::Done(Prewritten::There(from)));
+            return Ok(Evaluated::Done(Prewritten::Written(from)));
         }
-        if let DecidedBy::Presence { catalog_at, .. } = &request.by
+        if let DecidedBy::AllIntents { catalog_at, .. } = &request.by
             && catalog_at.is_some_and(|at| !moment.is_quiet_since(at))
         {
             return Err(Refusal::Announced);
@@ -270,7 +270,7 @@ impl Replica {
             intents,
             mark: request.mark(moment.at),
         };
-        let there = Prewritten::There(from.max(moment.at));
+        let there = Prewritten::Written(from.max(moment.at));
         // Readers above the start timestamp must see the intents.
         Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, there))
     }
@@ -284,7 +284,7 @@ impl Replica {
             writes,
             by,
         } = request;
-        let all = matches!(by, DecidedBy::Presence { .. });
+        let all = matches!(by, DecidedBy::AllIntents { .. });
         if !all && !writes.contains_key(primary) {
             return Ok(());
         }
@@ -367,7 +367,7 @@ impl Replica {
                 newest
                     .as_ref()
                     .is_none_or(|(newest, _)| newest.commit < commit),
-                "Invariant: while an intent is on a key nobody else writes it"
+                "Invariant: no other transaction writes a key that has an intent"
             );
             let mut version = Vec::with_capacity(mvcc::HEADER_LEN + 16);
             encode_version(&mut version, commit, start, intent.value.as_deref());
@@ -423,7 +423,7 @@ impl Replica {
             Ok(Evaluated::Replicate(body, commit, ending))
         };
         let ending = self.under_latches(keys, evaluate).await?;
-        self.state().heard.forget(primary, start);
+        self.state().heartbeats.forget(primary, start);
         Ok(ending)
     }
 
@@ -453,8 +453,8 @@ impl Replica {
             };
             here.start = here.start.max(from.clone());
             if !self.state().latches.is_empty() {
-                let under_way = ReadSpan::Range(here.clone());
-                self.wait_for_commits(&under_way, Timestamp::MAX).await?;
+                let in_progress = ReadSpan::Range(here.clone());
+                self.wait_for_commits(&in_progress, Timestamp::MAX).await?;
             }
             let leads = self.leadership().is_some();
             let keys = self.state().intents.of(start, &here, RESOLVED_MAX)?;

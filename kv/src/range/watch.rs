@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_told_up_to_the_readers_timestamp() {
+    fn writes_are_reported_up_to_the_read_timestamp() {
         let watches = Arc::new(Watches::default());
         let watch = watches.begin(span(10, 20), Timestamp(5));
         watches.note(Timestamp(6), [key(10), key(9), key(20)].iter());
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_in_the_way_of_another_is_lost_and_so_is_a_full_one() {
+    fn an_overlapped_or_full_watch_is_lost() {
         let watches = Arc::new(Watches::default());
         let (one, two) = (
             watches.begin(span(0, 10), Timestamp(0)),

@@ -33,7 +33,7 @@ impl Evaluate for CommitInRange {
             .commit(&self.request, self.is_retry, timestamps)
             .await?;
         if let Some(locks) = replica.row_locks() {
-            locks.dismiss(self.request.start);
+            locks.release_remote(self.request.start);
         }
         Ok(commit)
     }
@@ -116,7 +116,10 @@ impl Evaluate for FinishPrewrites {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.close_open(&self.primary, self.start).await
+        leader
+            .replica
+            .finish_prewrites(&self.primary, self.start)
+            .await
     }
 }
 
@@ -131,7 +134,11 @@ impl Evaluate for RaiseMinCommit {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.state().intents.pass(self.start, self.at);
+        leader
+            .replica
+            .state()
+            .intents
+            .raise_min_commit(self.start, self.at);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::Owner;
-use crate::range::{AheadRequest, LockRequest, Locked, Refusal, RowAhead, Unlock};
+use crate::range::{LockRequest, Locked, PrefetchRequest, PrefetchedRow, Refusal, Unlock};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
 
@@ -12,15 +12,15 @@ impl Evaluate for LockRequest {
     type Reply = Vec<Locked>;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.lock_for_another(&self).await
+        leader.replica.lock_for_gateway(&self).await
     }
 }
 
-impl Evaluate for AheadRequest {
-    type Reply = Vec<RowAhead>;
+impl Evaluate for PrefetchRequest {
+    type Reply = Vec<PrefetchedRow>;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.read_ahead(&self).await
+        leader.replica.prefetch(&self).await
     }
 }
 
@@ -35,7 +35,7 @@ impl Evaluate for ReleaseLocks {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.unlock_for_another(self.txn, &self.what)
+        leader.replica.unlock_for_gateway(self.txn, &self.what)
     }
 }
 

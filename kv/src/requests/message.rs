@@ -8,8 +8,8 @@ use crate::concurrency::Owner;
 use crate::mvcc::Outcome as Ending;
 use crate::oracle::TimestampSource;
 use crate::range::{
-    AheadRequest, FrozenRange, LockRequest, Locked, MergeOutcome, PrewriteRequest, Prewritten,
-    Probe, Refusal, Replica, RowAhead, Status, StoredBytes,
+    FrozenRange, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
+    PrewriteRequest, Prewritten, Probe, Refusal, Replica, Status, StoredBytes,
 };
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
@@ -63,7 +63,7 @@ pub enum Request {
     DecideMerge(DecideMerge),
     Thaw(Thaw),
     Lock(LockRequest),
-    Prefetch(AheadRequest),
+    Prefetch(PrefetchRequest),
     ReleaseLocks(ReleaseLocks),
     ListBlockers(ListBlockers),
     MeasureSpan(MeasureSpan),
@@ -88,7 +88,7 @@ pub enum Response {
     Frozen(FrozenRange),
     MergeOutcome(MergeOutcome),
     Locked(Vec<Locked>),
-    Prefetched(Vec<RowAhead>),
+    Prefetched(Vec<PrefetchedRow>),
     Blockers(Vec<Owner>),
     Stored(StoredBytes),
 }
@@ -144,7 +144,7 @@ replies! {
     DecideMerge(DecideMerge) -> MergeOutcome,
     Thaw(Thaw) -> Done,
     Lock(LockRequest) -> Locked,
-    Prefetch(AheadRequest) -> Prefetched,
+    Prefetch(PrefetchRequest) -> Prefetched,
     ReleaseLocks(ReleaseLocks) -> Done,
     ListBlockers(ListBlockers) -> Blockers,
     MeasureSpan(MeasureSpan) -> Stored,

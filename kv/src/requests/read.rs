@@ -136,7 +136,7 @@ impl Evaluate for CloseTimestamp {
     type Reply = (Timestamp, Option<LogPosition>);
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.close_upto(leader.timestamps).await
+        leader.replica.close_timestamp(leader.timestamps).await
     }
 }
 

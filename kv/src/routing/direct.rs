@@ -5,7 +5,7 @@ use futures::FutureExt;
 
 use crate::error::Error;
 use crate::keys::{Span, after};
-use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, plain};
+use crate::range::{CommitRequest, ReadEntry, Refusal, StoredBytes, into_error};
 use crate::requests::{
     CloseTimestamp, CommitInRange, Get, GetMany, LastWritten, MeasureSpan, RowPage, ScanPage,
     Validate,
@@ -35,7 +35,9 @@ impl Router {
         at: Timestamp,
         deadline: &Deadline,
     ) {
-        let Some(replica) = route.held() else { return };
+        let Some(replica) = route.local_replica() else {
+            return;
+        };
         if self.leads(replica) || at <= replica.state().closed() {
             return;
         }
@@ -55,7 +57,10 @@ impl Router {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             return replica.get(key, at).await;
         }
-        if let Some(value) = route.held().and_then(|held| held.get_closed(key, at)) {
+        if let Some(value) = route
+            .local_replica()
+            .and_then(|held| held.get_closed(key, at))
+        {
             return value.map_err(Refusal::from);
         }
         let key = Bytes::copy_from_slice(key);
@@ -74,7 +79,7 @@ impl Router {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             return replica.get_many(&keys, at, bytes_max).await;
         }
-        if let Some(held) = route.held() {
+        if let Some(held) = route.local_replica() {
             let here = keys.iter().map_while(|key| held.get_closed(key, at));
             let here: Vec<_> = here.collect::<Result<_, _>>()?;
             if !here.is_empty() {
@@ -102,7 +107,7 @@ impl Router {
             let rows = replica.scan(&span, reverse, at).await?;
             return Ok((ScannedRows::Store(rows), span));
         }
-        let held = route.held();
+        let held = route.local_replica();
         if let Some(rows) = held.and_then(|held| held.scan_closed(&span, reverse, at)) {
             return Ok((ScannedRows::Store(rows?), span));
         }
@@ -223,7 +228,7 @@ impl Router {
             let (bytes, end) = self
                 .while_ranges_move(deadline, first)
                 .await
-                .map_err(plain)?;
+                .map_err(into_error)?;
             sum += bytes;
             left.start = end;
         }

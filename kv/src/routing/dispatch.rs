@@ -8,7 +8,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{Answer, Call, PeerError, Recipient};
 use crate::error::Error;
-use crate::range::{Refusal, Replica, SYSTEM_RANGE, plain};
+use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error};
 use crate::requests::{Leader, RangeRequest, Request, Response};
 use crate::routing::{Deadline, Route, Router};
 
@@ -28,7 +28,7 @@ const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The error for a response of the wrong type.
-pub(crate) fn mismatch() -> Refusal {
+pub(crate) fn unexpected_response() -> Refusal {
     let message = "unexpected response type from a node".into();
     Error::Unavailable { message }.into()
 }
@@ -50,7 +50,7 @@ impl Router {
         route: &'a Route,
         deadline: &Deadline,
     ) -> Result<Option<&'a Replica>, Refusal> {
-        let Some(replica) = route.held().filter(|replica| self.leads(replica)) else {
+        let Some(replica) = route.local_replica().filter(|replica| self.leads(replica)) else {
             return Ok(None);
         };
         if replica.leadership().is_none() {
@@ -84,7 +84,7 @@ impl Router {
         let response = self.send_boxed(route, request, deadline).await?;
         R::reply(response).ok_or_else(|| match decides {
             true => Error::Ambiguous.into(),
-            false => mismatch(),
+            false => unexpected_response(),
         })
     }
 
@@ -99,7 +99,9 @@ impl Router {
             self.send(&self.route(key)?, request.clone(), deadline)
                 .await
         };
-        self.while_ranges_move(deadline, send).await.map_err(plain)
+        self.while_ranges_move(deadline, send)
+            .await
+            .map_err(into_error)
     }
 
     /// Makes one attempt; `None` if it fails.
@@ -144,7 +146,7 @@ impl Router {
                     request.mark_retry();
                     format!("the leader of range {} does not answer", route.range())
                 }
-                Err(PeerError::Refused(Refusal::Elsewhere(_))) => {
+                Err(PeerError::Refused(Refusal::NotLeader(_))) => {
                     if self.has_moved_away(route, &mut look_up_at).await
                         && !(maybe_executed && request.decides())
                     {
@@ -203,7 +205,7 @@ impl Router {
     {
         loop {
             match what().await {
-                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 other => return other,
@@ -223,7 +225,7 @@ impl Router {
         // Boxed: the lookup is itself a range request and would enlarge every caller's future.
         let looked = self.look_up_ranges().boxed();
         if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_MAX, looked).await {
-            tracing::debug!(error = %plain(refusal), "could not look up where ranges are");
+            tracing::debug!(error = %into_error(refusal), "could not look up where ranges are");
         }
         Ok(())
     }
@@ -236,7 +238,7 @@ impl Router {
         let route = route.clone();
         self.runtime.spawn(async move {
             let until = router.runtime.monotonic() + BEST_EFFORT_TIMEOUT;
-            while let Err(PeerError::Refused(Refusal::Elsewhere(_))) =
+            while let Err(PeerError::Refused(Refusal::NotLeader(_))) =
                 router.attempt(&route, &request, BEST_EFFORT_TIMEOUT).await
                 && router.runtime.monotonic() < until
             {
@@ -259,8 +261,8 @@ impl Router {
                     replica.group().wake();
                     (leader, peers)
                 }
-                _ if self.is_left_behind(replica) => {
-                    return Err(PeerError::Refused(Refusal::Elsewhere(None)));
+                _ if self.is_leaderless(replica) => {
+                    return Err(PeerError::Refused(Refusal::NotLeader(None)));
                 }
                 _ => {
                     replica
@@ -271,7 +273,7 @@ impl Router {
                     return served.map_err(PeerError::Refused);
                 }
             },
-            (Route::Remote(away), Some(peers)) => match away.recipient() {
+            (Route::Remote(remote), Some(peers)) => match remote.recipient() {
                 Some(node) => (node, peers),
                 None => return Err(PeerError::Refused(Refusal::Moved)),
             },
@@ -291,20 +293,20 @@ impl Router {
             Route::Remote(_) => self.runtime.timeout(time_limit, called).await,
         };
         let answer = answer.unwrap_or(Err(PeerError::Lost));
-        if let Route::Remote(away) = route {
+        if let Route::Remote(remote) = route {
             match &answer {
                 Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::Announced)) => {
-                    away.answered(recipient);
+                    remote.answered(recipient);
                 }
-                Err(PeerError::Refused(Refusal::Elsewhere(leader))) => {
-                    away.ask_another(leader.map(|peer| peer.place.node));
+                Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
+                    remote.try_other_node(leader.map(|peer| peer.place.node));
                 }
-                Err(_) => away.ask_another(None),
+                Err(_) => remote.try_other_node(None),
             }
         }
         match answer? {
             Answer::Range(response) => Ok(response),
-            _ => Err(PeerError::Refused(mismatch())),
+            _ => Err(PeerError::Refused(unexpected_response())),
         }
     }
 
@@ -346,10 +348,10 @@ impl Router {
             if leader.is_some_and(|leader| leader.place.node != self.me.place.node) {
                 // The sender may have failed to reach the leader.
                 replica.group().wake();
-                return Err(Refusal::Elsewhere(leader));
+                return Err(Refusal::NotLeader(leader));
             }
         }
-        replica.state().load.note_other(from, request.load());
+        replica.state().load.note_remote_use(from, request.load());
         request.evaluate(self.leader(&replica)).await
     }
 

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
-use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, plain};
+use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, into_error};
 use crate::requests::{Decide, ProbeKey, PushTxn, RaiseMinCommit, RemoveRecord, ResolveIntents};
 use crate::routing::{Deadline, Router};
 use crate::timestamp::Timestamp;
@@ -25,7 +25,7 @@ const RETRY_BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// The maximum number of log entries that one resolve request proposes.
 const ENTRIES_AT_ONCE: usize = 16;
 /// The age at which the sweep handles an intent or a transaction record.
-const LEFT: Duration = Duration::from_secs(10);
+const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of transactions, and of records, per range and sweep.
 const SWEPT_MAX: usize = 256;
 
@@ -41,47 +41,49 @@ pub(crate) struct PushPolicy {
 
 impl Router {
     /// Waits until an intent no longer blocks the request. Resolves the intent if its transaction
-    /// has ended, and aborts the transaction if its heartbeat has expired or `wish` forces that.
-    pub(crate) async fn settle(
+    /// has ended, and aborts the transaction if its heartbeat has expired or `policy` forces that.
+    pub(crate) async fn wait_for_intent(
         &self,
         foreign: &ForeignIntent,
-        wish: PushPolicy,
+        policy: PushPolicy,
     ) -> Result<(), Error> {
-        let mut again = RETRY_BACKOFF_FIRST;
+        let mut backoff = RETRY_BACKOFF_FIRST;
         loop {
             let routed = || async { self.route(&foreign.key) };
             let route = self
                 .while_ranges_move(&self.deadline(), routed)
                 .await
-                .map_err(plain)?;
+                .map_err(into_error)?;
             // A follower's state may be stale.
-            let leading = route.held().filter(|held| held.leadership().is_some());
+            let leading = route
+                .local_replica()
+                .filter(|held| held.leadership().is_some());
             if let Some(held) = leading
                 && !held.state().intents.has(&foreign.key, foreign.start)?
             {
                 return Ok(());
             }
-            if self.push_intent(foreign, wish, 1).await? {
+            if self.push_intent(foreign, policy, 1).await? {
                 return Ok(());
             }
             match leading {
                 Some(held) => {
                     let gone = held.state().intents.gone(foreign);
-                    self.runtime.timeout(again, gone).await;
+                    self.runtime.timeout(backoff, gone).await;
                 }
-                None => self.runtime.sleep(again).await,
+                None => self.runtime.sleep(backoff).await,
             }
-            again = (again * 2).min(RETRY_BACKOFF);
+            backoff = (backoff * 2).min(RETRY_BACKOFF);
         }
     }
 
     /// Pushes an intent's transaction once and, if possible, unblocks the request: resolves its
     /// intents from this key on, in at most `entries` log entries, or tells the range that it
-    /// commits after `wish.upto`. Returns whether it did either.
+    /// commits after `policy.upto`. Returns whether it did either.
     async fn push_intent(
         &self,
         foreign: &ForeignIntent,
-        wish: PushPolicy,
+        policy: PushPolicy,
         entries: usize,
     ) -> Result<bool, Error> {
         let ForeignIntent {
@@ -89,27 +91,30 @@ impl Router {
             start,
             primary,
         } = foreign;
-        let only_reads = wish.upto < Timestamp::MAX;
-        let push = match (wish.force, only_reads) {
+        let only_reads = policy.upto < Timestamp::MAX;
+        let push = match (policy.force, only_reads) {
             (false, _) => Push::Ask,
             (true, true) => Push::EndUnlessOpen,
             (true, false) => Push::End,
         };
-        let status = self.push(primary, *start, push).await.map_err(certain)?;
-        let ending = match status.of_met() {
+        let status = self
+            .push(primary, *start, push)
+            .await
+            .map_err(unambiguous)?;
+        let ending = match status.given_intent() {
             // Invariant: the transaction takes its commit timestamp after this response, and `upto`
             // was issued before the request.
             Status::Open if only_reads => None,
-            Status::Ended(Ending::Committed(at)) if wish.upto < at => None,
+            Status::Ended(Ending::Committed(at)) if policy.upto < at => None,
             Status::Ended(ending) => Some(ending),
-            Status::Pending | Status::Open | Status::Scattered { .. } | Status::Forgotten => {
+            Status::Pending | Status::Open | Status::AsyncUndecided { .. } | Status::Forgotten => {
                 return Ok(false);
             }
         };
         let Some(ending) = ending else {
-            let (start, at) = (*start, wish.upto);
+            let (start, at) = (*start, policy.upto);
             let raised = self.send_to_key(key, RaiseMinCommit { start, at }).await;
-            return raised.map(|()| true).map_err(certain);
+            return raised.map(|()| true).map_err(unambiguous);
         };
         let request = ResolveIntents {
             primary: primary.clone(),
@@ -121,7 +126,7 @@ impl Router {
             },
             entries,
         };
-        self.resolve_first(&request).await.map_err(certain)?;
+        self.resolve_first(&request).await.map_err(unambiguous)?;
         Ok(true)
     }
 
@@ -133,8 +138,10 @@ impl Router {
         push: Push,
     ) -> Result<Status, Error> {
         match self.push_primary(primary, start, push).await? {
-            Status::Scattered { from, others } => {
-                self.gather(primary, start, from, &others).boxed().await
+            Status::AsyncUndecided { from, others } => {
+                self.recover_async_commit(primary, start, from, &others)
+                    .boxed()
+                    .await
             }
             status => Ok(status),
         }
@@ -176,14 +183,14 @@ impl Router {
         };
         self.while_ranges_move(deadline, resolve)
             .await
-            .map_err(plain)
+            .map_err(into_error)
     }
 
     /// Recovers an async commit: probes its keys to determine the outcome, and records that.
     ///
     /// Invariant: an intent that a probe finds stays until the transaction is decided, and a
     /// missing one can never be written afterwards. So all recoveries reach the same outcome.
-    pub(crate) async fn gather(
+    pub(crate) async fn recover_async_commit(
         &self,
         primary: &Bytes,
         start: Timestamp,
@@ -191,7 +198,7 @@ impl Router {
         others: &[Bytes],
     ) -> Result<Status, Error> {
         let mut commit = from;
-        let others = match self.planted.has(Fault::LooksNowhere) {
+        let others = match self.planted.has(Fault::SkipsProbes) {
             true => &[],
             false => others,
         };
@@ -222,29 +229,29 @@ impl Router {
             }],
             _ => others.iter().map(|key| Span::point(key)).collect(),
         };
-        let home = Arc::from([primary.clone()]);
-        let recorded = self.record_commit(primary, (start, commit), &home, &spans);
+        let primary_keys = Arc::from([primary.clone()]);
+        let recorded = self.record_commit(primary, (start, commit), &primary_keys, &spans);
         recorded.await.map(Status::Ended)
     }
 
     /// Records a transaction as committed unless it was rolled back, and returns the outcome.
-    /// `home` holds the primary key and other keys in its range, whose intents are resolved
+    /// `primary_keys` holds the primary key and other keys in its range, whose intents are resolved
     /// immediately; the intents in `spans` are resolved later.
     pub(crate) async fn record_commit(
         &self,
         primary: &Bytes,
         (start, commit): (Timestamp, Timestamp),
-        home: &Arc<[Bytes]>,
+        primary_keys: &Arc<[Bytes]>,
         spans: &[Span],
     ) -> Result<Ending, Error> {
         let deadline = &self.deadline();
         let decided = || async {
             let route = self.route(primary)?;
-            let (here, ends) = (route.span(), home.first().zip(home.last()));
+            let (here, ends) = (route.span(), primary_keys.first().zip(primary_keys.last()));
             let whole =
                 ends.is_some_and(|(first, last)| here.contains(first) && here.contains(last));
             let keys = match whole {
-                true => Arc::clone(home),
+                true => Arc::clone(primary_keys),
                 false => Arc::from([primary.clone()]),
             };
             let request = Decide {
@@ -258,12 +265,12 @@ impl Router {
         };
         self.while_ranges_move(deadline, decided)
             .await
-            .map_err(plain)
+            .map_err(into_error)
     }
 
     /// Retries `what` while ranges move, or while it is blocked by intents of transactions that may
     /// have committed at or before `upto`.
-    pub(crate) async fn settling<T, F>(
+    pub(crate) async fn retry_past_intents<T, F>(
         &self,
         upto: Timestamp,
         deadline: &Deadline,
@@ -275,15 +282,16 @@ impl Router {
         loop {
             match what().await {
                 Ok(done) => return Ok(done),
-                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = false;
-                    self.settle(&foreign, PushPolicy { upto, force }).await?;
+                    self.wait_for_intent(&foreign, PushPolicy { upto, force })
+                        .await?;
                     deadline.reset();
                 }
-                Err(refusal) => return Err(plain(refusal)),
+                Err(refusal) => return Err(into_error(refusal)),
             }
         }
     }
@@ -313,15 +321,16 @@ impl Router {
                     left = elsewhere;
                     deadline.reset();
                 }
-                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {
                     let force = force && own < foreign.start;
-                    self.settle(&foreign, PushPolicy { upto, force }).await?;
+                    self.wait_for_intent(&foreign, PushPolicy { upto, force })
+                        .await?;
                     deadline.reset();
                 }
-                Err(refusal) => return Err(plain(refusal)),
+                Err(refusal) => return Err(into_error(refusal)),
             }
         }
         Ok(())
@@ -329,7 +338,7 @@ impl Router {
 
     /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`
     /// and, if it committed, deletes its record.
-    pub(crate) async fn conclude(
+    pub(crate) async fn clean_up(
         &self,
         primary: &Bytes,
         start: Timestamp,
@@ -338,7 +347,7 @@ impl Router {
     ) -> Result<(), Error> {
         let ending = match ending {
             Some(ending) => ending,
-            None => match self.push(primary, start, Push::End).await?.of_met() {
+            None => match self.push(primary, start, Push::End).await?.given_intent() {
                 Status::Ended(ending) => ending,
                 // `Push::End` always ends the transaction.
                 _ => return Ok(()),
@@ -363,21 +372,21 @@ impl Router {
     }
 
     /// Sweeps all local ranges for abandoned intents and transaction records.
-    pub(crate) async fn clear_all(&self, looks: &mut SweepTimes) -> Result<(), Error> {
+    pub(crate) async fn sweep_intents(&self, sweeps: &mut SweepTimes) -> Result<(), Error> {
         let mut replicas = self.replicas();
         replicas.retain(|replica| {
             let state = replica.state();
             !state.intents.is_empty() || state.records.load(Ordering::Acquire) > 0
         });
         if replicas.is_empty() {
-            looks.0.clear();
+            sweeps.0.clear();
             return Ok(());
         }
-        let before = looks.note(self.runtime.monotonic(), self.timestamps.now().await?);
+        let before = sweeps.note(self.runtime.monotonic(), self.timestamps.now().await?);
         for replica in replicas {
-            if let Err(error) = self.clear(&replica, before).await {
+            if let Err(error) = self.sweep_range(&replica, before).await {
                 let range = replica.state().range;
-                tracing::debug!(range, %error, "intents that are left have to wait");
+                tracing::debug!(range, %error, "the intent sweep failed, will retry");
             }
         }
         Ok(())
@@ -385,7 +394,7 @@ impl Router {
 
     /// Cleans up the intents and records of transactions started before `before`, if this node
     /// leads the range.
-    async fn clear(&self, replica: &Replica, before: Timestamp) -> Result<(), Error> {
+    async fn sweep_range(&self, replica: &Replica, before: Timestamp) -> Result<(), Error> {
         if !replica.leads() || replica.state().is_frozen() {
             return Ok(());
         }
@@ -402,7 +411,7 @@ impl Router {
             match record.outcome {
                 Ending::Committed(_) if start < before => {
                     let spans = &record.spans;
-                    self.conclude(&primary, start, Some(record.outcome), spans)
+                    self.clean_up(&primary, start, Some(record.outcome), spans)
                         .await?;
                 }
                 // Below the safe point late intents are rejected even without the record.
@@ -422,23 +431,24 @@ impl Router {
 pub(crate) struct SweepTimes(VecDeque<(Duration, Timestamp)>);
 
 impl SweepTimes {
-    /// Records a sweep. Transactions started before the returned timestamp are at least [`LEFT`] old.
+    /// Records a sweep. Transactions started before the returned timestamp are at least [`ABANDONED_AFTER`] old.
     fn note(&mut self, at: Duration, now: Timestamp) -> Timestamp {
-        let Self(looks) = self;
-        looks.push_back((at, now));
-        let long_ago =
-            |look: Option<&(Duration, Timestamp)>| look.is_some_and(|l| l.0 + LEFT <= at);
-        while long_ago(looks.get(1)) {
-            looks.pop_front();
+        let Self(sweeps) = self;
+        sweeps.push_back((at, now));
+        let long_ago = |sweep: Option<&(Duration, Timestamp)>| {
+            sweep.is_some_and(|l| l.0 + ABANDONED_AFTER <= at)
+        };
+        while long_ago(sweeps.get(1)) {
+            sweeps.pop_front();
         }
-        let first = looks.front().filter(|first| long_ago(Some(first)));
+        let first = sweeps.front().filter(|first| long_ago(Some(first)));
         first.map_or(Timestamp::ZERO, |first| first.1)
     }
 }
 
 /// Maps an ambiguous error to a definite one: an unknown result of resolving another transaction's
 /// intents does not make the caller's outcome unknown.
-pub(crate) fn certain(error: Error) -> Error {
+pub(crate) fn unambiguous(error: Error) -> Error {
     match error {
         Error::Ambiguous => Error::Unavailable {
             message: "a range has changed leaders".into(),
@@ -463,17 +473,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_there_long_ago_is_left_whatever_the_clock_says() {
-        let (mut looks, second) = (SweepTimes::default(), Duration::from_secs(1));
+    fn age_is_measured_by_the_monotonic_clock() {
+        let (mut sweeps, second) = (SweepTimes::default(), Duration::from_secs(1));
         for n in 0..5 {
             assert_eq!(
-                looks.note(second * n * 2, Timestamp(100 + u64::from(n))),
+                sweeps.note(second * n * 2, Timestamp(100 + u64::from(n))),
                 Timestamp::ZERO
             );
         }
-        assert_eq!(looks.note(second * 10, Timestamp(105)), Timestamp(100));
-        assert_eq!(looks.note(second * 13, Timestamp(106)), Timestamp(101));
-        assert_eq!(looks.note(second * 60, Timestamp(107)), Timestamp(106));
-        assert_eq!(looks.0.len(), 2);
+        assert_eq!(sweeps.note(second * 10, Timestamp(105)), Timestamp(100));
+        assert_eq!(sweeps.note(second * 13, Timestamp(106)), Timestamp(101));
+        assert_eq!(sweeps.note(second * 60, Timestamp(107)), Timestamp(106));
+        assert_eq!(sweeps.0.len(), 2);
     }
 }

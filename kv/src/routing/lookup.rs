@@ -24,21 +24,21 @@ impl Router {
     /// The range that holds `key`.
     pub(crate) fn route(&self, key: &[u8]) -> Result<Route, Refusal> {
         let held = self.ranges.at(key);
-        let trusted = |held: &&Arc<Replica>| !self.is_left_behind(held) && !is_outdated(held);
+        let trusted = |held: &&Arc<Replica>| !self.is_leaderless(held) && !is_outdated(held);
         if let Some(replica) = held.as_ref().filter(trusted) {
             return Ok(Route::Local(Arc::clone(replica)));
         }
         let system = keys::system_span();
-        let away = match system.contains(key) {
+        let remote = match system.contains(key) {
             true => self.system_address(),
             false => self.range_cache.at(key),
         };
-        match (away, held) {
-            (Some(away), Some(held)) if !away.is_newer_than(&held) => {
+        match (remote, held) {
+            (Some(remote), Some(held)) if !remote.is_newer_than(&held) => {
                 held.state().outdated.store(false, Ordering::Relaxed);
                 Ok(Route::Local(held))
             }
-            (Some(away), _) => Ok(Route::Remote(away)),
+            (Some(remote), _) => Ok(Route::Remote(remote)),
             (None, Some(held)) => Ok(Route::Local(held)),
             (None, None) => Err(Refusal::Moved),
         }
@@ -56,7 +56,7 @@ impl Router {
     }
 
     /// Whether a replica knows no leader, as when it has missed its own removal from the range.
-    pub(super) fn is_left_behind(&self, replica: &Replica) -> bool {
+    pub(super) fn is_leaderless(&self, replica: &Replica) -> bool {
         self.peers.is_some()
             && replica.leadership().is_none()
             && replica.group().leader_hint().is_none()
@@ -67,14 +67,14 @@ impl Router {
     pub(crate) fn route_part(&self, span: &Span, reverse: bool) -> Result<(Route, Span), Refusal> {
         let found = if reverse {
             let held = self.ranges.before(&span.end);
-            let away = || self.range_cache.before(&span.end);
+            let remote = || self.range_cache.before(&span.end);
             match held {
-                Some(held) if self.is_left_behind(&held) || is_outdated(&held) => match away() {
-                    Some(away) if away.is_newer_than(&held) => Some(Route::Remote(away)),
+                Some(held) if self.is_leaderless(&held) || is_outdated(&held) => match remote() {
+                    Some(remote) if remote.is_newer_than(&held) => Some(Route::Remote(remote)),
                     _ => Some(Route::Local(held)),
                 },
                 Some(held) => Some(Route::Local(held)),
-                None => away().map(Route::Remote),
+                None => remote().map(Route::Remote),
             }
         } else {
             self.route(&span.start).ok()
@@ -87,7 +87,7 @@ impl Router {
     }
 
     /// The replica on this node that holds all of `span`, if there is one.
-    pub(crate) fn held_whole(&self, span: &Span) -> Option<Arc<Replica>> {
+    pub(crate) fn local_replica_of(&self, span: &Span) -> Option<Arc<Replica>> {
         let replica = self.ranges.at(&span.start)?;
         (span.end <= replica.state().descriptor().span.end).then_some(replica)
     }
@@ -108,9 +108,9 @@ impl Router {
             members,
             position: self.view_cache.system_position(),
         };
-        let away = RemoteRange::new(address);
-        away.ask_another(self.view_cache.coordinator());
-        Some(Arc::new(away))
+        let remote = RemoteRange::new(address);
+        remote.try_other_node(self.view_cache.coordinator());
+        Some(Arc::new(remote))
     }
 
     /// The presumed leader of a replica's range, if that is another node.
@@ -128,7 +128,7 @@ impl Router {
         match route {
             Route::Local(replica) if replica.leadership().is_some() => Some(self.me.place.node),
             Route::Local(replica) => replica.group().leader_hint().map(|peer| peer.place.node),
-            Route::Remote(away) => away.leader(),
+            Route::Remote(remote) => remote.leader(),
         }
     }
 

@@ -31,8 +31,8 @@ mod timestamps;
 mod voters;
 
 pub(crate) use deadline::Deadline;
-pub(crate) use dispatch::mismatch;
-pub(crate) use intents::{PushPolicy, SweepTimes, certain};
+pub(crate) use dispatch::unexpected_response;
+pub(crate) use intents::{PushPolicy, SweepTimes, unambiguous};
 pub(crate) use nodes::CallHandler;
 pub(crate) use range_cache::{RangeCache, Route};
 pub use router::Router;

@@ -8,7 +8,7 @@ use pontoon_raft::{Leadership, NodeId};
 
 use crate::cluster::{Answer, Call, NodeState, PeerError, RangeChange, Recipient};
 use crate::error::{Error, shutting_down};
-use crate::range::{Refusal, Replica, plain};
+use crate::range::{Refusal, Replica, into_error};
 use crate::routing::Router;
 
 /// How long a node may take to answer. It may have to wake the ranges that it leads.
@@ -31,7 +31,7 @@ impl Router {
             return local.ok_or_else(shutting_down)?.handle(call).await;
         }
         let Some(peers) = &self.peers else {
-            return Err(Refusal::Elsewhere(None));
+            return Err(Refusal::NotLeader(None));
         };
         match peers.call(Recipient::Node(node), call).await {
             Ok(answer) => Ok(answer),
@@ -43,27 +43,27 @@ impl Router {
     }
 
     /// Sends a request to the remote coordinator, without retries.
-    pub(crate) async fn ask_coordinator(
+    pub(crate) async fn call_coordinator(
         &self,
         call: Call,
         time_limit: Duration,
     ) -> Result<Answer, Refusal> {
         let (Some(recipient), Some(peers)) = (self.next_coordinator(), &self.peers) else {
-            return Err(Refusal::Elsewhere(None));
+            return Err(Refusal::NotLeader(None));
         };
         let called = peers.call(recipient.clone(), call);
         match self.runtime.timeout(time_limit, called).await {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(PeerError::Refused(refusal))) => {
-                if let Refusal::Elsewhere(leader) = &refusal {
+                if let Refusal::NotLeader(leader) = &refusal {
                     let named = leader.as_ref().map(|leader| leader.place.node);
-                    self.coordinator_hint.sent_on(&recipient, named);
+                    self.coordinator_hint.redirected(&recipient, named);
                 }
                 Err(refusal)
             }
             _ => {
                 self.coordinator_hint.failed(&recipient);
-                Err(Refusal::Elsewhere(None))
+                Err(Refusal::NotLeader(None))
             }
         }
     }
@@ -97,14 +97,14 @@ impl Router {
     /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
     pub(crate) fn coordinates(&self) -> Result<(), Refusal> {
         let Some(system) = self.system() else {
-            return Err(Refusal::Elsewhere(None));
+            return Err(Refusal::NotLeader(None));
         };
         if system.leadership().is_some() {
             return Ok(());
         }
         let leader = system.group().leader_hint();
         match leader.filter(|leader| leader.place.node != self.me.place.node) {
-            Some(leader) => Err(Refusal::Elsewhere(Some(leader))),
+            Some(leader) => Err(Refusal::NotLeader(Some(leader))),
             // An election is pending; the request handler waits for its outcome.
             None => Ok(()),
         }
@@ -113,20 +113,20 @@ impl Router {
     /// The replica of range 1 and its leadership, if this node coordinates.
     ///
     /// # Errors
-    /// [`Refusal::Elsewhere`], with the coordinator if it is known.
+    /// [`Refusal::NotLeader`], with the coordinator if it is known.
     pub(crate) fn coordinating(&self) -> Result<(Arc<Replica>, Leadership), Refusal> {
-        let system = self.system().ok_or(Refusal::Elsewhere(None))?;
+        let system = self.system().ok_or(Refusal::NotLeader(None))?;
         if let Some(leadership) = system.leadership() {
             return Ok((system, leadership));
         }
         let leader = system.group().leader_hint();
         let other = leader.filter(|leader| leader.place.node != self.me.place.node);
-        Err(Refusal::Elsewhere(other))
+        Err(Refusal::NotLeader(other))
     }
 
     /// Applies a range change immediately, on `leader`. For tests and operators.
     pub async fn alter(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
         let done = self.call_node(leader, Call::Change(change)).await;
-        done.map(|_| ()).map_err(plain)
+        done.map(|_| ()).map_err(into_error)
     }
 }

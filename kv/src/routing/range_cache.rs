@@ -53,7 +53,7 @@ impl RemoteRange {
     }
 
     /// Switches to `leader` if known, or else to the next member.
-    pub(crate) fn ask_another(&self, leader: Option<NodeId>) {
+    pub(crate) fn try_other_node(&self, leader: Option<NodeId>) {
         *self.leader.lock() = leader;
         self.turn.fetch_add(1, Ordering::Relaxed);
     }
@@ -81,7 +81,7 @@ impl Route {
     pub(crate) fn range(&self) -> u64 {
         match self {
             Self::Local(replica) => replica.state().range,
-            Self::Remote(away) => away.address.descriptor.range,
+            Self::Remote(remote) => remote.address.descriptor.range,
         }
     }
 
@@ -89,7 +89,7 @@ impl Route {
     pub(crate) fn span(&self) -> Span {
         match self {
             Self::Local(replica) => replica.state().descriptor().span,
-            Self::Remote(away) => away.address.descriptor.span.clone(),
+            Self::Remote(remote) => remote.address.descriptor.span.clone(),
         }
     }
 
@@ -97,19 +97,19 @@ impl Route {
     pub(crate) fn recipient(&self) -> Option<NodeId> {
         match self {
             Self::Local(_) => None,
-            Self::Remote(away) => away.recipient(),
+            Self::Remote(remote) => remote.recipient(),
         }
     }
 
     /// Redirects a remote route to `leader`.
-    pub(crate) fn ask_another(&self, leader: NodeId) {
-        if let Self::Remote(away) = self {
-            away.ask_another(Some(leader));
+    pub(crate) fn try_other_node(&self, leader: NodeId) {
+        if let Self::Remote(remote) = self {
+            remote.try_other_node(Some(leader));
         }
     }
 
     /// The replica on this node.
-    pub(crate) fn held(&self) -> Option<&Arc<Replica>> {
+    pub(crate) fn local_replica(&self) -> Option<&Arc<Replica>> {
         match self {
             Self::Local(replica) => Some(replica),
             Self::Remote(_) => None,
@@ -144,24 +144,27 @@ impl RangeCache {
     /// All addresses, in key order.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let by_start = self.by_start.read();
-        by_start.values().map(|away| away.address.clone()).collect()
+        by_start
+            .values()
+            .map(|remote| remote.address.clone())
+            .collect()
     }
 
     /// The range that holds `key`.
     pub(crate) fn at(&self, key: &[u8]) -> Option<Arc<RemoteRange>> {
         let by_start = self.by_start.read();
         let bounds = (Bound::Unbounded, Bound::Included(key));
-        let (_, away) = by_start.range::<[u8], _>(bounds).next_back()?;
-        let holds = away.address.descriptor.span.contains(key);
-        holds.then(|| Arc::clone(away))
+        let (_, remote) = by_start.range::<[u8], _>(bounds).next_back()?;
+        let holds = remote.address.descriptor.span.contains(key);
+        holds.then(|| Arc::clone(remote))
     }
 
     /// The range that holds the last keys before `end`.
     pub(crate) fn before(&self, end: &[u8]) -> Option<Arc<RemoteRange>> {
         let by_start = self.by_start.read();
         let bounds = (Bound::Unbounded, Bound::Excluded(end));
-        let (_, away) = by_start.range::<[u8], _>(bounds).next_back()?;
-        let holds = end <= away.address.descriptor.span.end.as_ref();
-        holds.then(|| Arc::clone(away))
+        let (_, remote) = by_start.range::<[u8], _>(bounds).next_back()?;
+        let holds = end <= remote.address.descriptor.span.end.as_ref();
+        holds.then(|| Arc::clone(remote))
     }
 }

@@ -15,7 +15,7 @@ use crate::cluster::{Answer, Call, CoordinatorHint, PeerError, Peers, Recipient,
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
 use crate::oracle::{Moment, TimestampSource, Window};
-use crate::range::{Body, Refusal, Replica, plain};
+use crate::range::{Body, Refusal, Replica, into_error};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 
@@ -134,7 +134,7 @@ impl OracleService {
                 return Ok(at);
             }
             let replicated = self.replica()?.propose(Body::Announced(at)).await;
-            if replicated.map_err(plain)?.term == term {
+            if replicated.map_err(into_error)?.term == term {
                 return Ok(at);
             }
         }
@@ -157,7 +157,7 @@ impl OracleService {
     async fn refill(&self) -> Result<(), Error> {
         let _one = self.refilling.lock().await;
         let replica = self.replica()?;
-        let term = replica.lead().await.map_err(plain)?.term;
+        let term = replica.lead().await.map_err(into_error)?.term;
         let wall_ms = self.clock.wall_ms();
         if !self.window.wants_refill(term, wall_ms) {
             return Ok(());
@@ -169,7 +169,10 @@ impl OracleService {
             announced => announced,
         };
         let bound = self.window.next_bound(wall_ms, before);
-        let led = replica.propose(Body::Window(bound)).await.map_err(plain)?;
+        let led = replica
+            .propose(Body::Window(bound))
+            .await
+            .map_err(into_error)?;
         if led.term == term {
             self.window.open(term, before, announced, bound);
         }
@@ -305,7 +308,7 @@ impl TimestampSource for ClusterTimestamps {
             }
             receiver
                 .await
-                .unwrap_or_else(|_| Err(no_coordinator("the node is going down")))
+                .unwrap_or_else(|_| Err(no_coordinator("the node is shutting down")))
         }
         .boxed()
     }
@@ -322,7 +325,7 @@ enum OracleRequest {
 
 fn no_coordinator(reason: &str) -> Error {
     Error::Unavailable {
-        message: format!("no node hands out timestamps: {reason}"),
+        message: format!("no node issues timestamps: {reason}"),
     }
 }
 
@@ -368,8 +371,8 @@ impl OracleClient {
             };
             // Without another candidate, this node may be about to become the leader.
             let answer = match recipient.unwrap_or(here.clone()) {
-                recipient if recipient == here => self.ask_here(wanted).await,
-                recipient => self.ask_another(recipient, wanted).await,
+                recipient if recipient == here => self.request_local(wanted).await,
+                recipient => self.try_other_node(recipient, wanted).await,
             };
             let reason = match answer {
                 Ok(now) => return Ok(now),
@@ -382,7 +385,7 @@ impl OracleClient {
         }
     }
 
-    async fn ask_here(&self, wanted: OracleRequest) -> Result<Moment, String> {
+    async fn request_local(&self, wanted: OracleRequest) -> Result<Moment, String> {
         let taken = async {
             match wanted {
                 OracleRequest::Block(count) => self.local.next_block(count).await,
@@ -401,7 +404,7 @@ impl OracleClient {
         Err(reason)
     }
 
-    async fn ask_another(
+    async fn try_other_node(
         &self,
         recipient: Recipient,
         wanted: OracleRequest,
@@ -418,12 +421,12 @@ impl OracleClient {
                 }
                 return Ok(now);
             }
-            Some(Err(PeerError::Refused(Refusal::Elsewhere(peer)))) => {
+            Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
                 let named = peer.map(|peer| peer.place.node);
-                self.coordinator_hint.sent_on(&recipient, named);
+                self.coordinator_hint.redirected(&recipient, named);
                 return Err(format!("{recipient} does not coordinate"));
             }
-            Some(Ok(_)) => format!("{recipient} gives an odd answer"),
+            Some(Ok(_)) => format!("{recipient} sent an unexpected response"),
             Some(Err(error)) => format!("{recipient}: {error}"),
             None => format!("{recipient} does not answer"),
         };

@@ -32,7 +32,7 @@ impl Router {
     /// An address does not tell learners from voters.
     pub fn range_voters(&self) -> Vec<RangeVoters> {
         let replicas = self.replicas().into_iter();
-        let placed = replicas.filter(|replica| replica.state().is_placed());
+        let placed = replicas.filter(|replica| replica.state().is_initialized());
         let mut ranges: Vec<RangeVoters> = placed
             .map(|replica| RangeVoters {
                 range: replica.state().range,
@@ -40,11 +40,11 @@ impl Router {
                 configs: voters_of(&replica),
             })
             .collect();
-        let away = self.range_cache.addresses().into_iter().filter(|address| {
+        let remote = self.range_cache.addresses().into_iter().filter(|address| {
             let held = self.ranges.at(&address.descriptor.span.start);
-            held.is_none_or(|replica| !replica.state().is_placed())
+            held.is_none_or(|replica| !replica.state().is_initialized())
         });
-        ranges.extend(away.map(|address| RangeVoters {
+        ranges.extend(remote.map(|address| RangeVoters {
             range: address.descriptor.range,
             span: address.descriptor.span,
             configs: vec![address.members.iter().map(|peer| peer.place.node).collect()],

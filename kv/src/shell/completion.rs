@@ -17,7 +17,7 @@ pub(crate) struct RunToCompletion<T: Send + 'static> {
 
 impl Runtime {
     /// Runs a future to completion, even if the caller is cancelled.
-    pub(crate) fn through<T: Send + 'static>(
+    pub(crate) fn run_to_completion<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> RunToCompletion<T> {
@@ -63,12 +63,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_begun_ends_without_its_caller() {
+    async fn a_started_future_completes_without_its_caller() {
         let runtime = Runtime::current().unwrap();
-        assert_eq!(runtime.through(async { 7 }).await, 7);
+        assert_eq!(runtime.run_to_completion(async { 7 }).await, 7);
         let (go, gone) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let (goes, ended) = (Arc::clone(&go), Arc::clone(&gone));
-        let through = runtime.through(async move {
+        let through = runtime.run_to_completion(async move {
             goes.notified().await;
             ended.notify_one();
         });

@@ -118,7 +118,7 @@ pub(crate) fn forget_cached_journals(directory: &Path) -> io::Result<()> {
 
 /// Replaces the journals in `directory` with an empty one, as fjall does after flushing their
 /// contents. The database must be closed and fully flushed.
-pub(crate) fn begin_journal_anew(directory: &Path) -> io::Result<()> {
+pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
     let old = journals(directory)?;
     let Some(newest) = old.iter().max() else {
         return Ok(());
@@ -141,7 +141,7 @@ pub(crate) fn begin_journal_anew(directory: &Path) -> io::Result<()> {
 ///
 /// Not covered: the first writes to a journal that fjall has created since the last check.
 #[derive(Debug)]
-pub(crate) struct JournalRoom {
+pub(crate) struct JournalSpace {
     directory: PathBuf,
     state: Mutex<Preallocated>,
     starved: AtomicBool,
@@ -164,9 +164,9 @@ const JOURNAL_AHEAD_MIN: u64 = 4 << 20;
 /// A generous bound on the bytes that fjall buffers.
 const JOURNAL_SLACK: u64 = 64 << 10;
 /// How long to wait before trying again on a full disk.
-const ROOM_RETRY: Duration = Duration::from_millis(20);
+const SPACE_RETRY_DELAY: Duration = Duration::from_millis(20);
 
-impl JournalRoom {
+impl JournalSpace {
     /// Preallocates for the newest journal in `directory`.
     pub(crate) fn new(directory: &Path) -> Self {
         Self {
@@ -186,7 +186,7 @@ impl JournalRoom {
                 self.starved.store(false, Ordering::Release);
             } else {
                 self.starved.store(true, Ordering::Release);
-                std::thread::sleep(ROOM_RETRY);
+                std::thread::sleep(SPACE_RETRY_DELAY);
             }
         }
         ahead.left = ahead.left.saturating_sub(bytes);
@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn room_ahead_is_allocated_again_after_an_error_that_passes() {
         let directory = tempfile::tempdir().unwrap();
-        let room = JournalRoom::new(directory.path());
+        let room = JournalSpace::new(directory.path());
         // There is no journal yet: it cannot be opened.
         room.take(1);
         let journal = directory.path().join("1.jnl");

@@ -10,7 +10,7 @@
 
 mod completion;
 pub(crate) mod disk;
-pub(crate) mod flush_room;
+pub(crate) mod flush_space;
 pub(crate) mod journal;
 pub(crate) mod scratch;
 pub(crate) mod spool;

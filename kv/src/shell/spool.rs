@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_is_found_and_nothing_else() {
+    fn only_sealed_snapshots_are_found() {
         let directory = tempfile::tempdir().unwrap();
         let names = || fs::read_dir(directory.path()).unwrap().count();
         let spool = FileSpool::open(directory.path(), 0).unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_left_free_is_left() {
+    fn the_reserve_stays_free() {
         let directory = tempfile::tempdir().unwrap();
         let spool = FileSpool::open(directory.path(), u64::MAX).unwrap();
         let mut spooled = spool.begin(GROUP).unwrap();

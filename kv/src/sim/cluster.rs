@@ -47,7 +47,7 @@ pub(super) enum Bug {
 }
 
 /// The maximum delay between evaluation and proposal under `Stress::Bounces` and `Stress::Storms`.
-const LINGERS_MS: u64 = 1_500;
+const PROPOSAL_DELAY_MS: u64 = 1_500;
 
 /// The maximum extra delay of a request or response on a lossy network.
 const LATE_MAX_MS: u64 = 1_000;
@@ -598,8 +598,8 @@ impl Cluster {
         }
         for replica in started.router.replicas() {
             if matches!(self.stress(), Stress::Bounces | Stress::Storms) {
-                let lingers = &replica.state().lingers_ms;
-                lingers.store(LINGERS_MS, Ordering::Relaxed);
+                let lingers = &replica.state().proposal_delay_ms;
+                lingers.store(PROPOSAL_DELAY_MS, Ordering::Relaxed);
             }
             if let Bug::Protocol(fault) = self.inner.bug {
                 let (state, oracle) = (replica.state(), &started.store.oracle);

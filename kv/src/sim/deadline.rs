@@ -35,7 +35,7 @@ fn a_moved_range_and_then_a_lost_majority_take_one_timeout() {
             cluster.isolate(node);
             router.get(&router.route(&key)?, &key, at, deadline).await
         };
-        let read = router.settling(at, deadline, read).await;
+        let read = router.retry_past_intents(at, deadline, read).await;
         assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
         let waited = began.elapsed();
         assert!(timeout <= waited && waited < timeout * 3 / 2, "{waited:?}");

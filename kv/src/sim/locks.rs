@@ -217,7 +217,7 @@ fn a_transaction_that_begins_again_keeps_its_locks() {
                     matches!(conflict, Err(Error::Conflict { .. })),
                     "{conflict:?}"
                 );
-                txn = txn.begin_again().await.unwrap();
+                txn = txn.begin_retry().await.unwrap();
                 for db in &dbs {
                     let refused = lock(&begin(db, 3).await, &row, LockWait::NoWait).await;
                     assert!(
@@ -271,7 +271,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
 }
 
 #[test]
-fn what_is_asked_for_ahead_is_read_and_locked_up_to_what_is_not_free() {
+fn a_prefetch_stops_at_the_first_locked_row() {
     well(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, _) = rows();
@@ -351,13 +351,13 @@ fn locks_of_a_node_that_is_gone_end() {
 }
 
 /// Transfers the leadership and the locks of a row's range to `next`.
-async fn hand_over(row: &Key, leader: &Db, next: &Db) {
+async fn transfer_leadership(row: &Key, leader: &Db, next: &Db) {
     let replica_of = |db: &Db| db.node().router.ranges.at(row).unwrap();
     let (here, there) = (replica_of(leader), replica_of(next));
     let handed = leader
         .node()
         .store
-        .hand_over(&here, there.group().replica());
+        .transfer_leadership(&here, there.group().replica());
     handed.await.unwrap();
     let since = Instant::now();
     while !there.leads() {
@@ -378,7 +378,7 @@ fn locks_go_with_a_range_to_its_next_leader() {
                 // The previous unlock may have been in flight during the transfer.
                 let soon = LockWait::Wait(Some(500));
                 lock(&holder, &row, soon).await.unwrap();
-                hand_over(&row, leader, next).await;
+                transfer_leadership(&row, leader, next).await;
                 for db in &dbs {
                     let refused = lock(&begin(db, 3).await, &row, LockWait::NoWait).await;
                     assert!(
@@ -405,7 +405,7 @@ fn a_commit_gives_back_locks_that_came_home_with_their_range() {
             lock(&holder, &row, LockWait::Wait(Some(500)))
                 .await
                 .unwrap();
-            hand_over(&row, leader, home).await;
+            transfer_leadership(&row, leader, home).await;
             holder.put(row.clone(), "1".into()).unwrap();
             holder.commit().await.unwrap();
             // Shorter than the interval of the sweep for abandoned locks.

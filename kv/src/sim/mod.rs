@@ -299,7 +299,7 @@ fn watches_that_do_not_wait_are_found() {
 #[test]
 fn inserts_that_are_believed_are_found() {
     // Only a leader change lets two transactions lock the same key.
-    is_found(THREE_BOUNCES, Bug::Protocol(Fault::BelieveInserts), 1_000);
+    is_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipsInsertCheck), 1_000);
 }
 
 #[test]
@@ -404,5 +404,5 @@ fn large_transactions_that_are_taken_for_open_are_found() {
 
 #[test]
 fn async_commits_that_are_not_looked_for_everywhere_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::LooksNowhere), 1_000);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 1_000);
 }

@@ -41,9 +41,9 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
                 let row = row.clone();
                 async move {
                     let txn = as_of(&db, then).await?;
-                    txn.count_asked();
+                    txn.count_requests();
                     let value = txn.get(&row).await?;
-                    let asked = txn.take_asked();
+                    let asked = txn.take_request_stats();
                     assert!(
                         asked.iter().all(|asked| asked.rows_received == 0),
                         "{asked:?}"
@@ -97,8 +97,8 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
             state.planted.plant(fault);
         }
         // The next proposal waits for 308 ms, and has its timestamp by then.
-        state.lingers_ms.store(400, Ordering::Relaxed);
-        state.lingered.store(4, Ordering::Relaxed);
+        state.proposal_delay_ms.store(400, Ordering::Relaxed);
+        state.delayed_proposals.store(4, Ordering::Relaxed);
         let follower = &dbs[(leader + 1) % 3];
         let reading = async {
             tokio::time::sleep(Duration::from_millis(80)).await;

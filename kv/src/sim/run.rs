@@ -346,7 +346,7 @@ fn dump(cluster: &Cluster) -> String {
                 status.leader,
                 status.membership.configs,
                 status.membership.learners(),
-                state.is_placed(),
+                state.is_initialized(),
                 state.applied().position,
                 status.last,
                 status.purged,

@@ -147,7 +147,7 @@ fn a_lasting_lock_has_one_holder_whatever_happens() {
 }
 
 #[test]
-fn taking_from_those_who_are_silent_for_a_moment_is_found() {
+fn expiring_locks_of_briefly_silent_nodes_is_found() {
     let found = (0..20).find(|seed| {
         !churn(*seed, Bug::Protocol(Fault::TakesHastily))
             .0

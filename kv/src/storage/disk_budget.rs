@@ -209,7 +209,7 @@ impl DiskBudget {
     /// shows the actual usage.
     ///
     /// # Errors
-    /// [`Error::NoRoom`].
+    /// [`Error::LowDiskSpace`].
     pub fn admit(&self, bytes: u64) -> Result<(), Error> {
         let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
         let admit = |admitted: u64| {
@@ -225,7 +225,7 @@ impl DiskBudget {
         }
         let wanted = cost.min(self.reserve.bytes) + self.reserve.bytes / AMPLE_PART;
         self.wanted.fetch_max(wanted, Ordering::Relaxed);
-        Err(Error::NoRoom {
+        Err(Error::LowDiskSpace {
             needed_bytes: cost,
             free_bytes: self.free.load(Ordering::Relaxed),
             floor_bytes: self.floor.load(Ordering::Relaxed),
@@ -412,7 +412,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn room() -> DiskBudget {
+    fn disk_budget() -> DiskBudget {
         DiskBudget::new(Reserve {
             bytes: 64 * MIB,
             ballast: 32 * MIB,
@@ -429,17 +429,17 @@ mod tests {
 
     #[test]
     fn no_job_writes_while_another_program_takes_what_is_freed() {
-        let room = room();
+        let disk_budget = disk_budget();
         let reclaiming = Sample {
             reclaims: true,
             ..sample(0)
         };
-        assert_eq!(room.observe(reclaiming), BallastMove::Keep);
+        assert_eq!(disk_budget.observe(reclaiming), BallastMove::Keep);
         for _ in 0..CONTESTED_SAMPLES {
-            assert!(room.is_tight() && room.is_tight_without_ballast());
-            room.observe(sample(20 * MIB));
+            assert!(disk_budget.is_tight() && disk_budget.is_tight_without_ballast());
+            disk_budget.observe(sample(20 * MIB));
         }
-        assert!(room.stats().refuses && !room.is_tight());
+        assert!(disk_budget.stats().refuses && !disk_budget.is_tight());
     }
 
     #[test]
@@ -456,42 +456,42 @@ mod tests {
 
     #[test]
     fn a_commit_that_would_eat_into_the_reserve_is_refused() {
-        let room = room();
-        assert!(room.admit(1 << 40).is_ok(), "nothing is known yet");
-        room.observe(sample(u64::MAX / 2));
-        room.observe(sample(40 * MIB));
+        let disk_budget = disk_budget();
+        assert!(disk_budget.admit(1 << 40).is_ok(), "nothing is known yet");
+        disk_budget.observe(sample(u64::MAX / 2));
+        disk_budget.observe(sample(40 * MIB));
         // 32 MiB are kept, which leaves 8 for commits, of which each byte counts fourfold.
-        assert!(room.admit(3 * MIB).is_err());
-        assert!(room.admit(MIB).is_ok());
-        assert!(room.admit(MIB).is_ok());
-        let Err(Error::NoRoom {
+        assert!(disk_budget.admit(3 * MIB).is_err());
+        assert!(disk_budget.admit(MIB).is_ok());
+        assert!(disk_budget.admit(MIB).is_ok());
+        let Err(Error::LowDiskSpace {
             free_bytes,
             floor_bytes,
             ..
-        }) = room.admit(1)
+        }) = disk_budget.admit(1)
         else {
             panic!("admitted")
         };
         assert_eq!((free_bytes, floor_bytes), (40 * MIB, 32 * MIB));
         // Admitted commits may not be on disk yet.
-        room.observe(sample(40 * MIB));
-        assert!(room.admit(1).is_err());
-        room.observe(sample(40 * MIB));
-        assert!(room.admit(1).is_ok());
+        disk_budget.observe(sample(40 * MIB));
+        assert!(disk_budget.admit(1).is_err());
+        disk_budget.observe(sample(40 * MIB));
+        assert!(disk_budget.admit(1).is_ok());
     }
 
     #[test]
     fn exhaustion_needs_the_last_byte_or_a_lasting_want_of_headroom() {
-        let room = room();
+        let disk_budget = disk_budget();
         let after = |samples: u64, free: u64, headroom: u64, busy: bool| {
             for _ in 0..samples {
-                room.observe(Sample {
+                disk_budget.observe(Sample {
                     headroom: headroom * MIB,
                     busy,
                     ..sample(free * MIB)
                 });
             }
-            room.stats().is_exhausted
+            disk_budget.stats().is_exhausted
         };
         assert!(!after(99, 90, 60, false), "it is only full");
         assert!(!after(99, 20, 60, true), "a merge runs");
@@ -506,134 +506,134 @@ mod tests {
 
     #[test]
     fn a_job_that_frees_room_gets_the_ballast_for_its_merges() {
-        let (room, headroom) = (room(), 60 * MIB);
+        let (disk_budget, headroom) = (disk_budget(), 60 * MIB);
         let sample = |reclaims| Sample {
             headroom,
             reclaims,
             ..sample(50 * MIB)
         };
-        assert_eq!(room.observe(sample(false)), BallastMove::Keep);
-        assert!(room.is_tight() && !room.is_tight_without_ballast());
-        assert_eq!(room.observe(sample(true)), BallastMove::GiveUp);
+        assert_eq!(disk_budget.observe(sample(false)), BallastMove::Keep);
+        assert!(disk_budget.is_tight() && !disk_budget.is_tight_without_ballast());
+        assert_eq!(disk_budget.observe(sample(true)), BallastMove::GiveUp);
     }
 
     #[test]
     fn the_reserve_takes_what_makes_room_but_not_without_end() {
-        let room = room();
-        room.observe(sample(32 * MIB));
-        assert!(room.admit(1).is_err());
+        let disk_budget = disk_budget();
+        disk_budget.observe(sample(32 * MIB));
+        assert!(disk_budget.admit(1).is_err());
         // 32 MiB are free and 32 are ballast; 16 stay.
-        assert!(!room.admits_from_reserve(0, ReserveUse::Deletes(25 * MIB)));
-        assert!(room.admits_from_reserve(0, ReserveUse::Deletes(24 * MIB)));
-        room.observe(sample(32 * MIB));
-        assert!(!room.admits_from_reserve(0, ReserveUse::Deletes(MIB)));
+        assert!(!disk_budget.admits_from_reserve(0, ReserveUse::Deletes(25 * MIB)));
+        assert!(disk_budget.admits_from_reserve(0, ReserveUse::Deletes(24 * MIB)));
+        disk_budget.observe(sample(32 * MIB));
+        assert!(!disk_budget.admits_from_reserve(0, ReserveUse::Deletes(MIB)));
         assert!(
-            room.admits_from_reserve(4 * MIB, ReserveUse::Metadata),
+            disk_budget.admits_from_reserve(4 * MIB, ReserveUse::Metadata),
             "deletes leave that"
         );
-        assert!(!room.admits_from_reserve(1, ReserveUse::Metadata));
+        assert!(!disk_budget.admits_from_reserve(1, ReserveUse::Metadata));
         for _ in 0..100 {
-            room.observe(sample(32 * MIB));
+            disk_budget.observe(sample(32 * MIB));
         }
-        assert!(room.admits_from_reserve(MIB, ReserveUse::Metadata));
-        room.observe(Sample {
+        assert!(disk_budget.admits_from_reserve(MIB, ReserveUse::Metadata));
+        disk_budget.observe(Sample {
             starved: true,
             ..sample(0)
         });
-        assert!(!room.admits_from_reserve(1, ReserveUse::Metadata));
+        assert!(!disk_budget.admits_from_reserve(1, ReserveUse::Metadata));
     }
 
     #[test]
     fn room_is_short_until_a_refused_commit_fits_well() {
-        let room = room();
-        room.observe(sample(40 * MIB));
-        assert!(!room.stats().is_short);
-        assert!(room.admit(3 * MIB).is_err());
-        room.observe(sample(59 * MIB));
-        assert!(room.stats().is_short && !room.stats().refuses);
-        room.observe(sample(60 * MIB));
-        assert!(!room.stats().is_short);
+        let disk_budget = disk_budget();
+        disk_budget.observe(sample(40 * MIB));
+        assert!(!disk_budget.stats().is_short);
+        assert!(disk_budget.admit(3 * MIB).is_err());
+        disk_budget.observe(sample(59 * MIB));
+        assert!(disk_budget.stats().is_short && !disk_budget.stats().refuses);
+        disk_budget.observe(sample(60 * MIB));
+        assert!(!disk_budget.stats().is_short);
     }
 
     #[test]
     fn room_is_low_before_a_commit_is_refused() {
-        let room = room();
+        let disk_budget = disk_budget();
         for (free, is_low) in [(97, false), (96, true), (0, true), (97, false)] {
-            room.observe(sample(free * MIB));
-            assert_eq!(room.is_low(), is_low, "{free}");
+            disk_budget.observe(sample(free * MIB));
+            assert_eq!(disk_budget.is_low(), is_low, "{free}");
         }
     }
 
     #[test]
     fn it_closes_below_the_floor_and_opens_a_little_above() {
-        let room = room();
-        room.observe(sample(32 * MIB + 1));
-        assert!(!room.stats().refuses);
-        room.observe(sample(32 * MIB));
-        assert!(room.stats().refuses && room.admit(0).is_err());
-        room.observe(sample(33 * MIB));
-        assert!(room.stats().refuses, "no flutter");
-        room.observe(sample(37 * MIB));
-        assert!(!room.stats().refuses && room.admit(1).is_ok());
-        room.observe(Sample {
+        let disk_budget = disk_budget();
+        disk_budget.observe(sample(32 * MIB + 1));
+        assert!(!disk_budget.stats().refuses);
+        disk_budget.observe(sample(32 * MIB));
+        assert!(disk_budget.stats().refuses && disk_budget.admit(0).is_err());
+        disk_budget.observe(sample(33 * MIB));
+        assert!(disk_budget.stats().refuses, "no flutter");
+        disk_budget.observe(sample(37 * MIB));
+        assert!(!disk_budget.stats().refuses && disk_budget.admit(1).is_ok());
+        disk_budget.observe(Sample {
             headroom: 5 * MIB,
             ..sample(36 * MIB)
         });
-        assert!(room.stats().refuses, "the engine will need it");
+        assert!(disk_budget.stats().refuses, "the engine will need it");
     }
 
     #[test]
     fn background_work_waits_while_the_merges_of_the_engine_do_not_fit() {
-        let is_tight = |room: DiskBudget, free, headroom| {
-            room.observe(Sample {
+        let is_tight = |disk_budget: DiskBudget, free, headroom| {
+            disk_budget.observe(Sample {
                 headroom,
                 ..sample(free)
             });
-            room.is_tight()
+            disk_budget.is_tight()
         };
-        assert!(is_tight(room(), 15 * MIB, 0));
-        assert!(!is_tight(room(), 16 * MIB, 0));
-        assert!(is_tight(room(), 99 * MIB, 100 * MIB));
-        assert!(!is_tight(room(), 100 * MIB, 100 * MIB));
+        assert!(is_tight(disk_budget(), 15 * MIB, 0));
+        assert!(!is_tight(disk_budget(), 16 * MIB, 0));
+        assert!(is_tight(disk_budget(), 99 * MIB, 100 * MIB));
+        assert!(!is_tight(disk_budget(), 100 * MIB, 100 * MIB));
         assert!(!is_tight(DiskBudget::new(Reserve::default()), 1, 100 * MIB));
     }
 
     #[test]
-    fn the_ballast_goes_to_who_starves_and_comes_back_with_room() {
-        let room = room();
-        assert_eq!(room.observe(sample(0)), BallastMove::Keep);
+    fn the_ballast_is_released_under_pressure_and_restored() {
+        let disk_budget = disk_budget();
+        assert_eq!(disk_budget.observe(sample(0)), BallastMove::Keep);
         let starved = Sample {
             starved: true,
             ..sample(0)
         };
-        assert_eq!(room.observe(starved), BallastMove::GiveUp);
+        assert_eq!(disk_budget.observe(starved), BallastMove::GiveUp);
         let bare = |free| Sample {
             ballast: 0,
             ..sample(free)
         };
-        assert_eq!(room.observe(bare(32 * MIB)), BallastMove::Keep);
-        assert!(room.stats().refuses);
-        assert_eq!(room.observe(bare(69 * MIB)), BallastMove::TakeBack);
-        assert!(!room.stats().refuses);
-        assert_eq!(room.observe(sample(37 * MIB)), BallastMove::Keep);
-        assert!(!room.stats().refuses, "open as it was before");
+        assert_eq!(disk_budget.observe(bare(32 * MIB)), BallastMove::Keep);
+        assert!(disk_budget.stats().refuses);
+        assert_eq!(disk_budget.observe(bare(69 * MIB)), BallastMove::TakeBack);
+        assert!(!disk_budget.stats().refuses);
+        assert_eq!(disk_budget.observe(sample(37 * MIB)), BallastMove::Keep);
+        assert!(!disk_budget.stats().refuses, "open as it was before");
     }
 
     #[test]
     fn without_a_reserve_what_is_free_may_be_used() {
-        let room = DiskBudget::new(Reserve::default());
+        let disk_budget = DiskBudget::new(Reserve::default());
         let bare = |free| Sample {
             free,
             headroom: MIB,
             ..Sample::default()
         };
-        room.observe(bare(1));
-        assert!(!room.stats().refuses);
+        disk_budget.observe(bare(1));
+        assert!(!disk_budget.stats().refuses);
         for _ in 0..2 {
-            room.observe(bare(0));
-            assert!(room.stats().refuses, "no flutter");
+            disk_budget.observe(bare(0));
+            assert!(disk_budget.stats().refuses, "no flutter");
         }
-        room.observe(bare(1));
-        assert!(!room.stats().refuses);
+        disk_budget.observe(bare(1));
+        assert!(!disk_budget.stats().refuses);
     }
 }

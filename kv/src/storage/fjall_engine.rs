@@ -4,9 +4,9 @@
 //! crash. [`Engine::persist`] syncs. Snapshots are fjall's.
 //!
 //! Disk: running out of space in a write, flush or compaction poisons fjall. So journal blocks are
-//! preallocated ([`JournalRoom`]), and [`Engine::prepare_disk`] reports the space that flushes and
+//! preallocated ([`JournalSpace`]), and [`Engine::prepare_disk`] reports the space that flushes and
 //! compactions may need, which commits then leave free. If another process takes that space, the
-//! write that would trigger a flush blocks ([`FlushRoom`]).
+//! write that would trigger a flush blocks ([`FlushSpace`]).
 //!
 //! Memory: the block cache is capped; each keyspace has one active memtable of the configured size
 //! and a few sealed ones (fjall slows writers down at four). A flushed memtable stays in memory,
@@ -28,8 +28,8 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
-use crate::shell::disk::{JournalRoom, begin_journal_anew, forget_cached_journals, is_full};
-use crate::shell::flush_room::FlushRoom;
+use crate::shell::disk::{JournalSpace, forget_cached_journals, is_full, restart_journal};
+use crate::shell::flush_space::FlushSpace;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
@@ -78,8 +78,8 @@ pub struct FjallEngine {
     shadowed: Arc<Shadowed>,
     synced: SyncedMark,
     path: PathBuf,
-    journal: JournalRoom,
-    flushes: FlushRoom,
+    journal: JournalSpace,
+    flushes: FlushSpace,
     /// Journal syncs in progress, which block writes.
     syncs: AtomicUsize,
     memtable_bytes: u64,
@@ -104,7 +104,7 @@ struct Leftover {
 impl Drop for Leftover {
     fn drop(&mut self) {
         if self.is_needless.load(Ordering::Acquire)
-            && let Err(error) = begin_journal_anew(&self.path)
+            && let Err(error) = restart_journal(&self.path)
         {
             tracing::warn!("could not clear the journal, so the next start takes longer: {error}");
         }
@@ -241,8 +241,8 @@ impl FjallEngine {
             shadowed: Arc::default(),
             synced,
             path: path.to_path_buf(),
-            journal: JournalRoom::new(path),
-            flushes: FlushRoom::new(move || fs2::available_space(&directory).ok()),
+            journal: JournalSpace::new(path),
+            flushes: FlushSpace::new(move || fs2::available_space(&directory).ok()),
             syncs: AtomicUsize::new(0),
             memtable_bytes: rows,
             rewritten_bytes: AtomicU64::new(0),
@@ -312,7 +312,7 @@ impl FjallEngine {
 
     /// If a batch with `bytes` of journal may fill a memtable, waits until the disk has space for
     /// the flush and the compaction that follows.
-    fn wait_for_flush_room(&self, batch: &WriteBatch, bytes: u64) {
+    fn wait_for_flush_space(&self, batch: &WriteBatch, bytes: u64) {
         // A change takes less than twice as much in a memtable as in the journal.
         let growth = bytes.saturating_mul(2);
         let limits = [
@@ -402,7 +402,7 @@ impl Engine for FjallEngine {
         };
         let bytes: u64 = batch.changes.iter().map(length).sum();
         if self.flushes.is_lacking() {
-            self.wait_for_flush_room(&batch, bytes);
+            self.wait_for_flush_space(&batch, bytes);
         }
         self.journal.take(bytes + JOURNAL_BYTES_PER_CHANGE);
         let mut to = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.len());
@@ -717,7 +717,7 @@ mod tests {
         let mut engine = FjallEngine::open(directory.path(), config).unwrap();
         let free = Arc::new(AtomicU64::new(0));
         let volume = Arc::clone(&free);
-        engine.flushes = FlushRoom::new(move || Some(volume.load(Ordering::Acquire)));
+        engine.flushes = FlushSpace::new(move || Some(volume.load(Ordering::Acquire)));
         assert!(!engine.prepare_disk().starved);
         let write = |rows: std::ops::Range<u32>| {
             for row in rows {

@@ -39,12 +39,12 @@ impl LargeBatches {
     const BEGUN: u64 = 1 << 32;
 
     /// The cache epoch, which changes with each large batch.
-    fn era(&self) -> u64 {
+    fn epoch(&self) -> u64 {
         self.0.load(Ordering::SeqCst)
     }
 
-    fn is_calm(era: u64) -> bool {
-        era.is_multiple_of(Self::BEGUN)
+    fn is_idle(epoch: u64) -> bool {
+        epoch.is_multiple_of(Self::BEGUN)
     }
 
     fn write<T>(&self, write: impl FnOnce() -> T) -> T {
@@ -60,17 +60,17 @@ struct Row {
     bytes: Bytes,
     key_len: usize,
     /// The cache epoch in which the row is valid.
-    era: u64,
+    epoch: u64,
 }
 
 impl Row {
-    fn new(key: &[u8], value: &[u8], era: u64) -> Option<Self> {
+    fn new(key: &[u8], value: &[u8], epoch: u64) -> Option<Self> {
         let fits = key.len() + value.len() <= ROW_BYTES_MAX;
         // Copied: the value may be a small part of a block or of a command.
         fits.then(|| Self {
             bytes: [key, value].concat().into(),
             key_len: key.len(),
-            era,
+            epoch,
         })
     }
 
@@ -78,8 +78,8 @@ impl Row {
         self.key_len == key.len() && self.bytes.starts_with(key)
     }
 
-    fn value_of(&self, key: &[u8], era: u64) -> Option<Bytes> {
-        let is_it = self.era == era && self.is_of(key);
+    fn value_of(&self, key: &[u8], epoch: u64) -> Option<Bytes> {
+        let is_it = self.epoch == epoch && self.is_of(key);
         is_it.then(|| self.bytes.slice(self.key_len..))
     }
 }
@@ -132,7 +132,7 @@ impl RowCache {
     }
 
     fn begin<'a>(&'a self, batch: &WriteBatch) -> Vec<PendingWrite<'a>> {
-        let era = self.large.era();
+        let epoch = self.large.epoch();
         let rows = batch.changes.iter();
         let rows = rows.filter(|(space, ..)| *space == Space::Kv);
         let touch = |(_, key, value): &(Space, Bytes, Option<Bytes>)| {
@@ -144,7 +144,7 @@ impl RowCache {
                 (slot.row.take_if(|row| row.is_of(key)), slot.stamp)
             };
             let value = value.as_ref().filter(|_| was_read.is_some());
-            let row = value.and_then(|value| Row::new(key, value, era));
+            let row = value.and_then(|value| Row::new(key, value, epoch));
             Some(PendingWrite { slot, stamp, row })
         };
         rows.filter_map(touch).collect()
@@ -164,21 +164,21 @@ impl Drop for PendingWrite<'_> {
 
 impl Engine for RowCache {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let era = self.large.era();
-        let keeps = space == Space::Kv && LargeBatches::is_calm(era);
+        let epoch = self.large.epoch();
+        let keeps = space == Space::Kv && LargeBatches::is_idle(epoch);
         let slot = self.slot(key).filter(|_| keeps);
         let Some(slot) = slot else {
             return self.engine.get(space, key);
         };
         let stamp = {
             let slot = slot.lock();
-            if let Some(value) = slot.row.as_ref().and_then(|row| row.value_of(key, era)) {
+            if let Some(value) = slot.row.as_ref().and_then(|row| row.value_of(key, epoch)) {
                 return Ok(Some(value));
             }
             slot.stamp
         };
         let found = self.engine.get(space, key)?;
-        if let Some(row) = found.as_ref().and_then(|value| Row::new(key, value, era)) {
+        if let Some(row) = found.as_ref().and_then(|value| Row::new(key, value, epoch)) {
             slot.lock().keep(row, stamp);
         }
         Ok(found)
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_before_a_write_is_not_kept_after_it() {
+    fn a_read_before_a_write_is_not_cached_after_it() {
         for others in [0, BATCH_MAX] {
             let held = Arc::new(Held::default());
             let cache = RowCache::over(Arc::clone(&held) as Arc<dyn Engine>);
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_during_a_write_is_not_kept_after_it() {
+    fn a_read_during_a_write_is_not_cached_after_it() {
         // Too long to cache, so the write cannot mask a stale row left by the reader.
         let new = "new".repeat(ROW_BYTES_MAX);
         for others in [0, BATCH_MAX] {
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_used_is_found_without_the_engine() {
+    fn a_cached_row_needs_no_engine_read() {
         let held = Arc::new(Held::default());
         let cache = RowCache::over(Arc::clone(&held) as Arc<dyn Engine>);
         put(&cache, "read");

@@ -12,7 +12,7 @@ use pontoon_raft::{Group, MemberChange, Membership, MembershipError, NodeId, Pee
 use crate::cluster::{Answer, Call, ChangeKind, OpenReplica, PeerError, RangeChange, Recipient};
 use crate::error::Error;
 use crate::keys;
-use crate::range::{Refusal, Replica, plain};
+use crate::range::{Refusal, Replica, into_error};
 use crate::store::Store;
 
 /// How long a node may take to open a replica.
@@ -33,7 +33,7 @@ impl Store {
             return Err(Refusal::Moved);
         };
         if !replica.leads() {
-            return Err(Refusal::Elsewhere(replica.group().leader_hint()));
+            return Err(Refusal::NotLeader(replica.group().leader_hint()));
         }
         // The range may have been quiescent, and a proposal needs a lease.
         replica.lead().await?;
@@ -67,14 +67,14 @@ impl Store {
                 let changed = group.change_members(MemberChange::RemoveLearners(gone), only_if);
                 changed.await
             }
-            ChangeKind::Lead(to) => self.hand_over(&replica, to).await,
+            ChangeKind::Lead(to) => self.transfer_leadership(&replica, to).await,
             ChangeKind::Merge(right) => return self.merge_right(&replica, right, only_if).await,
             ChangeKind::Split(key) => {
                 return Ok(Box::pin(self.split_at(&key)).await?);
             }
         };
         changed.map_err(|error| match error {
-            MembershipError::NotLeader { hint } => Refusal::Elsewhere(hint),
+            MembershipError::NotLeader { hint } => Refusal::NotLeader(hint),
             error => refuse(error.to_string()),
         })?;
         self.close_removed(&before, group);
@@ -119,7 +119,7 @@ impl Store {
             .router
             .view_cache
             .place(node)
-            .ok_or_else(|| refuse(format!("nobody knows where {node} is")))?;
+            .ok_or_else(|| refuse(format!("the address of {node} is unknown")))?;
         if !self.router.view_cache.holds_data(node) {
             return Err(refuse(format!("{node} does not have the role data")));
         }
@@ -144,9 +144,9 @@ impl Store {
         let called = peers.call(Recipient::Node(node), Call::Open(opening));
         match self.runtime.timeout(OPEN_TIMEOUT, called).await {
             Some(Ok(Answer::Opened(replica))) => Ok(Peer { replica, place }),
-            Some(Ok(_)) => Err(refuse(format!("{node} gives an odd answer"))),
+            Some(Ok(_)) => Err(refuse(format!("{node} sent an unexpected response"))),
             Some(Err(PeerError::Refused(refusal))) => {
-                Err(refuse(format!("{node}: {}", plain(refusal).reason())))
+                Err(refuse(format!("{node}: {}", into_error(refusal).reason())))
             }
             Some(Err(error)) => Err(refuse(format!("{node}: {error}"))),
             None => Err(refuse(format!("{node} does not answer"))),

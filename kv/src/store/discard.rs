@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use crate::error::Error;
 use crate::keys::Span;
-use crate::range::{Body, Replica, holds_bytes, plain};
+use crate::range::{Body, Replica, holds_bytes, into_error};
 use crate::store::Store;
 use crate::timestamp::Timestamp;
 
@@ -33,14 +33,17 @@ impl Store {
     async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
         let before = replica.state().descriptor();
         // Once this returns, all acknowledged intents are applied.
-        replica.close_upto(&*self.router.timestamps).await.ok()?;
+        replica
+            .close_timestamp(&*self.router.timestamps)
+            .await
+            .ok()?;
         let intents = replica.state().intents.older_than(at, 1).ok()?;
         let is_same = replica.state().descriptor().generation == before.generation;
         (intents.is_empty() && is_same).then_some(before.span)
     }
 
     /// Answers [`Call::Discard`].
-    pub(crate) async fn discard_here(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
+    pub(crate) async fn discard_local(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
         let mut is_raised = true;
         for replica in self.router.replicas() {
             let state = replica.state();
@@ -49,11 +52,14 @@ impl Store {
             }
             is_raised = false;
             if replica.leads() {
-                replica.propose(Body::SafePoint(at)).await.map_err(plain)?;
+                replica
+                    .propose(Body::SafePoint(at))
+                    .await
+                    .map_err(into_error)?;
             }
         }
         if self.holds_bytes(span.clone(), 1).await? {
-            self.reclaim.ask_to_erase(span, at);
+            self.reclaim.request_erase(span, at);
             return Ok(false);
         }
         Ok(is_raised)

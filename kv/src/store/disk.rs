@@ -22,7 +22,7 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
         };
         let runtime = strong.runtime.clone();
         strong.sample_disk(&volume).await;
-        let stats = strong.room.stats();
+        let stats = strong.disk_budget.stats();
         let above = |free: u64| free.saturating_sub(stats.floor_bytes);
         let far = stats.free_bytes.is_some_and(|free| above(free) > FAR_BYTES);
         drop(strong);
@@ -34,7 +34,7 @@ impl Store {
     /// Samples the disk, then adjusts the ballast file, log truncation and full-disk notices.
     pub(crate) async fn sample_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
-        let (room, log) = (Arc::clone(&self.room), Arc::clone(&self.log));
+        let (disk_budget, log) = (Arc::clone(&self.disk_budget), Arc::clone(&self.log));
         let reclaims = self.reclaim.is_running();
         let look = move || {
             let needs = engine.prepare_disk();
@@ -47,25 +47,25 @@ impl Store {
                 headroom: needs.headroom_bytes,
                 busy: needs.busy,
                 reclaims,
-                starved: needs.starved || log.stats().waits_for_room,
+                starved: needs.starved || log.stats().waits_for_space,
             };
-            move_ballast(&room, &*volume, room.observe(sample));
+            move_ballast(&disk_budget, &*volume, disk_budget.observe(sample));
         };
         // Returns `None` only when the runtime is shutting down.
         let _ = self.runtime.blocking(look).await;
-        self.host.keep_logs_short(self.room.stats().is_short);
-        if self.room.is_low() {
-            self.reclaim.ask_to_trim();
+        self.host.keep_logs_short(self.disk_budget.stats().is_short);
+        if self.disk_budget.is_low() {
+            self.reclaim.request_trim();
         }
         self.exchange_full_notices();
     }
 }
 
-fn move_ballast(room: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
+fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
     let bytes = match what {
         BallastMove::Keep => return,
         BallastMove::GiveUp => 0,
-        BallastMove::TakeBack => room.reserve().ballast,
+        BallastMove::TakeBack => disk_budget.reserve().ballast,
     };
     match volume.set_ballast(bytes) {
         Ok(()) if bytes == 0 => {

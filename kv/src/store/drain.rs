@@ -33,7 +33,7 @@ impl Store {
                 return led.len();
             }
             let handed = led.iter().map(|(transfer_target, replica)| async {
-                let transferred = self.hand_over(replica, *transfer_target).await;
+                let transferred = self.transfer_leadership(replica, *transfer_target).await;
                 if let Err(error) = transferred {
                     let range = replica.state().range;
                     tracing::debug!(range, %error, "the range could not be handed over");
@@ -49,7 +49,7 @@ impl Store {
     /// Transfers a range's leadership and row locks to another replica. Locks acquired during the
     /// transfer are lost, as when a leader dies; locks released during it are released on the new
     /// leader too.
-    pub(crate) async fn hand_over(
+    pub(crate) async fn transfer_leadership(
         &self,
         replica: &Arc<Replica>,
         to: ReplicaId,

@@ -52,17 +52,22 @@ impl Store {
         let Some(peers) = &self.router.peers else {
             return;
         };
-        let (me, room, notices) = (self.router.id(), self.room.stats(), self.full_notices());
-        let is_told =
-            |last: &FullNotice| last.age < INTERVAL && last.is_exhausted == room.is_exhausted;
+        let (me, disk_budget, notices) = (
+            self.router.id(),
+            self.disk_budget.stats(),
+            self.full_notices(),
+        );
+        let is_told = |last: &FullNotice| {
+            last.age < INTERVAL && last.is_exhausted == disk_budget.is_exhausted
+        };
         if !self.is_full() || notices.get(&me).is_some_and(is_told) {
             if !notices.is_empty() {
                 self.apply_full_disks();
             }
             return;
         }
-        self.note_full(me, room.is_exhausted);
-        let call = match room.is_exhausted {
+        self.note_full(me, disk_budget.is_exhausted);
+        let call = match disk_budget.is_exhausted {
             true => Call::Exhausted(me),
             false => Call::Full(me),
         };
@@ -87,8 +92,8 @@ impl Store {
     /// Whether this node reports itself as full. Low space counts too: a leader that rejects large
     /// commits never reaches its free-space floor, so its replicas would never move.
     fn is_full(&self) -> bool {
-        let room = self.room.stats();
-        room.refuses || (room.is_short && self.router.view_cache.data_nodes() > 1)
+        let disk_budget = self.disk_budget.stats();
+        disk_budget.refuses || (disk_budget.is_short && self.router.view_cache.data_nodes() > 1)
     }
 
     fn full_disks(&self) -> FullDisks {
@@ -132,7 +137,7 @@ impl Store {
     /// Whether a range refuses rows because of a full disk.
     pub fn refuses_rows(&self) -> bool {
         if self.router.peers.is_none() {
-            return self.room.stats().refuses;
+            return self.disk_budget.stats().refuses;
         }
         let disks = self.full_disks();
         let mut ranges = self.router.range_voters().into_iter();

@@ -16,7 +16,7 @@ use crate::cluster::{Answer, Call};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::mvcc;
-use crate::range::{Body, RangeState, Replica, plain};
+use crate::range::{Body, RangeState, Replica, into_error};
 use crate::store::Store;
 use crate::timestamp::Timestamp;
 
@@ -69,7 +69,7 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
             return;
         };
         // Removal writes tombstones before it frees any space.
-        if strong.room.is_tight() {
+        if strong.disk_budget.is_tight() {
             continue;
         }
         let replicas = strong.router.replicas();
@@ -142,7 +142,7 @@ impl Store {
             let safe_point = Timestamp::from_millis(kept).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;
-                proposed.map_err(plain)?;
+                proposed.map_err(into_error)?;
             }
         }
         let mut from = None;

@@ -31,7 +31,7 @@ pub struct Store {
     pub(crate) volume_bytes: u64,
     pub(crate) events: Arc<dyn HostEvents>,
     pub(crate) log: Arc<dyn LogEngine>,
-    pub(crate) room: Arc<DiskBudget>,
+    pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) reclaim: Arc<Reclaim>,
     pub(crate) full_nodes: FullNodes,
     pub(crate) opener: ReplicaOpener,

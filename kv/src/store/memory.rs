@@ -19,14 +19,14 @@ const STEADY_BYTES_MAX: u64 = 1 << 20;
 impl Store {
     /// Frees the memtables and the caches of the engine and the replicas, for a node that has become idle.
     pub async fn release_memory(&self) {
-        let (engine, has_room) = (Arc::clone(&self.engine), !self.room.is_low());
+        let (engine, is_within_limit) = (Arc::clone(&self.engine), !self.disk_budget.is_low());
         let replicas = self.router.ranges.all();
         let release = move || {
             for replica in replicas {
                 replica.state().recent.lock().clear();
             }
             engine.clear_caches();
-            if has_room {
+            if is_within_limit {
                 engine.release_memtables()?;
             }
             engine.release_stale()

@@ -16,7 +16,7 @@ use crate::fault::Fault;
 use crate::keys;
 use crate::range::{
     AbortMerge, Descriptor, Frozen, FrozenRange, MergeOutcome, Refusal, Replica, SYSTEM_RANGE,
-    plain,
+    into_error,
 };
 use crate::requests::{DecideMerge, Freeze, Thaw};
 use crate::routing::Route;
@@ -96,14 +96,14 @@ impl Store {
             .router
             .send(&route, Freeze(frozen), &self.router.deadline())
             .await?;
-        let absorbed = self.merge_frozen(left, &frozen_range, &members, position);
-        let absorbed = absorbed.await;
-        if let (Err(_), Some(attempt)) = (&absorbed, attempt(&frozen_range.descriptor())) {
+        let merged_range = self.merge_frozen(left, &frozen_range, &members, position);
+        let merged_range = merged_range.await;
+        if let (Err(_), Some(attempt)) = (&merged_range, attempt(&frozen_range.descriptor())) {
             self.decide_on(&route, &attempt)
                 .await
                 .map_err(Refusal::Error)?;
         }
-        absorbed?;
+        merged_range?;
         let left = left.state().range;
         tracing::debug!("range {right} is merged into range {left}");
         Ok(())
@@ -148,7 +148,7 @@ impl Store {
                 .frozen
                 .as_ref()
                 .and_then(|of| self.router.ranges.of(of.into));
-            left.is_some_and(|left| left.state().is_placed())
+            left.is_some_and(|left| left.state().is_initialized())
         };
         let frozen = async {
             while replica.state().descriptor() != *wanted || !has_left() {
@@ -174,7 +174,7 @@ impl Store {
             // Invariant: a range is unfrozen only after its merge was aborted.
             let (generation, deadline) = (attempt.generation, &self.router.deadline());
             let thawed = self.router.send(route, Thaw { generation }, deadline).await;
-            thawed.map_err(plain)?;
+            thawed.map_err(into_error)?;
         }
         Ok(merge_outcome)
     }

@@ -37,13 +37,13 @@ pub(crate) struct Reclaim {
 
 impl Reclaim {
     /// Schedules the removal of a span's versions from the replicas that are ready by then.
-    pub(super) fn ask_to_erase(&self, span: Span, at: Timestamp) {
+    pub(super) fn request_erase(&self, span: Span, at: Timestamp) {
         self.asked.lock().insert(span, at);
         self.wake.notify_one();
     }
 
     /// Schedules the removal of unused Raft log and engine files.
-    pub(super) fn ask_to_trim(&self) {
+    pub(super) fn request_trim(&self) {
         self.trim.notify_one();
     }
 
@@ -73,7 +73,7 @@ pub(super) async fn erase_discarded(store: Weak<Store>) {
         reclaim.wake.notified().await;
         let Some(store) = store.upgrade() else { return };
         let asked = std::mem::take(&mut *reclaim.asked.lock());
-        match store.with_room(store.erase(asked)).await {
+        match store.with_space(store.erase(asked)).await {
             Err(Error::DiskFull) => tracing::warn!(
                 "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
                  gone. Remove other files, or enlarge the disk."
@@ -92,9 +92,9 @@ pub(super) async fn while_short(store: Weak<Store>) {
         let Some(store) = store.upgrade() else { return };
         let began = runtime.monotonic();
         // Another process that has used up the reserve would use the ballast's space too.
-        let room = store.room.stats();
-        if room.is_short && !(room.is_exhausted && store.room.is_tight()) {
-            match store.with_room(store.free_expired()).await {
+        let disk_budget = store.disk_budget.stats();
+        if disk_budget.is_short && !(disk_budget.is_exhausted && store.disk_budget.is_tight()) {
+            match store.with_space(store.free_expired()).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}
                 Err(error) => {
@@ -111,15 +111,15 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::DiskFull`] when even that is too little.
-    async fn with_room(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-        if self.room.is_tight_without_ballast() {
+    async fn with_space(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        if self.disk_budget.is_tight_without_ballast() {
             return Err(Error::DiskFull);
         }
         self.reclaim.running.fetch_add(1, Ordering::AcqRel);
-        if self.room.stats().refuses {
+        if self.disk_budget.stats().refuses {
             self.runtime.sleep(BALLAST_GOES_WITHIN).await;
         }
-        let done = match self.room.is_tight() {
+        let done = match self.disk_budget.is_tight() {
             true => Err(Error::DiskFull),
             false => job.await,
         };
@@ -161,11 +161,11 @@ impl Store {
     }
 
     async fn shrink(&self) -> Result<(), Error> {
-        let (engine, room) = (Arc::clone(&self.engine), Arc::clone(&self.room));
+        let (engine, disk_budget) = (Arc::clone(&self.engine), Arc::clone(&self.disk_budget));
         let reclaim = Arc::clone(&self.reclaim);
         let shrink = move || {
             let _alone = reclaim.shrinking.lock();
-            engine.shrink(room.spare_bytes())
+            engine.shrink(disk_budget.spare_bytes())
         };
         self.runtime.blocking(shrink).await.unwrap_or(Ok(()))
     }

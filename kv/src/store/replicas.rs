@@ -39,7 +39,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) found: Option<Vec<Peer>>,
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
-    pub(crate) room: Arc<DiskBudget>,
+    pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) news: UnboundedSender<ReplicaEvent>,
     pub(crate) before_replica: fn(),
 }
@@ -56,7 +56,7 @@ impl ReplicaOpener {
         // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = stored(&*self.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
-            StoredReplica::Placed(descriptor) => InitialState::Empty(descriptor),
+            StoredReplica::SnapshotInstalled(descriptor) => InitialState::Empty(descriptor),
             StoredReplica::Waits(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
@@ -79,7 +79,7 @@ impl ReplicaOpener {
 /// The stored state of a replica.
 pub(super) enum StoredReplica {
     /// Initialized, with the descriptor of its range.
-    Placed(Descriptor),
+    SnapshotInstalled(Descriptor),
     /// Newly added, and waiting for a snapshot with these bounds.
     Waits(Descriptor),
 }
@@ -91,11 +91,11 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
     let mut found: Vec<StoredReplica> = Vec::new();
     while let Some((key, value)) = rows.next()? {
         match meta::of_range(&key) {
-            Some((_, meta::DESCRIPTOR)) => {
-                found.push(StoredReplica::Placed(Descriptor::decode(&value)?))
-            }
+            Some((_, meta::DESCRIPTOR)) => found.push(StoredReplica::SnapshotInstalled(
+                Descriptor::decode(&value)?,
+            )),
             Some((range, meta::JOINED)) => {
-                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::Placed(d) if d.range == range);
+                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::SnapshotInstalled(d) if d.range == range);
                 if !found.last().is_some_and(placed) {
                     found.push(StoredReplica::Waits(joined(&value)?.1));
                 }
@@ -209,8 +209,8 @@ pub(super) async fn open(
             }
         }
     }
-    let (runtime, room) = (with.runtime.clone(), Arc::clone(&with.room));
-    let replica = Replica::new(group, state, runtime, with.time_limit, room);
+    let (runtime, disk_budget) = (with.runtime.clone(), Arc::clone(&with.disk_budget));
+    let replica = Replica::new(group, state, runtime, with.time_limit, disk_budget);
     Ok(Some(Arc::new(replica)))
 }
 
@@ -262,7 +262,7 @@ impl Store {
         let _one = self.changing.lock().await;
         if let Some(held) = self.router.ranges.of(range) {
             let here = held.group().replica();
-            if !held.state().is_placed() {
+            if !held.state().is_initialized() {
                 self.claim_instead(&held, descriptor).await?;
                 return Ok(Some(here));
             }
@@ -392,7 +392,7 @@ impl Store {
         }
         if let Some(held) = self.router.ranges.of(range)
             && held.group().replica() == replica
-            && held.state().is_placed()
+            && held.state().is_initialized()
         {
             let known = held.group().status().membership;
             if known.members.contains_key(&replica) && known.position >= left {
@@ -435,7 +435,7 @@ impl Store {
         if let Some(stored) = stored {
             let span = Descriptor::decode(&stored)?.span;
             let engine = Arc::clone(&self.engine);
-            let remove_span = match self.room.stats().is_short {
+            let remove_span = match self.disk_budget.stats().is_short {
                 true => remove_with_files,
                 false => remove_rows,
             };
@@ -483,7 +483,9 @@ fn stored_except(
     range: u64,
 ) -> Result<impl Iterator<Item = Descriptor>, Error> {
     let stored = stored(engine)?.into_iter().map(|stored| match stored {
-        StoredReplica::Placed(descriptor) | StoredReplica::Waits(descriptor) => descriptor,
+        StoredReplica::SnapshotInstalled(descriptor) | StoredReplica::Waits(descriptor) => {
+            descriptor
+        }
     });
     Ok(stored.filter(move |descriptor| descriptor.range != range))
 }

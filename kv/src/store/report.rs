@@ -64,14 +64,18 @@ impl Store {
         let replicas = self.router.replicas();
         let held = |replica: &Arc<Replica>| {
             let state = replica.state();
-            (state.range, replica.group().replica(), state.is_placed())
+            (
+                state.range,
+                replica.group().replica(),
+                state.is_initialized(),
+            )
         };
         let leads = replicas.iter().filter(|replica| replica.leads());
         Report {
             row: self.router.row.lock().clone(),
             usage: Usage {
                 disk_bytes: self.volume_bytes,
-                free_bytes: self.room.stats().free_bytes.unwrap_or_default(),
+                free_bytes: self.disk_budget.stats().free_bytes.unwrap_or_default(),
                 data_bytes: self.engine.disk_bytes(),
             },
             replicas: replicas.iter().map(held).collect(),

@@ -138,7 +138,7 @@ impl Store {
         let middle = state.load.middle();
         let inner = |key: &Bytes| {
             let descriptor = state.descriptor();
-            descriptor.serves(key) && descriptor.span.start < *key && keys::has_room(key)
+            descriptor.serves(key) && descriptor.span.start < *key && keys::is_within_limit(key)
         };
         let Some(middle) = middle.filter(inner) else {
             return Ok(());
@@ -176,7 +176,7 @@ fn measure(state: &RangeState, limit: u64, most: u64) -> Result<Option<Bytes>, E
     let mut marks: Vec<(u64, Bytes)> = Vec::new();
     rows.for_each(&mut |key, value| {
         // Skip keys that are too long to be a range's start key.
-        if bytes >= next && keys::has_room(key) {
+        if bytes >= next && keys::is_within_limit(key) {
             marks.push((bytes, Bytes::copy_from_slice(key)));
             next = bytes + step;
         }

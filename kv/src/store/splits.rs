@@ -8,14 +8,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::error::Error;
 use crate::keys;
-use crate::range::{Descriptor, Replica, ReplicaEvent, plain};
+use crate::range::{Descriptor, Replica, ReplicaEvent, into_error};
 use crate::requests::SplitRange;
 use crate::store::Store;
 
 /// The retry delay after a failure to open or close a range.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for votes in a range that was split off.
-const CAMPAIGN_AGAIN: Duration = Duration::from_millis(50);
+const CAMPAIGN_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of campaigns before falling back to the election timeout.
 const CAMPAIGNS_MAX: u32 = 10;
 
@@ -33,7 +33,7 @@ pub(super) async fn handle_events(store: Weak<Store>, mut told: UnboundedReceive
                     }
                     opened.map(|()| store.lead_child(child))
                 }
-                ReplicaEvent::Placed(range) => {
+                ReplicaEvent::SnapshotInstalled(range) => {
                     store.place(*range).await;
                     Ok(())
                 }
@@ -55,7 +55,7 @@ impl Store {
     /// # Errors
     /// [`Error::KeyTooLong`]
     pub(crate) async fn split_at(&self, key: &Bytes) -> Result<(), Error> {
-        keys::check_room(key)?;
+        keys::check_key_length(key)?;
         let deadline = &self.router.deadline();
         let split = || async {
             let route = self.router.route(key)?;
@@ -75,7 +75,7 @@ impl Store {
         self.router
             .while_ranges_move(deadline, split)
             .await
-            .map_err(plain)
+            .map_err(into_error)
     }
 
     /// Campaigns in a range that was split off from one that this node leads, so that requests need
@@ -95,7 +95,7 @@ impl Store {
                 if led || !parent.leads() || group.campaign().await.is_err() {
                     return;
                 }
-                runtime.sleep(CAMPAIGN_AGAIN).await;
+                runtime.sleep(CAMPAIGN_RETRY_DELAY).await;
             }
         });
     }

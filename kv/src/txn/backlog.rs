@@ -32,7 +32,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     #[expect(clippy::disallowed_methods, reason = "the paused clock of the runtime")]
-    async fn who_writes_much_waits_until_the_store_keeps_up() {
+    async fn a_bulk_writer_waits_for_the_store() {
         let (engine, runtime) = (MemoryEngine::new(), Runtime::current().unwrap());
         let since = tokio::time::Instant::now();
         wait_for_merges(&engine, &runtime).await;

@@ -42,7 +42,7 @@ impl CatalogDependencies {
     }
 
     /// Records that the current statement uses the catalog as of `at`.
-    pub(super) fn use_it(&mut self, at: Timestamp) {
+    pub(super) fn note_use(&mut self, at: Timestamp) {
         self.at = self.at.min(at);
         self.now = at;
         self.open = true;
@@ -94,32 +94,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_say_rests_on_everything() {
+    fn an_undeclared_statement_depends_on_the_whole_catalog() {
         let (a, b) = (Bytes::from("a"), Bytes::from("b"));
-        let rows = |rests: &CatalogDependencies| {
+        let rows = |dependency: &CatalogDependencies| {
             let key = |read: ReadEntry| match read.span {
                 ReadSpan::Point(key) => key,
                 ReadSpan::Range(_) => unreachable!("a row"),
             };
-            rests.reads().into_iter().map(key).collect::<Vec<_>>()
+            dependency.reads().into_iter().map(key).collect::<Vec<_>>()
         };
         let all = [Bytes::from_static(keys::CATALOG_VERSION)];
-        let mut rests = CatalogDependencies::new(Timestamp(5));
-        assert_eq!(rows(&rests), all);
-        rests.declare(std::slice::from_ref(&a));
-        rests.begin_statement();
-        rests.use_it(Timestamp(7));
-        assert_eq!(rows(&rests), all);
-        rests.declare(&[a.clone(), b.clone()]);
-        assert_eq!(rows(&rests), [a.clone(), b]);
+        let mut dependency = CatalogDependencies::new(Timestamp(5));
+        assert_eq!(rows(&dependency), all);
+        dependency.declare(std::slice::from_ref(&a));
+        dependency.begin_statement();
+        dependency.note_use(Timestamp(7));
+        assert_eq!(rows(&dependency), all);
+        dependency.declare(&[a.clone(), b.clone()]);
+        assert_eq!(rows(&dependency), [a.clone(), b]);
         // Each row keeps the timestamp of its first use.
-        let times: Vec<u64> = rests.reads().iter().map(|read| read.at.0).collect();
-        assert_eq!((times, rests.at), (vec![5, 7], Timestamp(5)));
-        rests.begin_statement();
-        rests.use_it(Timestamp(7));
+        let times: Vec<u64> = dependency.reads().iter().map(|read| read.at.0).collect();
+        assert_eq!((times, dependency.at), (vec![5, 7], Timestamp(5)));
+        dependency.begin_statement();
+        dependency.note_use(Timestamp(7));
         // The statement ends without declaring its rows.
-        rests.begin_statement();
-        rests.declare(&[a]);
-        assert_eq!(rows(&rests), all);
+        dependency.begin_statement();
+        dependency.declare(&[a]);
+        assert_eq!(rows(&dependency), all);
     }
 }

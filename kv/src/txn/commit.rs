@@ -35,7 +35,9 @@ impl State {
         let mut dependencies = self.dependencies.take();
         if let Some(version) = base(keys::CATALOG_VERSION) {
             // The conflict check on its write of the catalog version covers changes after the base.
-            let unchecked = dependencies.take().filter(|rests| rests.at < version);
+            let unchecked = dependencies
+                .take()
+                .filter(|dependency| dependency.at < version);
             reads.extend(unchecked.iter().flat_map(CatalogDependencies::reads));
         }
         (reads, dependencies)
@@ -51,7 +53,7 @@ impl State {
             start,
             writes,
             reads,
-            catalog_at: dependencies.as_ref().map(|rests| rests.at),
+            catalog_at: dependencies.as_ref().map(|dependency| dependency.at),
         };
         (request, dependencies)
     }
@@ -79,7 +81,7 @@ impl Drop for CommitTimer<'_> {
 
 impl Txn {
     /// Makes all writes visible at one timestamp, durably, or none. After a conflict the locks stay, for
-    /// [`Self::begin_again`], until this is dropped or rolled back.
+    /// [`Self::begin_retry`], until this is dropped or rolled back.
     pub async fn commit(&self) -> Result<CommitInfo, Error> {
         let mut locks = HeldLocks::none(&self.inner);
         let committed = self.commit_under(&mut locks).await;
@@ -132,7 +134,7 @@ impl Txn {
                 }
                 Err(Refusal::Error(error)) => return Err(error),
                 Err(refused) => {
-                    let again = self.commit_again(request, dependencies, refused, deadline);
+                    let again = self.retry_commit(request, dependencies, refused, deadline);
                     again.boxed().await?
                 }
             },
@@ -153,7 +155,7 @@ impl Txn {
             let count: usize = writes.layers().map(Writes::len).sum();
             let mut keys = writes.layers().flat_map(Writes::keys);
             (count > SHARED_KEYS_MAX || writes.bytes() > SHARED_BYTES_MAX)
-                && keys.all(|key| keys::has_room(key))
+                && keys.all(|key| keys::is_within_limit(key))
         };
         is_large
             && self.inner.gateway.router.replicas().iter().any(|replica| {
@@ -191,7 +193,7 @@ impl Txn {
     }
 
     /// Retries a commit after a blocking intent, a moved range or a possible catalog change.
-    async fn commit_again(
+    async fn retry_commit(
         &self,
         mut request: CommitRequest,
         mut dependencies: Option<CatalogDependencies>,
@@ -202,15 +204,15 @@ impl Txn {
         loop {
             match refused {
                 Refusal::Error(error) => return Err(error),
-                Refusal::Moved | Refusal::Elsewhere(_) => {
+                Refusal::Moved | Refusal::NotLeader(_) => {
                     gateway.router.wait_for_ranges(deadline).await?
                 }
                 Refusal::Intent(foreign) => {
-                    let wish = PushPolicy {
+                    let policy = PushPolicy {
                         upto: Timestamp::MAX,
                         force: self.inner.start < foreign.start,
                     };
-                    gateway.router.settle(&foreign, wish).await?;
+                    gateway.router.wait_for_intent(&foreign, policy).await?;
                     deadline.reset();
                 }
                 Refusal::Announced => {

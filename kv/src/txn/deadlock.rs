@@ -75,7 +75,7 @@ impl Gateway {
                 continue;
             };
             // A finished transaction's lock is already being released.
-            if blocker.is_one_with(&waiter) && self.is_open(blocker.txn) {
+            if blocker.is_same_waiter(&waiter) && self.is_open(blocker.txn) {
                 if way.iter().all(|other| other.txn <= waiter.txn) {
                     let detail = detail(&way);
                     return Err(Error::Deadlock { detail });
@@ -118,7 +118,10 @@ impl Gateway {
         };
         let route = self.router.route(&key).ok()?;
         let txn = waiter.txn;
-        if let Some(replica) = route.held().filter(|replica| self.router.leads(replica)) {
+        if let Some(replica) = route
+            .local_replica()
+            .filter(|replica| self.router.leads(replica))
+        {
             let by = replica.state().locks.blockers(txn, &key);
             return Some(Blocked { waiter, by });
         }
@@ -132,7 +135,7 @@ impl Gateway {
     /// Releases the locks of remote transactions that have finished or whose node does not respond,
     /// and all locks in ranges that this node no longer leads. If a live transaction loses a lock,
     /// commit validation detects any resulting conflict.
-    pub(super) async fn end_locks_left(&self) {
+    pub(super) async fn release_abandoned_locks(&self) {
         let mut replicas = self.router.replicas();
         let mut remote_holders: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
         replicas.retain(|replica| {
@@ -164,14 +167,14 @@ impl Gateway {
             }
             for txn in txns {
                 for replica in &replicas {
-                    replica.state().locks.dismiss(txn);
+                    replica.state().locks.release_remote(txn);
                 }
             }
         }
     }
 
     /// The contended locks in the ranges that this node leads.
-    pub(crate) fn locks_here(&self) -> Vec<LockInfo> {
+    pub(crate) fn local_locks(&self) -> Vec<LockInfo> {
         let mut led = self.router.replicas();
         led.retain(|replica| self.router.leads(replica));
         let of = |replica: &Arc<crate::range::Replica>| replica.state().locks.contended(SHOWN_MAX);
@@ -192,7 +195,7 @@ impl Gateway {
     }
 
     async fn row_locks(&self) -> Vec<LockInfo> {
-        let mut locks = self.locks_here();
+        let mut locks = self.local_locks();
         let view = self.router.view();
         let others = view.nodes.iter().filter(|node| node.alive);
         let others = others.map(|node| node.row.place.node);
@@ -232,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_circle_is_told_in_postgresqls_words() {
+    fn a_deadlock_has_postgresqls_message() {
         let owner = |txn, session| Owner {
             txn: Timestamp(txn),
             node: NodeId(1),

@@ -132,9 +132,9 @@ pub(crate) async fn sweep_abandoned(gateway: Weak<Gateway>) {
         let Some(strong) = gateway.upgrade() else {
             return;
         };
-        if let Err(error) = strong.router.clear_all(&mut looks).await {
-            tracing::debug!(%error, "intents that are left have to wait");
+        if let Err(error) = strong.router.sweep_intents(&mut looks).await {
+            tracing::debug!(%error, "the intent sweep failed, will retry");
         }
-        strong.end_locks_left().await;
+        strong.release_abandoned_locks().await;
     }
 }

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::stream::{self, TryStreamExt};
 
 use crate::error::Error;
-use crate::range::{DecidedBy, WriteEntry, Writes, plain};
-use crate::routing::certain;
+use crate::range::{DecidedBy, WriteEntry, Writes, into_error};
+use crate::routing::unambiguous;
 use crate::txn::buffer::WriteView;
 use crate::txn::multi_range::{Commit, parts};
 
@@ -79,6 +79,6 @@ impl Commit {
             .router
             .while_ranges_move(deadline, prewritten)
             .await;
-        prewritten.map_err(plain).map_err(certain)
+        prewritten.map_err(into_error).map_err(unambiguous)
     }
 }

@@ -186,7 +186,7 @@ async fn a_transaction_of_many_wide_rows_leaves_no_intents() {
     let wide = Bytes::from(vec![b'w'; 1_200_000]);
     let names = ["a", "b", "c", "d", "e"];
     for name in names {
-        txn.make_room().await.unwrap();
+        txn.spill_if_full().await.unwrap();
         txn.put(key(name), wide.clone()).unwrap();
     }
     txn.commit().await.unwrap();

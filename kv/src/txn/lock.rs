@@ -14,7 +14,7 @@ use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::Key;
 use crate::oracle::Moment;
-use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, plain};
+use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, into_error};
 use crate::requests::ReleaseLocks;
 use crate::routing::Deadline;
 use crate::routing::Route;
@@ -88,10 +88,10 @@ impl Inner {
     }
 
     /// Releases the compressed locks taken on this node.
-    pub(super) fn disperse(&self) {
+    pub(super) fn release_compressed(&self) {
         for replica in self.gateway.router.replicas() {
             match replica.row_locks() {
-                Some(locks) => locks.disperse(self.holder),
+                Some(locks) => locks.release_compressed(self.holder),
                 None => self.unlock_remote(&Route::Local(replica), Unlock::All),
             }
         }
@@ -159,7 +159,7 @@ impl Txn {
             }
             state.read
         };
-        let wish = LockPolicy { strength, wait };
+        let policy = LockPolicy { strength, wait };
         let sorted;
         let keys = if keys.is_sorted() {
             keys
@@ -176,24 +176,24 @@ impl Txn {
         let (mut left, private) = keys.split_at(shared);
         let mut held: Vec<LockedRow> = Vec::with_capacity(keys.len());
         while let Some((first, rest)) = left.split_first() {
-            let many = self.lock_many_at_once(left, strength);
+            let many = self.try_lock_many_local(left, strength);
             if many > 0 {
                 let (locked, rest) = left.split_at(many.min(left.len()));
                 held.extend(locked.iter().map(|key| (key.clone(), None)));
                 left = rest;
                 continue;
             }
-            if let Some(written) = self.locked_ahead(first, strength) {
+            if let Some(written) = self.prefetched_lock(first, strength) {
                 held.push((first.clone(), Some(written)));
                 left = rest;
                 continue;
             }
-            if let Some(written) = self.lock_at_once(first, strength) {
+            if let Some(written) = self.try_lock_local(first, strength) {
                 held.push((first.clone(), written));
                 left = rest;
                 continue;
             }
-            let done = self.lock_some(left, wish, &mut held).boxed().await?;
+            let done = self.lock_some(left, policy, &mut held).boxed().await?;
             left = left.get(done..).unwrap_or_default();
         }
         held.extend(private.iter().map(|key| (key.clone(), Some(Some(read)))));
@@ -201,7 +201,7 @@ impl Txn {
     }
 
     /// The last commit timestamp of a row that a prefetch locked with at least `strength`.
-    fn locked_ahead(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
+    fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
         self.inner.state.lock().ahead.take_lock(key, strength)
     }
 
@@ -238,10 +238,14 @@ impl Txn {
 
     /// Locks a row if that needs neither waiting nor a remote request. Returns its last commit timestamp if
     /// that is immediately available too.
-    fn lock_at_once(&self, key: &Key, strength: LockStrength) -> Option<Option<Option<Timestamp>>> {
+    fn try_lock_local(
+        &self,
+        key: &Key,
+        strength: LockStrength,
+    ) -> Option<Option<Option<Timestamp>>> {
         let inner = &self.inner;
         let replica = inner.gateway.router.ranges.at(key)?;
-        match replica.ask_lock(inner.owner(), key, strength, false)? {
+        match replica.request_lock(inner.owner(), key, strength, false)? {
             Ok(LockOutcome::Granted) => inner.state.lock().locks.push(key.clone()),
             Ok(LockOutcome::Held) => {}
             _ => return None,
@@ -250,7 +254,7 @@ impl Txn {
     }
 
     /// Takes compressed locks on an uncontended prefix of `keys` at a local leader; returns its length.
-    fn lock_many_at_once(&self, keys: &[Key], strength: LockStrength) -> usize {
+    fn try_lock_many_local(&self, keys: &[Key], strength: LockStrength) -> usize {
         if keys.len() < RUN_MIN {
             return 0;
         }
@@ -259,7 +263,7 @@ impl Txn {
             .first()
             .and_then(|first| inner.gateway.router.ranges.at(first));
         let many = replica.map_or(0, |replica| {
-            replica.ask_many_locks(inner.owner(), keys, strength)
+            replica.request_many_locks(inner.owner(), keys, strength)
         });
         if many > 0 {
             inner.state.lock().many_locks = true;
@@ -271,7 +275,7 @@ impl Txn {
     async fn lock_some(
         &self,
         keys: &[Key],
-        wish: LockPolicy,
+        policy: LockPolicy,
         held: &mut Vec<LockedRow>,
     ) -> Result<usize, Error> {
         let gateway = self.gateway();
@@ -282,41 +286,44 @@ impl Txn {
         loop {
             let locked = match gateway.router.route(first) {
                 Err(refusal) => Err(refusal),
-                Ok(route) => match route.held().filter(|replica| gateway.router.leads(replica)) {
+                Ok(route) => match route
+                    .local_replica()
+                    .filter(|replica| gateway.router.leads(replica))
+                {
                     Some(replica) => {
-                        self.lock_here(replica, first, wish, deadline)
+                        self.lock_local(replica, first, policy, deadline)
                             .await
                             .map(|locked| {
                                 held.extend(locked.then(|| (first.clone(), None)));
                                 1
                             })
                     }
-                    None => self.lock_remote(&route, keys, wish, held, deadline).await,
+                    None => self.lock_remote(&route, keys, policy, held, deadline).await,
                 },
             };
             match locked {
                 Ok(done) => return Ok(done),
-                Err(Refusal::Moved | Refusal::Elsewhere(_)) => {
+                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     gateway.router.wait_for_ranges(deadline).await?;
                 }
-                Err(refusal) => return Err(plain(refusal)),
+                Err(refusal) => return Err(into_error(refusal)),
             }
         }
     }
 
     /// Locks a row of a range that is led here; false when it was skipped.
-    async fn lock_here(
+    async fn lock_local(
         &self,
         replica: &Replica,
         key: &Key,
-        wish: LockPolicy,
+        policy: LockPolicy,
         deadline: &Deadline,
     ) -> Result<bool, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         if replica.leadership().is_none() {
             replica.lead().await?;
         }
-        let asked = replica.ask_lock(owner, key, wish.strength, wish.queues());
+        let asked = replica.request_lock(owner, key, policy.strength, policy.queues());
         let mut ticket = match asked.ok_or(Refusal::Moved)? {
             Ok(LockOutcome::Granted) => {
                 self.inner.state.lock().locks.push(key.clone());
@@ -324,13 +331,15 @@ impl Txn {
             }
             Ok(LockOutcome::Held) => return Ok(true),
             Ok(LockOutcome::Queued(ticket)) => ticket,
-            Err(Error::LockNotAvailable) if wish.wait == LockWait::SkipLocked => return Ok(false),
+            Err(Error::LockNotAvailable) if policy.wait == LockWait::SkipLocked => {
+                return Ok(false);
+            }
             Err(error) => return Err(error.into()),
         };
         deadline.reset();
         let _waiting = gateway.waits.begin(owner, key.clone());
-        let until = wish.until(gateway.runtime.monotonic());
-        let mut timer = self.time_wait(key, wish.strength);
+        let until = policy.until(gateway.runtime.monotonic());
+        let mut timer = self.time_wait(key, policy.strength);
         loop {
             let left = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
             let step = left.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
@@ -343,11 +352,11 @@ impl Txn {
                     self.note_granted(&timer);
                     return Ok(true);
                 }
-                Some(false) => return Err(Refusal::Elsewhere(None)),
+                Some(false) => return Err(Refusal::NotLeader(None)),
                 None if left.is_some_and(|left| left <= step) => {
                     return Err(Error::LockNotAvailable.into());
                 }
-                None if !gateway.router.leads(replica) => return Err(Refusal::Elsewhere(None)),
+                None if !gateway.router.leads(replica) => return Err(Refusal::NotLeader(None)),
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
                 None => {
@@ -363,7 +372,7 @@ impl Txn {
         &self,
         route: &Route,
         keys: &[Key],
-        wish: LockPolicy,
+        policy: LockPolicy,
         held: &mut Vec<LockedRow>,
         deadline: &Deadline,
     ) -> Result<usize, Refusal> {
@@ -383,13 +392,13 @@ impl Txn {
         let (mut waiting, mut timer) = (None, None);
         while let Some(next) = left.first() {
             if place.key.as_ref() != Some(next) {
-                until = wish.until(gateway.runtime.monotonic());
-                place.key = wish.queues().then(|| next.clone());
-                (waiting, timer) = (None, Some(self.time_wait(next, wish.strength)));
+                until = policy.until(gateway.runtime.monotonic());
+                place.key = policy.queues().then(|| next.clone());
+                (waiting, timer) = (None, Some(self.time_wait(next, policy.strength)));
             }
             let remains = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
             let step = remains.map_or(POLL_INTERVAL, |remains| remains.min(POLL_INTERVAL));
-            let wait = match wish.wait {
+            let wait = match policy.wait {
                 LockWait::Wait(_) => {
                     LockWait::Wait(Some(u64::try_from(step.as_millis()).unwrap_or_default()))
                 }
@@ -398,7 +407,7 @@ impl Txn {
             let request = LockRequest {
                 owner,
                 keys: left.clone(),
-                strength: wish.strength,
+                strength: policy.strength,
                 wait,
             };
             let locked = gateway.router.send(route, request, deadline).await?;

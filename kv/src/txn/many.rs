@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::keys::{Key, Value};
 use crate::range::Refusal;
 use crate::routing::Deadline;
-use crate::routing::{Route, mismatch};
+use crate::routing::{Route, unexpected_response};
 use crate::timestamp::Timestamp;
 use crate::txn::transaction::Txn;
 
@@ -26,7 +26,7 @@ impl Txn {
         let mut left = Vec::new();
         for (number, (key, value)) in keys.iter().zip(&mut values).enumerate() {
             if value.is_none() {
-                match self.stored_at_once(key, read) {
+                match self.try_get_local(key, read) {
                     Some(stored) => *value = Some(stored?),
                     None => left.push(number),
                 }
@@ -167,9 +167,9 @@ impl Txn {
                 let here: Vec<Key> = here.map(|key| (*key).clone()).collect();
                 ask(route, here, Arc::clone(&deadline)).await
             };
-            let answers = router.settling(upto, &deadline, asked).await?;
+            let answers = router.retry_past_intents(upto, &deadline, asked).await?;
             if answers.is_empty() || answers.len() > left.len() {
-                return Err(crate::range::plain(mismatch()));
+                return Err(crate::range::into_error(unexpected_response()));
             }
             answered.extend(left.iter().copied().zip(answers));
         }

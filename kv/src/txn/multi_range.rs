@@ -35,10 +35,10 @@ use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
-    Writes, commit_moment, plain,
+    Writes, commit_moment, into_error,
 };
 use crate::requests::{FinishPrewrites, HeartbeatTxn};
-use crate::routing::{Deadline, PushPolicy, Route, certain};
+use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::buffer::WriteView;
@@ -62,28 +62,28 @@ impl WriteSet {
     /// # Errors
     /// [`Error::KeyTooLong`] when there is none.
     fn primary(&self) -> Result<Bytes, Error> {
-        let (first, with_room) = match self {
+        let (first, short_key) = match self {
             Self::Small(writes) => {
-                let with_room = writes.keys().find(|key| keys::has_room(key));
-                (writes.keys().next().cloned(), with_room.cloned())
+                let short_key = writes.keys().find(|key| keys::is_within_limit(key));
+                (writes.keys().next().cloned(), short_key.cloned())
             }
             Self::Large(writes) => {
                 let first = writes.in_order().next().transpose()?;
                 (first.map(|(key, _)| key), None)
             }
         };
-        let primary = with_room.or(first).ok_or(Error::Finished)?;
-        keys::check_room(&primary)?;
+        let primary = short_key.or(first).ok_or(Error::Finished)?;
+        keys::check_key_length(&primary)?;
         Ok(primary)
     }
 
     /// The writes, if eligible for an async commit: few keys, each short enough for a record.
-    fn by_presence(&self) -> Option<&Arc<Writes>> {
+    fn async_writes(&self) -> Option<&Arc<Writes>> {
         let Self::Small(writes) = self else {
             return None;
         };
         let few = writes.len() <= ASYNC_KEYS_MAX;
-        (few && writes.keys().all(|key| keys::has_room(key))).then_some(writes)
+        (few && writes.keys().all(|key| keys::is_within_limit(key))).then_some(writes)
     }
 
     fn changes_catalog(&self) -> Result<bool, Error> {
@@ -120,7 +120,7 @@ pub(super) struct Commit {
     /// The spans that may contain its intents, by range id; empty before the first prewrite.
     spans: Mutex<BTreeMap<u64, Span>>,
     /// Its keys in the range of the primary key.
-    home: Mutex<Arc<[Bytes]>>,
+    primary_keys: Mutex<Arc<[Bytes]>>,
     /// How it ended, once that is known here.
     ending: Option<Ending>,
     /// It is a successful async commit whose record is not written yet.
@@ -144,7 +144,7 @@ pub(super) async fn commit(
         start,
         primary: written.primary()?,
         spans: Mutex::default(),
-        home: Mutex::new(Arc::from([])),
+        primary_keys: Mutex::new(Arc::from([])),
         ending: None,
         unrecorded: false,
     };
@@ -195,16 +195,16 @@ impl Commit {
         let is_quiet = dependencies
             .as_ref()
             .is_none_or(|dependencies| announced <= dependencies.at);
-        let by_presence = match reads.is_empty() && !changes_catalog && is_quiet {
-            true => written.by_presence(),
+        let async_writes = match reads.is_empty() && !changes_catalog && is_quiet {
+            true => written.async_writes(),
             false => None,
         };
-        let by_presence = by_presence.filter(|_| !self.gateway.router.planted.is_of_records());
+        let async_writes = async_writes.filter(|_| !self.gateway.router.planted.needs_txn_record());
         let outcome = {
             let living = send_txn_heartbeats(&self.gateway, &self.primary, self.start);
             let working = async {
-                match by_presence {
-                    Some(writes) => self.commit_by_presence(writes, dependencies).await,
+                match async_writes {
+                    Some(writes) => self.commit_async(writes, dependencies).await,
                     None => {
                         let dependencies = dependencies.as_ref();
                         let decided = self.prewrite_and_decide(written, reads, dependencies);
@@ -220,11 +220,11 @@ impl Commit {
         };
         match outcome {
             Ok(ending) => {
-                self.unrecorded = by_presence.is_some();
+                self.unrecorded = async_writes.is_some();
                 self.end(ending)
             }
             Err(error) => {
-                if by_presence.is_some() || error.is_ambiguous() {
+                if async_writes.is_some() || error.is_ambiguous() {
                     return self.look_up(error).await;
                 }
                 Err(error)
@@ -241,13 +241,13 @@ impl Commit {
     }
 
     /// Async commit: the transaction is committed once all intents are written.
-    async fn commit_by_presence(
+    async fn commit_async(
         &self,
         writes: &Writes,
         dependencies: Option<CatalogDependencies>,
     ) -> Result<Ending, Error> {
         let others = writes.keys().filter(|key| **key != self.primary);
-        let by = DecidedBy::Presence {
+        let by = DecidedBy::AllIntents {
             others: others.cloned().collect(),
             catalog_at: dependencies.map(|dependencies| dependencies.at),
         };
@@ -269,7 +269,7 @@ impl Commit {
         match written {
             WriteSet::Small(writes) => {
                 let prewritten = self.prewrite_all(writes, &DecidedBy::Record).await;
-                prewritten.map_err(certain)?;
+                prewritten.map_err(unambiguous)?;
             }
             WriteSet::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
@@ -278,7 +278,7 @@ impl Commit {
                     let (primary, start) = (self.primary.clone(), self.start);
                     let finished =
                         router.send_to_key(&self.primary, FinishPrewrites { primary, start });
-                    finished.await.map_err(certain)?;
+                    finished.await.map_err(unambiguous)?;
                 }
             }
         }
@@ -291,13 +291,13 @@ impl Commit {
             "Invariant: a commit timestamp is above everything the transaction has read"
         );
         let valid = router.validate(reads, self.start, commit, true).await;
-        valid.map_err(certain)?;
+        valid.map_err(unambiguous)?;
         if let Some(dependencies) = dependencies
             && !moment.is_quiet_since(dependencies.at)
         {
             let reads = dependencies.reads();
             let valid = router.validate(&reads, self.start, commit, true).await;
-            valid.map_err(certain)?;
+            valid.map_err(unambiguous)?;
         }
         #[cfg(test)]
         if let late_ms @ 1.. = router.planted.decides_late_ms.load(Ordering::Relaxed) {
@@ -306,10 +306,10 @@ impl Commit {
                 .sleep(std::time::Duration::from_millis(late_ms))
                 .await;
         }
-        let home = Arc::clone(&self.home.lock());
+        let primary_keys = Arc::clone(&self.primary_keys.lock());
         let at = (self.start, commit);
         router
-            .record_commit(&self.primary, at, &home, &self.spans())
+            .record_commit(&self.primary, at, &primary_keys, &self.spans())
             .await
     }
 
@@ -321,7 +321,7 @@ impl Commit {
         router
             .while_ranges_move(deadline, attempt)
             .await
-            .map_err(plain)
+            .map_err(into_error)
     }
 
     async fn try_prewrite_all(
@@ -332,10 +332,15 @@ impl Commit {
     ) -> Result<Timestamp, Refusal> {
         let mut parts = parts(&self.gateway, writes)?;
         self.note(&parts);
-        let home = parts
+        let primary_keys = parts
             .iter()
             .find(|part| part.writes.contains_key(&self.primary));
-        *self.home.lock() = home.ok_or(Refusal::Moved)?.writes.keys().cloned().collect();
+        *self.primary_keys.lock() = primary_keys
+            .ok_or(Refusal::Moved)?
+            .writes
+            .keys()
+            .cloned()
+            .collect();
         if self.gateway.router.planted.has(Fault::DecidesEarly) {
             parts.retain(|part| part.writes.contains_key(&self.primary));
         }
@@ -382,13 +387,16 @@ impl Commit {
                 .send(&part.route, request.clone(), deadline)
                 .await?
             {
-                Prewritten::There(at) => return Ok(at),
+                Prewritten::Written(at) => return Ok(at),
                 Prewritten::Blocked(foreign) => {
-                    let wish = PushPolicy {
+                    let policy = PushPolicy {
                         upto: Timestamp::MAX,
                         force: self.start < foreign.start,
                     };
-                    self.gateway.router.settle(&foreign, wish).await?;
+                    self.gateway
+                        .router
+                        .wait_for_intent(&foreign, policy)
+                        .await?;
                     deadline.reset();
                 }
             }
@@ -435,30 +443,32 @@ impl Drop for Commit {
         }
         let gateway = Arc::clone(&self.gateway);
         let (primary, start, ending) = (self.primary.clone(), self.start, self.ending);
-        let home = Arc::clone(&self.home.lock());
+        let primary_keys = Arc::clone(&self.primary_keys.lock());
         let unrecorded = self.unrecorded;
         let runtime = gateway.runtime.clone();
         runtime.spawn(async move {
             let cleared = async {
                 if let (true, Some(Ending::Committed(commit))) = (unrecorded, ending) {
-                    let recorded =
-                        gateway
-                            .router
-                            .record_commit(&primary, (start, commit), &home, &spans);
+                    let recorded = gateway.router.record_commit(
+                        &primary,
+                        (start, commit),
+                        &primary_keys,
+                        &spans,
+                    );
                     let recorded = recorded.await?;
                     debug_assert_eq!(
                         recorded,
                         Ending::Committed(commit),
-                        "Invariant: what was acknowledged has committed, for everybody"
+                        "Invariant: the record agrees with an acknowledged commit"
                     );
                 }
                 gateway
                     .router
-                    .conclude(&primary, start, ending, &spans)
+                    .clean_up(&primary, start, ending, &spans)
                     .await
             };
             if let Err(error) = cleared.await {
-                tracing::debug!(%error, %start, "intents are left to whoever meets them");
+                tracing::debug!(%error, %start, "intent cleanup is left to readers and the sweep");
             }
         });
     }

@@ -18,7 +18,7 @@ use crate::fault::Fault;
 use crate::keys::{self, Value};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
-    Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, plain,
+    Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, into_error,
 };
 use crate::timestamp::Timestamp;
 use crate::txn::multi_range::{self, WriteSet};
@@ -57,8 +57,8 @@ async fn leave_intent_of(
     let node = db.node();
     let replica = node.router.ranges.at(&key(name)).unwrap();
     let prewritten = replica.prewrite(&request, &*node.router.timestamps).await;
-    match prewritten.map_err(plain)? {
-        Prewritten::There(at) => Ok(at),
+    match prewritten.map_err(into_error)? {
+        Prewritten::Written(at) => Ok(at),
         Prewritten::Blocked(foreign) => panic!("{foreign:?} is in the way"),
     }
 }
@@ -218,7 +218,7 @@ async fn of_two_that_read_what_the_other_writes_one_commits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_that_nobody_ends_is_rolled_back_for_good() {
+async fn an_abandoned_transaction_is_rolled_back_permanently() {
     let db = split_at(&["h"]).await;
     put(&db, "x", "old").await;
     let start = db.now().await.unwrap();
@@ -259,7 +259,7 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
 
 /// The tombstone of a row deleted since the read may have been collected; a write must not resurrect the row.
 #[tokio::test(start_paused = true)]
-async fn what_rests_on_less_than_is_kept_is_not_written() {
+async fn a_write_based_on_collected_history_fails() {
     let db = split_at(&["m"]).await;
     let start = db.now().await.unwrap();
     let other = db.node().router.ranges.at(&key("z")).unwrap();
@@ -345,8 +345,8 @@ async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
 }
 
 /// An async commit that writes "a", its primary key, and "x".
-fn by_presence() -> DecidedBy {
-    DecidedBy::Presence {
+fn async_writes() -> DecidedBy {
+    DecidedBy::AllIntents {
         others: Arc::from([key("x")]),
         catalog_at: None,
     }
@@ -358,7 +358,7 @@ async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there
     let start = db.now().await.unwrap();
     let mut last = Timestamp::ZERO;
     for name in ["a", "x"] {
-        let left = leave_intent_of(&db, start, "a", name, by_presence());
+        let left = leave_intent_of(&db, start, "a", name, async_writes());
         last = left.await.unwrap();
     }
     let reader = begin(&db).await;
@@ -379,7 +379,7 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
         let start = db.now().await.unwrap();
         let mut last = Timestamp::ZERO;
         for name in ["a", "x"] {
-            let left = leave_intent_of(&db, start, "a", name, by_presence());
+            let left = leave_intent_of(&db, start, "a", name, async_writes());
             last = left.await.unwrap();
         }
         if decided {
@@ -403,26 +403,26 @@ async fn an_async_commit_of_which_something_is_missing_never_happens() {
     let db = split_at(&["h"]).await;
     for (there, missing) in [("a", "x"), ("x", "a")] {
         let start = db.now().await.unwrap();
-        let left = leave_intent_of(&db, start, "a", there, by_presence());
+        let left = leave_intent_of(&db, start, "a", there, async_writes());
         left.await.unwrap();
         assert_eq!(get(&begin(&db).await, there).await, None);
-        let late = leave_intent_of(&db, start, "a", missing, by_presence()).await;
+        let late = leave_intent_of(&db, start, "a", missing, async_writes()).await;
         assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
         assert_eq!(get(&begin(&db).await, missing).await, None);
     }
     // Only the rollback record at the missing key blocks the late intent.
     let start = db.now().await.unwrap();
-    let left = leave_intent_of(&db, start, "a", "a", by_presence());
+    let left = leave_intent_of(&db, start, "a", "a", async_writes());
     left.await.unwrap();
     assert_eq!(get(&begin(&db).await, "a").await, None);
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
     replica.state().planted.plant(Fault::AdmitsLate);
-    let late = leave_intent_of(&db, start, "a", "x", by_presence()).await;
+    let late = leave_intent_of(&db, start, "a", "x", async_writes()).await;
     assert!(late.is_ok(), "{late:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_transaction_keeps_only_those_waiting_who_want_what_it_writes() {
+async fn a_large_transaction_blocks_only_users_of_its_keys() {
     let db = split_at(&["h"]).await;
     put(&db, "x", "old").await;
     let start = db.now().await.unwrap();

@@ -45,13 +45,13 @@ pub(crate) struct NodeLease {
 
 impl NodeLease {
     fn renew_lease(&mut self, said: Duration) {
-        if self.is_cut_off(said) {
+        if self.is_lease_expired(said) {
             self.breaks += 1;
         }
         self.heard = Some(said);
     }
 
-    fn is_cut_off(&self, now: Duration) -> bool {
+    fn is_lease_expired(&self, now: Duration) -> bool {
         self.heard
             .is_none_or(|heard| now.saturating_sub(heard) > CUT_OFF)
     }
@@ -71,7 +71,7 @@ impl Gateway {
         }
         let now = self.runtime.monotonic();
         let lease = self.lease.lock();
-        (!lease.is_cut_off(now)).then_some(lease.breaks)
+        (!lease.is_lease_expired(now)).then_some(lease.breaks)
     }
 
     /// Waits for a valid lease and returns its epoch, as [`Self::valid_lease`] does.
@@ -127,12 +127,12 @@ impl Gateway {
         }
         let heard = match self
             .router
-            .call_node(self.router.id(), Call::SilenceOf(node))
+            .call_node(self.router.id(), Call::HeartbeatAgeOf(node))
             .await
         {
             Err(_) => {
                 self.router
-                    .ask_coordinator(Call::SilenceOf(node), RPC_TIMEOUT)
+                    .call_coordinator(Call::HeartbeatAgeOf(node), RPC_TIMEOUT)
                     .await
             }
             heard => heard,
@@ -154,15 +154,15 @@ mod tests {
     fn a_node_knows_that_it_was_cut_off_though_it_is_heard_again() {
         let at = Duration::from_millis;
         let mut lease = NodeLease::default();
-        assert!(lease.is_cut_off(at(0)), "it was not heard yet");
+        assert!(lease.is_lease_expired(at(0)), "it was not heard yet");
         lease.renew_lease(at(500));
         let before = lease.breaks;
         lease.renew_lease(at(7_400));
         assert_eq!(lease.breaks, before);
-        assert!(!lease.is_cut_off(at(14_400)));
-        assert!(lease.is_cut_off(at(14_401)));
+        assert!(!lease.is_lease_expired(at(14_400)));
+        assert!(lease.is_lease_expired(at(14_401)));
         lease.renew_lease(at(14_500));
-        assert!(!lease.is_cut_off(at(14_500)));
+        assert!(!lease.is_lease_expired(at(14_500)));
         assert_ne!(lease.breaks, before);
     }
 }

@@ -60,7 +60,7 @@ impl Txn {
     /// Allocates `count` unique, ascending row ids.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when no node hands out timestamps.
+    /// [`Error::Unavailable`] when no node issues timestamps.
     pub async fn numbers(&self, count: u32) -> Result<RowNumbers, Error> {
         let mut found = Vec::with_capacity(2);
         let mut missing = count;

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 
 use crate::concurrency::LockStrength;
 use crate::keys::{Key, Span, Value};
-use crate::range::{AheadRequest, PrefetchRow, RowAhead};
+use crate::range::{PrefetchRequest, PrefetchRow, PrefetchedRow};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::api::IsolationLevel;
@@ -51,7 +51,7 @@ impl Prefetched {
         (held >= strength).then_some(written)
     }
 
-    fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<RowAhead>) {
+    fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<PrefetchedRow>) {
         if self.read != read || self.values.len() > ROWS_MAX {
             self.values.clear();
             self.read = read;
@@ -59,7 +59,7 @@ impl Prefetched {
         if self.locked.len() > ROWS_MAX {
             self.locked.clear();
         }
-        for RowAhead { key, value, locked } in rows {
+        for PrefetchedRow { key, value, locked } in rows {
             if let Some(lock) = weakest.zip(locked) {
                 self.locked.insert(key.clone(), lock);
             }
@@ -101,7 +101,12 @@ impl Txn {
     }
 
     /// Builds the request from the rows in `span` that are worth prefetching.
-    fn wanted_of(&self, span: &Span, first: PrefetchRow, next: Vec<PrefetchRow>) -> AheadRequest {
+    fn wanted_of(
+        &self,
+        span: &Span,
+        first: PrefetchRow,
+        next: Vec<PrefetchRow>,
+    ) -> PrefetchRequest {
         // Later statements then read at a newer timestamp, so only their locks are useful.
         let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
@@ -117,14 +122,14 @@ impl Txn {
                 rows.push(row);
             }
         }
-        AheadRequest {
+        PrefetchRequest {
             owner: self.owner(),
             rows,
             at: state.read,
         }
     }
 
-    async fn ask_for(&self, route: Route, request: AheadRequest) {
+    async fn ask_for(&self, route: Route, request: PrefetchRequest) {
         let weakest = request
             .rows
             .iter()

@@ -147,7 +147,7 @@ mod tests {
         let first = begin(&db).await;
         for n in 0..200 {
             first.put(key(n), vec![n].into()).unwrap();
-            first.make_room().await.unwrap();
+            first.spill_if_full().await.unwrap();
         }
         first.delete(key(0)).unwrap();
         let (savepoint, before) = (first.savepoint(), first.as_written());

@@ -44,7 +44,7 @@ impl Txn {
     }
 
     async fn get_stored(&self, key: &[u8], read: Timestamp) -> Result<Option<Value>, Error> {
-        if let Some(value) = self.stored_at_once(key, read) {
+        if let Some(value) = self.try_get_local(key, read) {
             return value;
         }
         // The slow path is boxed, so that the callers' futures stay small.
@@ -55,10 +55,14 @@ impl Txn {
             self.prepare_follower_read(&route, read, deadline).await;
             gateway.router.get(&route, key, read, deadline).await
         };
-        let value = gateway.router.settling(read, deadline, found).boxed().await;
+        let value = gateway
+            .router
+            .retry_past_intents(read, deadline, found)
+            .boxed()
+            .await;
         if self.inner.asked.are_wanted() {
             let found = value.as_ref().ok().and_then(Option::as_ref);
-            self.note_asked(key, |remote| {
+            self.note_request(key, |remote| {
                 let value = found.filter(|_| remote);
                 value.map(|value| (key, value)).into_iter().collect()
             });
@@ -83,7 +87,7 @@ impl Txn {
     }
 
     /// The stored value of a key, if that needs neither waiting nor a remote request.
-    pub(super) fn stored_at_once(
+    pub(super) fn try_get_local(
         &self,
         key: &[u8],
         read: Timestamp,
@@ -91,30 +95,30 @@ impl Txn {
         let replica = self.inner.gateway.router.ranges.at(key)?;
         let value = replica.try_get(key, read)?;
         if self.inner.asked.are_wanted() {
-            self.note_asked(key, |_| Vec::new());
+            self.note_request(key, |_| Vec::new());
         }
         Some(value)
     }
 
-    /// Collects per-range request statistics until [`Self::take_asked`].
-    pub fn count_asked(&self) {
+    /// Collects per-range request statistics until [`Self::take_request_stats`].
+    pub fn count_requests(&self) {
         self.inner.asked.begin();
     }
 
-    /// The request statistics since [`Self::count_asked`].
-    pub fn take_asked(&self) -> Vec<RequestStats> {
+    /// The request statistics since [`Self::count_requests`].
+    pub fn take_request_stats(&self) -> Vec<RequestStats> {
         self.inner.asked.take()
     }
 
     /// Counts a request to the range of `key`. `received` takes whether the range is remote and returns the
     /// rows.
-    fn note_asked<'a>(
+    fn note_request<'a>(
         &self,
         key: &[u8],
         received: impl FnOnce(bool) -> Vec<(&'a [u8], &'a Bytes)>,
     ) {
         if let Ok(route) = self.inner.gateway.router.route(key) {
-            let leader = self.best_asked(&route);
+            let leader = self.preferred_node(&route);
             let remote = leader != Some(self.inner.gateway.router.id());
             self.inner
                 .asked
@@ -123,9 +127,9 @@ impl Txn {
     }
 
     /// The node to read a range from: its leader or, for historical reads, this node if it has a replica.
-    fn best_asked(&self, route: &Route) -> Option<NodeId> {
+    fn preferred_node(&self, route: &Route) -> Option<NodeId> {
         let gateway = &self.inner.gateway;
-        match self.inner.reads_past && route.held().is_some() {
+        match self.inner.reads_past && route.local_replica().is_some() {
             true => Some(gateway.router.id()),
             false => gateway.router.led_by(route),
         }
@@ -191,7 +195,7 @@ impl Txn {
         let Some(first) = keys.first().filter(|_| self.inner.asked.are_wanted()) else {
             return;
         };
-        self.note_asked(first, |remote| {
+        self.note_request(first, |remote| {
             let rows = keys.iter().zip(values).filter(|_| remote);
             let rows = rows.filter_map(|(key, value)| Some((key.as_ref(), value.as_ref()?)));
             rows.collect()
@@ -225,7 +229,7 @@ impl Txn {
                 Ok((route, span)) => LeaderSpan {
                     span,
                     range: Some(route.range()),
-                    leader: self.best_asked(&route),
+                    leader: self.preferred_node(&route),
                 },
                 Err(_) => LeaderSpan {
                     span: left.clone(),
@@ -247,7 +251,7 @@ impl Txn {
         if state.finished || is_private || self.own_writes(&mut state, span).touches(span) {
             return None;
         }
-        let replica = self.inner.gateway.router.held_whole(span)?;
+        let replica = self.inner.gateway.router.local_replica_of(span)?;
         let leads = self.inner.gateway.router.leads(&replica);
         leads.then(|| replica.watch(span.clone(), state.read))
     }
@@ -263,20 +267,24 @@ impl Txn {
             (state.read, self.own_writes(&mut state, within))
         };
         let gateway = &self.inner.gateway;
-        let replica = gateway.router.held_whole(within);
+        let replica = gateway.router.local_replica_of(within);
         let Some(replica) = replica.filter(|replica| gateway.router.leads(replica)) else {
             return Ok(None);
         };
         let written = || async {
             match replica.written_since(watch, within, read).await {
                 // The watch belongs to this replica: no other can answer.
-                Err(Refusal::Moved | Refusal::Elsewhere(_)) => Ok(None),
+                Err(Refusal::Moved | Refusal::NotLeader(_)) => Ok(None),
                 other => other,
             }
         };
         let router = &self.inner.gateway.router;
         let deadline = &router.deadline();
-        let Some(mut keys) = router.settling(read, deadline, written).boxed().await? else {
+        let Some(mut keys) = router
+            .retry_past_intents(read, deadline, written)
+            .boxed()
+            .await?
+        else {
             return Ok(None);
         };
         if own.touches(within) {
@@ -312,10 +320,13 @@ impl Txn {
                 .scan(&route, part, reverse, at, deadline)
                 .await
         };
-        let opened = gateway.router.settling(at, deadline, opened).await?;
+        let opened = gateway
+            .router
+            .retry_past_intents(at, deadline, opened)
+            .await?;
         if self.inner.asked.are_wanted() {
             let (rows, part) = &opened;
-            self.note_asked(&part.start, |_| rows.received());
+            self.note_request(&part.start, |_| rows.received());
         }
         Ok(opened)
     }

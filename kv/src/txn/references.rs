@@ -150,7 +150,7 @@ impl Txn {
                 let mut key = marker(additions, parent);
                 key.extend_from_slice(&self.inner.start.0.to_be_bytes());
                 self.delete(key.into())?;
-                self.make_room().await?;
+                self.spill_if_full().await?;
             }
         }
         Ok(Referred::Missing(missing))
@@ -201,7 +201,7 @@ impl Txn {
     ) -> Result<SpanGuard, Error> {
         for parent in parents {
             self.delete(marker(&relationship.removals, parent).into())?;
-            self.make_room().await?;
+            self.spill_if_full().await?;
         }
         let Some(additions) = &relationship.additions else {
             return self.guard(children).await;

@@ -29,12 +29,12 @@ pub struct RequestStats {
 
 /// Collects a transaction's request statistics while enabled.
 #[derive(Debug, Default)]
-pub(crate) struct AskedRanges {
+pub(crate) struct RequestedRanges {
     wanted: AtomicBool,
     ranges: Mutex<BTreeMap<(u64, Option<NodeId>), RequestStats>>,
 }
 
-impl AskedRanges {
+impl RequestedRanges {
     /// Whether collection is enabled.
     pub(crate) fn are_wanted(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_range_and_leader() {
-        let asked = AskedRanges::default();
+        let asked = RequestedRanges::default();
         assert!(!asked.are_wanted());
         asked.begin();
         assert!(asked.are_wanted());

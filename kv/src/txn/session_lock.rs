@@ -64,7 +64,7 @@ fn strength(exclusive: bool) -> LockStrength {
 #[derive(Clone, Copy)]
 struct HeldMode {
     exclusive: bool,
-    touch: u64,
+    lease_epoch: u64,
 }
 
 /// A named session lock, released on drop.
@@ -124,11 +124,14 @@ impl SessionLock {
         };
         let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
         loop {
-            let touch = gateway.wait_for_lease().await?;
+            let lease_epoch = gateway.wait_for_lease().await?;
             self.tried.store(true, Ordering::Relaxed);
             let others = enter(gateway, &self.key, me).boxed().await?;
             if others.is_empty() {
-                *self.held.lock() = Some(HeldMode { exclusive, touch });
+                *self.held.lock() = Some(HeldMode {
+                    exclusive,
+                    lease_epoch,
+                });
                 if self.is_held() {
                     self.txn.note_granted(&timer);
                     return Ok(true);
@@ -156,10 +159,10 @@ impl SessionLock {
     /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
     /// hold it.
     pub fn is_held(&self) -> bool {
-        let touch = self.txn.gateway().valid_lease();
+        let lease_epoch = self.txn.gateway().valid_lease();
         self.held
             .lock()
-            .is_some_and(|held| touch == Some(held.touch))
+            .is_some_and(|held| lease_epoch == Some(held.lease_epoch))
     }
 
     /// Releases the lock. If `self` is the last handle, the lock is free when this returns.

@@ -21,7 +21,7 @@ use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
-use crate::txn::request_stats::AskedRanges;
+use crate::txn::request_stats::RequestedRanges;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
@@ -41,7 +41,7 @@ pub(super) struct State {
     pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
     pub(super) private: PrivateBuffers,
-    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::make_room`](super::Txn::make_room).
+    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::make_room).
     pub(super) pieces: usize,
     pub(super) saved: Vec<Saved>,
     pub(super) next_savepoint: u64,
@@ -126,7 +126,7 @@ impl State {
         let dependencies = self
             .dependencies
             .get_or_insert_with(|| CatalogDependencies::new(read));
-        dependencies.use_it(read);
+        dependencies.note_use(read);
     }
 }
 
@@ -145,7 +145,7 @@ pub(super) struct Inner {
     pub(super) validates_now: AtomicBool,
     /// The read timestamp is old enough for follower reads.
     pub(super) reads_past: bool,
-    pub(super) asked: AskedRanges,
+    pub(super) asked: RequestedRanges,
     pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
     pub(super) state: Mutex<State>,
 }
@@ -162,7 +162,7 @@ impl Inner {
     /// Releases all locks.
     pub(super) fn release_all(&self, keys: &[Bytes], many: bool, remote: &[Route]) {
         if many {
-            self.disperse();
+            self.release_compressed();
         }
         self.release(keys);
         for route in remote {

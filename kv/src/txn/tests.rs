@@ -177,7 +177,7 @@ async fn lost_updates_are_prevented_at_every_level() {
 }
 
 #[tokio::test]
-async fn what_writes_rest_on_is_validated_at_every_level() {
+async fn catalog_dependencies_are_validated_at_every_level() {
     use IsolationLevel::{ReadCommitted, RepeatableRead, Serializable};
     for level in [ReadCommitted, RepeatableRead, Serializable] {
         let db = Db::in_memory();
@@ -233,7 +233,7 @@ async fn recalled(db: &Db, remembered: &CatalogCacheEntry<String>) -> Option<Str
 }
 
 #[tokio::test]
-async fn what_was_read_of_the_catalog_serves_until_it_changes() {
+async fn a_catalog_read_is_cached_until_a_change() {
     let db = Db::in_memory();
     let remembered = CatalogCacheEntry::default();
     change_catalog(&db, "1").await;
@@ -506,13 +506,13 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
     let refused = txn.put(key("d"), vec![1; 500].into());
     assert!(matches!(refused, Err(Error::TooLarge { limit: 2_000, .. })));
     let saved = txn.savepoint();
-    txn.make_room().await.unwrap();
+    txn.spill_if_full().await.unwrap();
     let then = txn.as_written();
     for name in ["d", "b"] {
         txn.put(key(name), vec![2; 500].into()).unwrap();
     }
     txn.delete(key("a")).unwrap();
-    txn.make_room().await.unwrap();
+    txn.spill_if_full().await.unwrap();
     let all = |txn: Txn| async move {
         let mut scan = txn.scan(keys::user_span(), ScanOptions::default());
         let mut found = String::new();
@@ -529,7 +529,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
     assert_eq!(txn.get(&key("b")).await.unwrap().unwrap()[0], 2);
     txn.unwrite(saved).unwrap();
     assert_eq!(all(txn.clone()).await, "a1 b1 c1 ");
-    txn.make_room().await.unwrap();
+    txn.spill_if_full().await.unwrap();
     txn.put(key("c"), vec![3; 500].into()).unwrap();
     txn.commit().await.unwrap();
     assert_eq!(all(begin(&db).await).await, "a1 b1 c3 ");

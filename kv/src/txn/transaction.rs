@@ -23,7 +23,7 @@ use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
-use crate::txn::request_stats::AskedRanges;
+use crate::txn::request_stats::RequestedRanges;
 use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
 
@@ -85,7 +85,7 @@ impl Txn {
 
     /// Ends this transaction and starts a new one with its options and locks but none of its writes. The
     /// locked rows therefore stay unchanged for the retry after a conflict.
-    pub async fn begin_again(&self) -> Result<Self, Error> {
+    pub async fn begin_retry(&self) -> Result<Self, Error> {
         let (gateway, holder) = (&self.inner.gateway, self.inner.holder);
         let txn = Self::begin(gateway, self.inner.options.clone()).await?;
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
@@ -160,7 +160,7 @@ impl Txn {
             validates,
             validates_now: AtomicBool::new(false),
             reads_past,
-            asked: AskedRanges::default(),
+            asked: RequestedRanges::default(),
             wait_observer: OnceLock::new(),
             state: Mutex::new(state),
         };
@@ -344,7 +344,7 @@ impl Txn {
     /// # Errors
     /// [`Error::KeyTooLong`], [`Error::ValueTooLong`]: nothing was buffered.
     pub fn put(&self, key: Key, value: Value) -> Result<(), Error> {
-        keys::check_room(&key)?;
+        keys::check_key_length(&key)?;
         if value.len() > VALUE_BYTES_MAX {
             return Err(Error::ValueTooLong {
                 bytes: value.len(),
@@ -361,7 +361,7 @@ impl Txn {
     /// [`Error::KeyTooLong`] when there can be no such key.
     pub fn delete(&self, key: Key) -> Result<(), Error> {
         if !keys::fits_engine(&key) {
-            keys::check_room(&key)?;
+            keys::check_key_length(&key)?;
         }
         self.write(key, None)
     }
@@ -379,7 +379,7 @@ impl Txn {
             return Err(Error::Finished);
         }
         let bytes = state.writes.bytes() + WriteBuffer::cost(&key, value.as_ref());
-        // Bulk writers call `make_room`, which spills well below this limit.
+        // Bulk writers call `spill_if_full`, which spills well below this limit.
         let limit = self
             .inner
             .gateway
@@ -405,7 +405,7 @@ impl Txn {
     ///
     /// # Errors
     /// [`Error::DiskFull`].
-    pub async fn make_room(&self) -> Result<(), Error> {
+    pub async fn spill_if_full(&self) -> Result<(), Error> {
         let most = self.inner.gateway.router.config.txn_bytes_max;
         let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();

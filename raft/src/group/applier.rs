@@ -165,12 +165,12 @@ impl Applier {
         bytes: usize,
     ) -> Result<Vec<Bytes>, io::Error> {
         if !self.may_block(entries.len(), bytes) {
-            return self.apply_here(entries);
+            return self.apply_inline(entries);
         }
         let (moved, this) = (std::mem::take(entries), self.clone());
         let applied = crate::shell::blocking(move || {
             let mut moved = moved;
-            this.apply_here(&mut moved)
+            this.apply_inline(&mut moved)
         });
         applied.await?
     }
@@ -181,7 +181,7 @@ impl Applier {
     }
 
     /// [`Self::apply`] on the calling thread.
-    pub(super) fn apply_here(&self, entries: &mut Vec<Entry>) -> Result<Vec<Bytes>, io::Error> {
+    pub(super) fn apply_inline(&self, entries: &mut Vec<Entry>) -> Result<Vec<Bytes>, io::Error> {
         let Some(last) = entries.last().map(|entry| entry.position) else {
             return Ok(Vec::new());
         };

@@ -45,7 +45,7 @@ pub(crate) struct Core {
     pub(crate) vote_guard: Option<Instant>,
     pub(crate) quiescence: Quiescence,
     /// When the last message from a leader arrived, or when the core started.
-    pub(crate) heard: Mutex<Instant>,
+    pub(crate) last_contact: Mutex<Instant>,
     /// The error to report once the log is found to have lost acknowledged entries.
     pub(crate) lost: OnceLock<String>,
 }
@@ -106,12 +106,12 @@ impl Core {
 
     /// Records a message from a leader.
     pub(super) fn note_leader(&self) {
-        *self.heard.lock() = Instant::now();
+        *self.last_contact.lock() = Instant::now();
     }
 
     /// Whether a message from a leader arrived within the last `time`.
-    pub(super) fn has_heard_within(&self, time: Duration) -> bool {
-        Instant::now() < *self.heard.lock() + time
+    pub(super) fn had_contact_within(&self, time: Duration) -> bool {
+        Instant::now() < *self.last_contact.lock() + time
     }
 
     pub(super) async fn initialize(&self, members: &[Peer]) -> Result<(), MembershipError> {
@@ -129,22 +129,22 @@ impl Core {
         })
     }
 
-    /// Proposes a command. May return before apply if it commits in the term `enough_in`; 0 disables that.
+    /// Proposes a command. May return before apply if it commits in the term `early_ack_term`; 0 disables that.
     pub(super) async fn submit(
         &self,
         group: &GroupInner,
         command: Bytes,
-        enough_in: u64,
+        early_ack_term: u64,
     ) -> Result<Committed, ProposeError> {
         for _ in 0..=LEASE_RETRIES {
-            let proposal = Proposal::new(enough_in);
+            let proposal = Proposal::new(early_ack_term);
             let proposer = Proposer::new(&proposal);
             let write = self
                 .raft
                 .write(Command(command.clone()))
                 .responder(ProposalResponder::new(&proposal));
             write.await.map_err(|_| ProposeError::Stopped)?;
-            let outcome = match proposer.news().await {
+            let outcome = match proposer.next_event().await {
                 ProposalEvent::Committed => return Ok(Committed::Unapplied),
                 ProposalEvent::Answered(outcome) => outcome,
                 ProposalEvent::Dropped => return Err(ProposeError::Ambiguous { hint: None }),
@@ -179,9 +179,9 @@ impl Core {
 
     /// Whether this replica leads `term` and a quorum has acknowledged it within the lease duration.
     pub(super) fn holds_lease(&self, group: &GroupInner, term: u64) -> bool {
-        let lease = group.wiring.config.timing.lease();
+        let lease = group.host_context.config.timing.lease();
         // Acknowledgements from before the last detected suspension do not count for the lease.
-        let suspended = group.wiring.suspensions.last_detected();
+        let suspended = group.host_context.suspensions.last_detected();
         let metrics = self.metrics.borrow_watched();
         metrics.last_quorum_acked.is_some_and(|acked| {
             let acked = acked.into_inner();
@@ -194,7 +194,7 @@ impl Core {
 
     /// Confirms with a quorum round trip (ReadIndex) that this replica led at some instant during the call.
     pub(super) async fn confirm(&self, group: &GroupInner) -> Result<Leadership, BarrierError> {
-        let timeout = group.wiring.config.timing.lease();
+        let timeout = group.host_context.config.timing.lease();
         for _ in 0..=LEASE_RETRIES {
             let term = group.cell.led_term();
             if term == 0 {
@@ -330,8 +330,8 @@ impl Core {
                     .map_err(|_| MembershipError::Stopped)?;
             }
         };
-        let patience = group.wiring.config.timing.lease() * 2;
-        tokio::time::timeout(patience, moved)
+        let time_limit = group.host_context.config.timing.lease() * 2;
+        tokio::time::timeout(time_limit, moved)
             .await
             .unwrap_or(Err(MembershipError::Ambiguous))
     }

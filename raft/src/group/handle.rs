@@ -136,7 +136,7 @@ pub(crate) enum Running {
 pub(crate) struct GroupInner {
     pub(crate) id: GroupId,
     pub(crate) me: Peer,
-    pub(crate) wiring: Arc<HostContext>,
+    pub(crate) host_context: Arc<HostContext>,
     pub(crate) cell: Arc<LeaderCell>,
     pub(crate) factory: MachineFactory,
     /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
@@ -241,7 +241,7 @@ impl Group {
             Some(Running::SingleReplica(_)) => Err(MembershipError::founded()),
             Some(Running::Core(_)) if members == [self.inner.me] => {
                 let inner = Arc::clone(&self.inner);
-                whole(async move { inner.bootstrap_single().await }).await
+                run_to_completion(async move { inner.bootstrap_single().await }).await
             }
             Some(Running::Core(core)) => core.initialize(&members).await,
         }
@@ -270,21 +270,21 @@ impl Group {
         self.submit(command, term).await
     }
 
-    /// Proposes a command. May return before apply if it commits in the term `enough_in`; 0 disables that.
-    async fn submit(&self, command: Bytes, enough_in: u64) -> Result<Committed, ProposeError> {
-        let limit = self.inner.wiring.config.command_bytes_max;
+    /// Proposes a command. May return before apply if it commits in the term `early_ack_term`; 0 disables that.
+    async fn submit(&self, command: Bytes, early_ack_term: u64) -> Result<Committed, ProposeError> {
+        let limit = self.inner.host_context.config.command_bytes_max;
         if command.len() > limit {
             return Err(ProposeError::TooLarge {
                 bytes: command.len(),
                 limit,
             });
         }
-        self.inner.wiring.counters.proposals.add();
+        self.inner.host_context.counters.proposals.add();
         match self.inner.running().ok_or(ProposeError::Stopped)? {
-            Running::SingleReplica(alone) => alone.submit(command, enough_in).await,
+            Running::SingleReplica(single) => single.submit(command, early_ack_term).await,
             Running::Core(core) => {
                 self.inner.use_core(&core);
-                core.submit(&self.inner, command, enough_in).await
+                core.submit(&self.inner, command, early_ack_term).await
             }
         }
     }
@@ -326,8 +326,8 @@ impl Group {
                 core.confirm(&self.inner).await
             }
             // A single replica leads as soon as its log is applied.
-            Running::SingleReplica(alone) => {
-                let ready = alone.wait(|| self.leadership().is_some());
+            Running::SingleReplica(single) => {
+                let ready = single.wait(|| self.leadership().is_some());
                 let _ = tokio::time::timeout(self.lease(), ready).await;
                 self.leadership().ok_or(BarrierError::NoQuorum)
             }
@@ -339,7 +339,7 @@ impl Group {
         match &*self.inner.running.read() {
             None => 0,
             Some(Running::Core(core)) => core.term(),
-            Some(Running::SingleReplica(alone)) => alone.term(),
+            Some(Running::SingleReplica(single)) => single.term(),
         }
     }
 
@@ -359,8 +359,8 @@ impl Group {
             None => false,
             Some(Running::SingleReplica(_)) => true,
             Some(Running::Core(core)) => {
-                let patience = self.inner.wiring.config.timing.promise();
-                core.is_quiescent() || self.leads() || core.has_heard_within(patience * 2)
+                let time_limit = self.inner.host_context.config.timing.promise();
+                core.is_quiescent() || self.leads() || core.had_contact_within(time_limit * 2)
             }
         }
     }
@@ -379,7 +379,7 @@ impl Group {
     async fn wait(&self, is_so: impl Fn() -> bool) -> Result<(), BarrierError> {
         let is_so = match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => core.wait(is_so).await,
-            Running::SingleReplica(alone) => alone.wait(is_so).await,
+            Running::SingleReplica(single) => single.wait(is_so).await,
         };
         is_so.then_some(()).ok_or(BarrierError::Stopped)
     }
@@ -394,16 +394,16 @@ impl Group {
     ) -> Result<(), MembershipError> {
         let core = match self.inner.running().ok_or(MembershipError::Stopped)? {
             Running::Core(core) => core,
-            Running::SingleReplica(alone) => {
-                let newest = alone.applier().membership().position;
+            Running::SingleReplica(single) => {
+                let newest = single.applier().membership().position;
                 if only_if.is_some() && only_if != newest {
                     return Err(MembershipError::Refused {
                         reason: "the membership is another one by now".to_owned(),
                     });
                 }
-                drop(alone);
+                drop(single);
                 let inner = Arc::clone(&self.inner);
-                whole(async move { inner.take_peers().await }).await?
+                run_to_completion(async move { inner.switch_to_openraft().await }).await?
             }
         };
         self.inner.use_core(&core);
@@ -429,7 +429,7 @@ impl Group {
     pub async fn campaign(&self) -> Result<(), BarrierError> {
         match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => {
-                core.rouse();
+                core.resume_timers();
                 // The replica may have acknowledged a leader before it was reopened.
                 if core.vote_guard_holds() {
                     return Ok(());
@@ -447,7 +447,7 @@ impl Group {
         match &*self.inner.running.read() {
             None => GroupStatus::default(),
             Some(Running::Core(core)) => core.status(),
-            Some(Running::SingleReplica(alone)) => alone.status(self.inner.me),
+            Some(Running::SingleReplica(single)) => single.status(self.inner.me),
         }
     }
 
@@ -459,12 +459,12 @@ impl Group {
 
     /// The lease duration of this replica's host; see [`crate::Timing`].
     pub fn lease(&self) -> Duration {
-        self.inner.wiring.config.timing.lease()
+        self.inner.host_context.config.timing.lease()
     }
 }
 
 /// Runs `change` to completion in its own task, even if the caller is cancelled.
-async fn whole<T: Send + 'static>(
+async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, MembershipError>> + Send + 'static,
 ) -> Result<T, MembershipError> {
     let (sender, receiver) = oneshot::channel();

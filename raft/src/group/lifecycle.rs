@@ -32,7 +32,7 @@ impl GroupInner {
     pub(crate) fn new(
         id: GroupId,
         replica: ReplicaId,
-        wiring: Arc<HostContext>,
+        host_context: Arc<HostContext>,
         factory: MachineFactory,
         admits: Option<SnapshotFilter>,
     ) -> Self {
@@ -40,9 +40,9 @@ impl GroupInner {
             id,
             me: Peer {
                 replica,
-                place: wiring.config.place,
+                place: host_context.config.place,
             },
-            wiring,
+            host_context,
             cell: Arc::new(LeaderCell::new(replica)),
             factory,
             admits,
@@ -112,7 +112,7 @@ impl GroupInner {
     }
 
     async fn open(&self) -> Result<(), OpenError> {
-        let log = self.wiring.log.open_group(self.id, self.me.replica)?;
+        let log = self.host_context.log.open_group(self.id, self.me.replica)?;
         let machine = (self.factory)()?;
         let applied = machine.applied()?.position;
         let state = log.state();
@@ -158,8 +158,8 @@ impl GroupInner {
         applier: Applier,
         founds: Option<Membership>,
     ) -> Result<Arc<SingleReplica>, StorageError> {
-        let alone = SingleReplica::start(self.me.replica, log, applier, &self.cell, founds);
-        Ok(Arc::new(alone.await?))
+        let single = SingleReplica::start(self.me.replica, log, applier, &self.cell, founds);
+        Ok(Arc::new(single.await?))
     }
 
     /// Makes this replica, which is open and empty, the only member of its group.
@@ -186,9 +186,9 @@ impl GroupInner {
             members,
         };
         let (log, applier) = (Arc::clone(&core.log), core.applier.clone());
-        let alone = self.start_single(log, applier, Some(founds)).await;
-        let alone = alone.map_err(|_| MembershipError::Stopped)?;
-        *self.running.write() = Some(Running::SingleReplica(alone));
+        let single = self.start_single(log, applier, Some(founds)).await;
+        let single = single.map_err(|_| MembershipError::Stopped)?;
+        *self.running.write() = Some(Running::SingleReplica(single));
         Ok(())
     }
 
@@ -197,20 +197,20 @@ impl GroupInner {
     ///
     /// Invariant: openraft starts on a log whose entries are all durable and applied, and is its only writer
     /// from then on.
-    pub(super) async fn take_peers(&self) -> Result<Arc<Core>, MembershipError> {
+    pub(super) async fn switch_to_openraft(&self) -> Result<Arc<Core>, MembershipError> {
         let core = {
             let _starting = self.starting.lock().await;
-            let alone = match self.running() {
-                Some(Running::SingleReplica(alone)) if !self.is_closed() => alone,
+            let single = match self.running() {
+                Some(Running::SingleReplica(single)) if !self.is_closed() => single,
                 Some(Running::Core(core)) => return Ok(core),
                 _ => return Err(MembershipError::Stopped),
             };
             // On failure, the host's supervisor stops the replica.
-            alone.drain().await.map_err(|_| MembershipError::Stopped)?;
+            single.drain().await.map_err(|_| MembershipError::Stopped)?;
             self.running.write().take();
             self.cell.reset();
-            let (log, applier) = (Arc::clone(alone.log()), alone.applier().clone());
-            drop(alone);
+            let (log, applier) = (Arc::clone(single.log()), single.applier().clone());
+            drop(single);
             debug_assert_eq!(
                 log.state().last,
                 applier.applied(),
@@ -227,7 +227,7 @@ impl GroupInner {
             core
         };
         let leads = core.wait(|| matches!(self.cell.view(), CellView::Sole(_)));
-        match tokio::time::timeout(self.wiring.config.timing.lease(), leads).await {
+        match tokio::time::timeout(self.host_context.config.timing.lease(), leads).await {
             Ok(true) => Ok(core),
             Ok(false) => Err(MembershipError::Stopped),
             Err(_) => Err(MembershipError::NotLeader { hint: None }),
@@ -253,27 +253,27 @@ impl GroupInner {
         let network = Network {
             group: self.id,
             from: self.me,
-            transport: Arc::clone(&self.wiring.transport),
-            transfers: Arc::clone(&self.wiring.transfers),
-            sends: Arc::clone(&self.wiring.sends),
-            counters: Arc::clone(&self.wiring.counters),
+            transport: Arc::clone(&self.host_context.transport),
+            transfers: Arc::clone(&self.host_context.transfers),
+            sends: Arc::clone(&self.host_context.sends),
+            counters: Arc::clone(&self.host_context.counters),
             pace: Arc::clone(&pace),
             acknowledged: Arc::default(),
-            unanswered: Arc::new(Unanswered::new(self.wiring.config.timing.silence())),
-            patience: self.wiring.config.timing.promise(),
+            unanswered: Arc::new(Unanswered::new(self.host_context.config.timing.silence())),
+            time_limit: self.host_context.config.timing.promise(),
         };
         let adapter = LogAdapter {
             log: Arc::clone(&log),
             cell: Arc::clone(&self.cell),
             unsynced,
             pace,
-            counters: Arc::clone(&self.wiring.counters),
+            counters: Arc::clone(&self.host_context.counters),
         };
-        let raft_config = Arc::clone(&self.wiring.raft_config);
+        let raft_config = Arc::clone(&self.host_context.raft_config);
         let new = Raft::new(self.me.replica.0, raft_config, network, adapter, machine);
         let fatal = |error: String| StorageError::new(format!("group {}: {error}", self.id));
         let panicked = Panicked::default();
-        let raft = gathered(&panicked, seeded(self.wiring.next_seed(), new))
+        let raft = gathered(&panicked, seeded(self.host_context.next_seed(), new))
             .await
             .map_err(|error| fatal(error.to_string()))?;
         running.store(true, Ordering::Release);
@@ -288,7 +288,7 @@ impl GroupInner {
             .map_err(|error| fatal(error.to_string()))?;
         // No other leader's lease can depend on a sole voter.
         let vote_guard =
-            (voted && !sole).then(|| Instant::now() + self.wiring.config.timing.promise());
+            (voted && !sole).then(|| Instant::now() + self.host_context.config.timing.promise());
         if vote_guard.is_none() {
             raft.runtime_config().elect(true);
         }
@@ -306,7 +306,7 @@ impl GroupInner {
             staging: Mutex::new(Staging::default()),
             vote_guard,
             quiescence: Quiescence::default(),
-            heard: Mutex::new(Instant::now()),
+            last_contact: Mutex::new(Instant::now()),
             lost: OnceLock::new(),
         }))
     }
@@ -326,7 +326,7 @@ impl GroupInner {
             Some(Running::Core(core)) => {
                 let _ = core.raft.shutdown().await;
             }
-            Some(Running::SingleReplica(alone)) => alone.stop().await,
+            Some(Running::SingleReplica(single)) => single.stop().await,
             None => {}
         }
     }

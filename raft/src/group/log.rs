@@ -143,7 +143,7 @@ impl RaftLogStorage<Types> for LogAdapter {
         // A follower cannot respond before the sync, so it writes inline; a leader replicates meanwhile.
         if self.cell.led_term() == 0 {
             self.log.append_later(entries, Box::new(done));
-            self.log.write_here();
+            self.log.write_inline();
         } else {
             self.log.append(entries, Box::new(done));
         }

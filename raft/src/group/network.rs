@@ -45,7 +45,7 @@ type Appending<'s> = BoxFuture<'s, Result<AppendResponses<'s>, RPCError<Types>>>
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// Timeout of a snapshot chunk, on top of its transfer time. The chunk is then resent.
-const CHUNK_ANSWER: Duration = Duration::from_secs(5);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lowest assumed rate at which a peer receives and persists data: 1 Mbit/s.
 ///
 /// A request that times out in transit is resent and queues behind the first copy, so too short a timeout
@@ -68,7 +68,7 @@ pub(crate) struct Network {
     pub(super) acknowledged: Arc<Acknowledged>,
     pub(super) unanswered: Arc<Unanswered>,
     /// Timeout of an append request, on top of its transfer time.
-    pub(super) patience: Duration,
+    pub(super) time_limit: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -90,7 +90,7 @@ impl RaftNetworkFactory<Types> for Network {
             pace: Arc::clone(&self.pace),
             acknowledged: Arc::clone(&self.acknowledged),
             unanswered: Arc::clone(&self.unanswered),
-            patience: self.patience,
+            time_limit: self.time_limit,
         }
     }
 }
@@ -107,7 +107,7 @@ pub(crate) struct Connection {
     pace: Arc<AppendPacer>,
     acknowledged: Arc<Acknowledged>,
     unanswered: Arc<Unanswered>,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Connection {
@@ -148,7 +148,7 @@ impl Connection {
     /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
     async fn report_log_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
-        let told = self.call(lost, RPCTypes::AppendEntries, self.patience);
+        let told = self.call(lost, RPCTypes::AppendEntries, self.time_limit);
         if let Ok(Reply::LogLost { confirmed: false }) = told.await {
             // The peer has the entries again, or never lost them.
             self.acknowledged.forget(self.to.replica);
@@ -191,7 +191,7 @@ impl Connection {
                 vote_granted: reply.granted,
                 last_log_id: reply.last.map(convert::log_id),
             }),
-            _ => Err(odd_reply()),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -202,7 +202,7 @@ impl Connection {
         chunk: SnapshotChunk,
     ) -> Result<Option<RaftVote>, StreamingError<Types>> {
         let mut tries = 0;
-        let ttl = CHUNK_ANSWER + time_for(chunk.data.len());
+        let ttl = CHUNK_TIMEOUT + time_for(chunk.data.len());
         loop {
             let sent = self.call(
                 Request::Snapshot(chunk.clone()),
@@ -226,7 +226,7 @@ impl Connection {
                 Reply::Snapshot(SnapshotReply::Restart) => Err(StreamingError::Network(
                     NetworkError::from_string("snapshot must start again"),
                 )),
-                _ => Err(odd_reply().into()),
+                _ => Err(unexpected_reply().into()),
             };
         }
     }
@@ -276,7 +276,7 @@ impl Connection {
                 self.counters.snapshots_sent.add();
                 Ok(SnapshotResponse::new(vote))
             }
-            None => Err(odd_reply().into()),
+            None => Err(unexpected_reply().into()),
         }
     }
 }
@@ -322,7 +322,7 @@ impl SnapshotChunks {
     }
 }
 
-fn odd_reply() -> RPCError<Types> {
+fn unexpected_reply() -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::new(&Refusal::Malformed))
 }
 
@@ -350,13 +350,13 @@ impl RaftNetworkV2<Types> for Connection {
             return Err(self.report_log_loss(term, acknowledged).await);
         }
         if self.unanswered.note_append(self.to.replica, sim_now()) {
-            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.patience);
+            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.time_limit);
             probe.await?;
         }
         // openraft's timeout is one heartbeat interval, regardless of latency and request size, so it is
         // ignored. openraft times out heartbeats itself.
         let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
-        let ttl = self.patience + time_for(bytes.sum());
+        let ttl = self.time_limit + time_for(bytes.sum());
         let last = request.entries.last().map(|entry| entry.position);
         let body = Request::Append(request);
         match self.call(body, RPCTypes::AppendEntries, ttl).await? {
@@ -377,7 +377,7 @@ impl RaftNetworkV2<Types> for Connection {
             Reply::Append(AppendReply::HigherVote(vote)) => {
                 Ok(AppendEntriesResponse::HigherVote(convert::raft_vote(&vote)))
             }
-            _ => Err(odd_reply()),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -437,7 +437,7 @@ impl RaftNetworkV2<Types> for Connection {
             Reply::TransferLeader { accepted: false } => Err(RPCError::Network(
                 NetworkError::from_string("the successor does not campaign"),
             )),
-            _ => Err(odd_reply()),
+            _ => Err(unexpected_reply()),
         }
     }
 }

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_not_needed_can_wait() {
+    fn appends_outside_the_quorum_can_wait() {
         let (a, b, c) = (ReplicaId(2), ReplicaId(3), ReplicaId(4));
         let pace = AppendPacer::new(members(&[&[1, 2, 3]]));
         assert!(!pace.can_wait(a) && !pace.can_wait(b), "nothing is known");

@@ -15,13 +15,13 @@ use super::types::{LogId, Types};
 /// An in-flight command with the result type `T`.
 pub(crate) struct Proposal<T> {
     /// The term in which the proposer waits only for the commit; 0 for none.
-    enough_in: u64,
+    early_ack_term: u64,
     stage: Mutex<Stage<T>>,
     proposer: AtomicWaker,
 }
 
 enum Stage<T> {
-    UnderWay,
+    InFlight,
     Committed,
     Answered(T),
     /// It was dropped without an answer.
@@ -38,18 +38,18 @@ pub(crate) enum ProposalEvent<T> {
 }
 
 impl<T> Proposal<T> {
-    /// Creates a proposal that completes at commit, before apply, if it commits in the term `enough_in`.
-    pub(super) fn new(enough_in: u64) -> Arc<Self> {
+    /// Creates a proposal that completes at commit, before apply, if it commits in the term `early_ack_term`.
+    pub(super) fn new(early_ack_term: u64) -> Arc<Self> {
         Arc::new(Self {
-            enough_in,
-            stage: Mutex::new(Stage::UnderWay),
+            early_ack_term,
+            stage: Mutex::new(Stage::InFlight),
             proposer: AtomicWaker::new(),
         })
     }
 
     /// Whether a commit in `term` completes the proposer's wait.
     fn awaits_commit_in(&self, term: u64) -> bool {
-        self.enough_in == term
+        self.early_ack_term == term
     }
 
     fn is_committed(&self) -> bool {
@@ -59,7 +59,7 @@ impl<T> Proposal<T> {
     /// Wakes the proposer on the first event only: it may no longer be waiting afterwards.
     fn advance(&self, next: Stage<T>) {
         let before = std::mem::replace(&mut *self.stage.lock(), next);
-        if matches!(before, Stage::UnderWay) {
+        if matches!(before, Stage::InFlight) {
             self.proposer.wake();
         }
     }
@@ -68,8 +68,8 @@ impl<T> Proposal<T> {
         self.proposer.register(cx.waker());
         let mut stage = self.stage.lock();
         match std::mem::replace(&mut *stage, Stage::Dropped) {
-            Stage::UnderWay => {
-                *stage = Stage::UnderWay;
+            Stage::InFlight => {
+                *stage = Stage::InFlight;
                 Poll::Pending
             }
             Stage::Committed => {
@@ -91,7 +91,7 @@ impl<T> Proposer<T> {
     }
 
     /// Waits for an event. The result is delivered once.
-    pub(super) async fn news(&self) -> ProposalEvent<T> {
+    pub(super) async fn next_event(&self) -> ProposalEvent<T> {
         std::future::poll_fn(|cx| self.0.poll(cx)).await
     }
 }
@@ -130,7 +130,7 @@ impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
 
 impl<T> Drop for ProposalResponder<T> {
     fn drop(&mut self) {
-        if matches!(*self.0.stage.lock(), Stage::UnderWay) {
+        if matches!(*self.0.stage.lock(), Stage::InFlight) {
             self.0.advance(Stage::Dropped);
         }
     }
@@ -148,7 +148,7 @@ mod tests {
         LogId::new(CommittedLeaderId::new(term), 7)
     }
 
-    fn news(proposal: &Proposal<u8>) -> &'static str {
+    fn next_event(proposal: &Proposal<u8>) -> &'static str {
         match proposal.poll(&Context::from_waker(Waker::noop())) {
             Poll::Pending => "none",
             Poll::Ready(ProposalEvent::Committed) => "committed",
@@ -162,19 +162,19 @@ mod tests {
         let proposal = Proposal::new(3);
         let mut responder = ProposalResponder::new(&proposal);
         responder.on_commit(at(4));
-        assert_eq!(news(&proposal), "none");
+        assert_eq!(next_event(&proposal), "none");
         responder.on_commit(at(3));
-        assert_eq!(news(&proposal), "committed");
+        assert_eq!(next_event(&proposal), "committed");
         responder.on_complete(1);
-        assert_eq!(news(&proposal), "answered");
+        assert_eq!(next_event(&proposal), "answered");
     }
 
     #[test]
     fn a_proposal_that_is_dropped_says_so() {
         let proposal = Proposal::<u8>::new(0);
         let responder = ProposalResponder::new(&proposal);
-        assert_eq!(news(&proposal), "none");
+        assert_eq!(next_event(&proposal), "none");
         drop(responder);
-        assert_eq!(news(&proposal), "dropped");
+        assert_eq!(next_event(&proposal), "dropped");
     }
 }

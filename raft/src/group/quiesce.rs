@@ -82,13 +82,13 @@ impl Core {
         }
         // `use_core` sets `used` and then checks `quiescent`, so at least one side sees the other's write.
         if quiescence.used.load(Ordering::SeqCst) {
-            self.rouse();
+            self.resume_timers();
         }
         self.is_quiescent()
     }
 
     /// Starts the timers again.
-    pub(super) fn rouse(&self) {
+    pub(super) fn resume_timers(&self) {
         let quiescence = &self.quiescence;
         if !self.is_quiescent() {
             return;
@@ -145,7 +145,7 @@ impl GroupInner {
     /// Wakes the group: a leader restarts its timers, a follower asks its leader to.
     pub(super) fn wake(&self, core: &Arc<Core>) {
         if self.cell.led_term() != 0 {
-            core.rouse();
+            core.resume_timers();
             return;
         }
         if !core.is_quiescent() || core.quiescence.waking.swap(true, Ordering::AcqRel) {
@@ -153,11 +153,11 @@ impl GroupInner {
         }
         let Some(leader) = core.leader_hint() else {
             core.quiescence.waking.store(false, Ordering::Release);
-            core.rouse();
+            core.resume_timers();
             return;
         };
         let asked = self.send(leader, Request::Wake);
-        let timing = self.wiring.config.timing;
+        let timing = self.host_context.config.timing;
         let core = Arc::clone(core);
         crate::shell::spawn_task(async move {
             if let Ok(Reply::Wake { leads: true }) = asked.await {
@@ -165,7 +165,7 @@ impl GroupInner {
                 tokio::time::sleep(Duration::from_millis(timing.heartbeat_ms * 2)).await;
             }
             core.quiescence.waking.store(false, Ordering::Release);
-            core.rouse();
+            core.resume_timers();
         });
     }
 
@@ -185,8 +185,8 @@ impl GroupInner {
             to,
             body,
         };
-        let ttl = Duration::from_millis(self.wiring.config.timing.election_min_ms);
-        let sent = self.wiring.transport.send(envelope, ttl);
+        let ttl = Duration::from_millis(self.host_context.config.timing.election_min_ms);
+        let sent = self.host_context.transport.send(envelope, ttl);
         async move {
             let answer = tokio::time::timeout(ttl, sent).await;
             answer.unwrap_or(Err(TransportError::Timeout))
@@ -196,7 +196,7 @@ impl GroupInner {
     /// Runs once per supervisor round: an idle leader quiesces, and a quiescent follower periodically probes
     /// its leader.
     pub(crate) fn supervise_quiescence(self: &Arc<Self>, core: &Arc<Core>) {
-        let config = &self.wiring.config;
+        let config = &self.host_context.config;
         if config.quiesce_after_ms == 0 || self.stays_awake.load(Ordering::Relaxed) {
             return;
         }
@@ -236,7 +236,7 @@ impl GroupInner {
             let agreed =
                 |answer: &Result<Reply, _>| matches!(answer, Ok(Reply::Quiesce { agreed: true }));
             if !asked.await.iter().all(agreed) {
-                core.rouse();
+                core.resume_timers();
             }
         });
     }
@@ -244,7 +244,7 @@ impl GroupInner {
     /// Asks the leader whether it is still quiescent at this follower's term and log position.
     fn probe(self: &Arc<Self>, core: &Arc<Core>) {
         let (Some(leader), Some(last)) = (core.leader_hint(), core.log.state().last) else {
-            core.rouse();
+            core.resume_timers();
             return;
         };
         let term = core.term();

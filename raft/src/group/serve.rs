@@ -27,7 +27,7 @@ use crate::transport::{
 };
 
 /// While a snapshot is being installed its sender gets an answer at least this often.
-const INSTALL_ANSWER: Duration = Duration::from_secs(1);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Group {
     /// Makes this replica refuse entries and snapshots while the disk is full, or accept them again. It still
@@ -37,7 +37,7 @@ impl Group {
     }
 }
 
-fn takes_room(request: &Request) -> bool {
+fn needs_disk_space(request: &Request) -> bool {
     match request {
         Request::Append(append) => !append.entries.is_empty(),
         Request::Snapshot(_) => true,
@@ -61,13 +61,13 @@ impl GroupInner {
                 self.wake(&core);
                 return Ok(refuse_vote(&core));
             }
-            _ if self.is_paused.load(Ordering::Relaxed) && takes_room(&body) => {
+            _ if self.is_paused.load(Ordering::Relaxed) && needs_disk_space(&body) => {
                 return Err(Refusal::Stopped);
             }
             _ => {}
         }
         let served = self.serve_raft(&core, from, body).await;
-        core.rouse();
+        core.resume_timers();
         served
     }
 
@@ -88,7 +88,7 @@ impl GroupInner {
                     last.map(convert::log_id),
                 );
                 let handled = core.raft.handle_transfer_leader(request);
-                let accepted = seeded(self.wiring.next_seed(), handled)
+                let accepted = seeded(self.host_context.next_seed(), handled)
                     .await
                     .map_err(stopped)?;
                 Ok(Reply::TransferLeader {
@@ -181,7 +181,7 @@ impl GroupInner {
             Received::Complete(slot) => slot.lock().await.take(),
         };
         let staged = match staged {
-            None if chunk.sequence == 0 => self.wiring.spool.begin(self.id).ok(),
+            None if chunk.sequence == 0 => self.host_context.spool.begin(self.id).ok(),
             staged => staged,
         };
         // An earlier chunk could not be spooled.
@@ -201,7 +201,7 @@ impl GroupInner {
                 snapshot: SnapshotData::Staged(staged),
             };
         let vote = convert::raft_vote(&chunk.vote);
-        let (raft, counters) = (core.raft.clone(), Arc::clone(&self.wiring.counters));
+        let (raft, counters) = (core.raft.clone(), Arc::clone(&self.host_context.counters));
         let done = async move {
             let installed = raft.install_full_snapshot(vote, snapshot).await.ok()?;
             counters.snapshots_received.add();
@@ -213,7 +213,7 @@ impl GroupInner {
     /// Spools a snapshot chunk until the transfer is complete.
     async fn spool_chunk(&self, core: &Core, slot: Slot, piece: &SnapshotChunk) -> Reply {
         let mut held = Arc::clone(&slot).lock_owned().await;
-        let (spool, group) = (Arc::clone(&self.wiring.spool), self.id);
+        let (spool, group) = (Arc::clone(&self.host_context.spool), self.id);
         let (begins, data) = (piece.sequence == 0, piece.data.clone());
         let keep = move || -> Result<(), StorageError> {
             let mut spooled = match held.take() {
@@ -242,7 +242,7 @@ impl GroupInner {
 /// Responds when the snapshot is installed, or with `Installing` after a while, so that the sender does not
 /// time out.
 async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
-    Ok(Reply::Snapshot(match install.wait(INSTALL_ANSWER).await {
+    Ok(Reply::Snapshot(match install.wait(INSTALL_TIMEOUT).await {
         Some(Some(vote)) => SnapshotReply::Installed(vote),
         Some(None) => return Err(Refusal::Stopped),
         None => {

@@ -47,7 +47,7 @@ impl Suspensions {
     /// monotonic clock indicates.
     pub(super) fn last_detected(&self) -> Option<Instant> {
         if self.has_changed(apart(&*self.clock)) {
-            self.look_again();
+            self.resample();
         }
         let detected_ns = self.detected_ns.load(Ordering::Acquire);
         (detected_ns > 0).then(|| self.began + Duration::from_nanos(detected_ns))
@@ -58,7 +58,7 @@ impl Suspensions {
     }
 
     /// Records a suspension, unless the thread was only preempted between the clock reads.
-    fn look_again(&self) {
+    fn resample(&self) {
         let readings = [(); READINGS].map(|()| apart(&*self.clock));
         let apart_ns = readings.into_iter().min().unwrap_or_default();
         if self.has_changed(apart_ns) {
@@ -84,7 +84,7 @@ mod tests {
     use crate::clock::SimClock;
 
     #[tokio::test(start_paused = true)]
-    async fn what_came_before_a_suspension_counts_no_more() {
+    async fn contact_before_a_suspension_is_ignored() {
         let clock = SimClock::new(0);
         let suspensions = Suspensions::new(Arc::clone(&clock) as Arc<dyn Clock>);
         tokio::time::advance(Duration::from_secs(5)).await;

@@ -33,7 +33,7 @@ pub struct Host {
 }
 
 pub(super) struct HostInner {
-    pub(super) wiring: Arc<HostContext>,
+    pub(super) host_context: Arc<HostContext>,
     pub(super) events: Arc<dyn HostEvents>,
     pub(super) groups: RwLock<BTreeMap<GroupId, Arc<GroupInner>>>,
     clock: Arc<dyn Clock>,
@@ -58,7 +58,7 @@ impl Host {
             reason: error.to_string(),
         })?;
         let every = Duration::from_millis(config.supervise_ms.max(1));
-        let wiring = Arc::new(HostContext {
+        let host_context = Arc::new(HostContext {
             config,
             raft_config: Arc::new(raft_config),
             log,
@@ -73,7 +73,7 @@ impl Host {
             keeps_logs_short: AtomicBool::new(false),
         });
         let inner = Arc::new(HostInner {
-            wiring,
+            host_context,
             events,
             groups: RwLock::new(BTreeMap::new()),
             clock,
@@ -88,8 +88,10 @@ impl Host {
     /// Turns aggressive log compaction on or off, for a disk that is low on space. Nearly all entries that
     /// are durable in the state machine are purged, so a lagging peer needs a snapshot.
     pub fn keep_logs_short(&self, is_short: bool) {
-        let wiring = &self.inner.wiring;
-        wiring.keeps_logs_short.store(is_short, Ordering::Relaxed);
+        let host_context = &self.inner.host_context;
+        host_context
+            .keeps_logs_short
+            .store(is_short, Ordering::Relaxed);
     }
 
     /// Opens a replica from its log and state machine. An empty one waits to be initialized or contacted by a
@@ -128,8 +130,14 @@ impl Host {
         factory: MachineFactory,
         admits: Option<SnapshotFilter>,
     ) -> Result<Group, OpenError> {
-        let wiring = Arc::clone(&self.inner.wiring);
-        let opened = Arc::new(GroupInner::new(group, replica, wiring, factory, admits));
+        let host_context = Arc::clone(&self.inner.host_context);
+        let opened = Arc::new(GroupInner::new(
+            group,
+            replica,
+            host_context,
+            factory,
+            admits,
+        ));
         {
             let mut groups = self.inner.groups.write();
             // Checked under the lock, so that a group is either stopped by shutdown or refused here.
@@ -156,7 +164,7 @@ impl Host {
         replica: ReplicaId,
         position: LogPosition,
     ) -> Result<(), OpenError> {
-        let log = self.inner.wiring.log.open_group(group, replica)?;
+        let log = self.inner.host_context.log.open_group(group, replica)?;
         let (sender, receiver) = oneshot::channel();
         log.expect_snapshot(position, done(sender));
         receiver
@@ -185,7 +193,7 @@ impl Host {
 
     /// Event counts since the host was opened.
     pub fn counts(&self) -> HostCounts {
-        self.inner.wiring.counters.read()
+        self.inner.host_context.counters.read()
     }
 
     /// The clock the host was opened with.
@@ -195,7 +203,7 @@ impl Host {
 
     /// Handles a message from another host.
     pub async fn handle(&self, envelope: Envelope) -> Result<Reply, Refusal> {
-        if envelope.to.place != self.inner.wiring.config.place {
+        if envelope.to.place != self.inner.host_context.config.place {
             return Err(Refusal::OtherStore);
         }
         let group = self.inner.groups.read().get(&envelope.group).cloned();
@@ -220,7 +228,10 @@ impl Host {
     pub async fn destroy_group(&self, group: GroupId) -> Result<(), StorageError> {
         self.close_group(group).await;
         let (sender, receiver) = oneshot::channel();
-        self.inner.wiring.log.remove_group(group, done(sender));
+        self.inner
+            .host_context
+            .log
+            .remove_group(group, done(sender));
         receiver
             .await
             .unwrap_or_else(|_| Err(StorageError::new("raft log stopped")))
@@ -234,7 +245,7 @@ impl Host {
         }
         let groups = std::mem::take(&mut *self.inner.groups.write());
         futures::future::join_all(groups.values().map(|group| group.stop())).await;
-        self.inner.wiring.log.shutdown();
+        self.inner.host_context.log.shutdown();
     }
 }
 

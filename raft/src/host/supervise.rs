@@ -62,16 +62,16 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
 ///
 /// # Errors
 /// When openraft has exited.
-async fn compact_log(core: &Core, wiring: &HostContext) -> Result<(), CoreFailure> {
+async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), CoreFailure> {
     let (applied, snapshot) = {
         let metrics = core.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index() + 1);
         let snapshot = metrics.snapshot.as_ref().map_or(0, |id| id.index() + 1);
         (applied, snapshot)
     };
-    let bytes_kept = wiring.log_bytes_kept();
+    let bytes_kept = host_context.log_bytes_kept();
     let purged = core.log.state().purged.map_or(0, |position| position.index);
-    let kept = wiring.config.log_entries_kept;
+    let kept = host_context.config.log_entries_kept;
     let many = applied.saturating_sub(purged) > kept + kept / 4
         && applied.saturating_sub(snapshot) > kept / 4;
     let large = core.log.bytes() > bytes_kept + bytes_kept / 4;
@@ -102,15 +102,15 @@ impl HostInner {
         match group.running() {
             None => self.try_reopen(group).await,
             Some(Running::Core(core)) => self.supervise_core(group, core).await,
-            Some(Running::SingleReplica(alone)) => match alone.failure() {
+            Some(Running::SingleReplica(single)) => match single.failure() {
                 None => {
-                    let wiring = &group.wiring;
-                    let kept = wiring.config.log_entries_kept;
-                    alone.compact(kept, wiring.log_bytes_kept()).await;
+                    let host_context = &group.host_context;
+                    let kept = host_context.config.log_entries_kept;
+                    single.compact(kept, host_context.log_bytes_kept()).await;
                 }
                 Some(reason) => {
-                    let panicked = alone.has_panicked();
-                    drop(alone);
+                    let panicked = single.has_panicked();
+                    drop(single);
                     self.end_failed(group, reason, panicked, panicked).await;
                 }
             },
@@ -120,7 +120,7 @@ impl HostInner {
     async fn supervise_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
         let failure = match core.failure() {
             Some(failure) => failure,
-            None => match compact_log(&core, &group.wiring).await {
+            None => match compact_log(&core, &group.host_context).await {
                 Err(failure) => failure,
                 Ok(()) => {
                     if core.vote_guard.is_some() && !core.vote_guard_holds() {

@@ -24,7 +24,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn path(&self, name: &str) -> PathBuf;
 
     /// Called after a disk-full error: waits briefly and returns whether to retry.
-    fn wait_for_room(&self) -> bool;
+    fn wait_for_space(&self) -> bool;
 }
 
 /// A file of a fixed length.

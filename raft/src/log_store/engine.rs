@@ -17,7 +17,7 @@ pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 /// Order: calls on one [`GroupLog`] take effect in call order, in memory at once and later on disk. Failure:
 /// after the first failed write or sync every later call fails; the process should exit, since the on-disk
 /// state is unknown. A full disk is not a failure: queued writes wait for free space
-/// ([`LogStats::waits_for_room`]).
+/// ([`LogStats::waits_for_space`]).
 pub trait LogEngine: Send + Sync + 'static {
     /// Opens the log of a group, creating it when there is none.
     fn open_group(
@@ -52,7 +52,7 @@ pub trait GroupLog: Send + Sync + 'static {
     /// returns; `done` is called when they are durable.
     fn append(&self, entries: Vec<Entry>, done: Done);
 
-    /// Like [`Self::append`], but the entries may stay queued until [`Self::write_here`], which the caller
+    /// Like [`Self::append`], but the entries may stay queued until [`Self::write_inline`], which the caller
     /// must call next.
     fn append_later(&self, entries: Vec<Entry>, done: Done) {
         self.append(entries, done);
@@ -61,7 +61,7 @@ pub trait GroupLog: Send + Sync + 'static {
     /// Writes and syncs the queue inline, running the callbacks on the calling thread, if the disk is fast
     /// and no other thread is writing. Otherwise wakes the log thread. An inline write saves two thread
     /// switches for a caller that has nothing to do until its entries are durable.
-    fn write_here(&self) {}
+    fn write_inline(&self) {}
 
     /// Stores the vote. `done` is called when it is durable.
     fn save_vote(&self, vote: Vote, done: Done);
@@ -126,5 +126,5 @@ pub struct LogStats {
     /// Bytes of entries rewritten to free old segments.
     pub bytes_rewritten: u64,
     /// Queued writes are blocked until the disk has free space.
-    pub waits_for_room: bool,
+    pub waits_for_space: bool,
 }

@@ -21,7 +21,7 @@ use super::direct::{Direct, Scratch};
 use super::disk::{Disk, DiskFile};
 
 /// How long to wait before trying again on a full disk.
-const ROOM_RETRY: Duration = Duration::from_millis(50);
+const SPACE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A directory of the file system.
 #[derive(Debug)]
@@ -103,8 +103,8 @@ impl Disk for FileDisk {
         self.directory.join(name)
     }
 
-    fn wait_for_room(&self) -> bool {
-        crate::shell::pause(ROOM_RETRY);
+    fn wait_for_space(&self) -> bool {
+        crate::shell::pause(SPACE_RETRY_DELAY);
         true
     }
 }

@@ -171,7 +171,7 @@ impl Run {
                 }
                 if self.rng.random_bool(0.3) {
                     log.append_later(entries, done);
-                    log.write_here();
+                    log.write_inline();
                 } else {
                     log.append(entries, done);
                 }
@@ -294,7 +294,7 @@ fn run(seed: u64, bug: PlantedBug) -> Result<(), String> {
 }
 
 #[test]
-fn what_was_acknowledged_survives_kills_and_losses_of_power() {
+fn acknowledged_writes_survive_kills_and_power_loss() {
     for seed in 0..150 {
         run(seed, PlantedBug::None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
@@ -318,7 +318,7 @@ fn run_with_torn_writes(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_loss_of_power_during_any_write() {
+fn acknowledged_writes_survive_power_loss_during_any_write() {
     let failure = |seed| Some((seed, run_with_torn_writes(seed).err()?));
     let failures: Vec<_> = (0..500).filter_map(failure).collect();
     assert!(failures.is_empty(), "{failures:#?}");
@@ -616,7 +616,7 @@ fn a_full_disk_that_gets_room_again_holds_the_log_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     disk.limit_space(40_000);
-    disk.room_returns_after(3);
+    disk.space_returns_after(3);
     let durable = Arc::new(AtomicUsize::new(0));
     for index in 1..=200 {
         let payload = EntryPayload::Command(Bytes::from(vec![1; 1_000]));
@@ -631,7 +631,7 @@ fn a_full_disk_that_gets_room_again_holds_the_log_and_loses_nothing() {
         };
         logs[0].append(vec![entry], Box::new(done));
         log.pump();
-        assert!(!log.stats().waits_for_room, "it goes on by itself");
+        assert!(!log.stats().waits_for_space, "it goes on by itself");
     }
     assert_eq!(durable.load(Ordering::SeqCst), 200);
     disk.crash();
@@ -656,10 +656,10 @@ fn a_caller_writes_what_fits_and_leaves_a_new_segment_to_the_thread() {
             durable.fetch_add(1, Ordering::SeqCst);
         };
         logs[0].append_later(vec![entry], Box::new(done));
-        logs[0].write_here();
+        logs[0].write_inline();
     };
     disk.limit_space(0);
-    disk.room_returns_after(2);
+    disk.space_returns_after(2);
     let segments = log.stats().segments;
     let mut index = 0;
     while durable.load(Ordering::SeqCst) as u64 == index {

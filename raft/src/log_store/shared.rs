@@ -31,9 +31,9 @@ pub struct LogOptions {
     pub block_bytes: usize,
     /// Bytes of the newest entries of each group held in memory.
     pub cache_bytes_per_group: usize,
-    /// [`GroupLog::write_here`] writes on the caller's thread while a write and its sync take
+    /// [`GroupLog::write_inline`] writes on the caller's thread while a write and its sync take
     /// less than this, in microseconds; 0: never.
-    pub here_us: u64,
+    pub inline_us: u64,
 }
 
 impl LogOptions {
@@ -44,7 +44,7 @@ impl LogOptions {
             segment_bytes: 16 << 20,
             block_bytes: 4096,
             cache_bytes_per_group: 1 << 20,
-            here_us: 2_000,
+            inline_us: 2_000,
         }
     }
 }
@@ -57,7 +57,7 @@ pub(super) struct Stats {
     pub(super) bytes: AtomicU64,
     pub(super) segments: AtomicU64,
     pub(super) bytes_rewritten: AtomicU64,
-    pub(super) waits_for_room: AtomicBool,
+    pub(super) waits_for_space: AtomicBool,
 }
 
 /// Commands that wait to be written.
@@ -83,7 +83,7 @@ pub(super) enum Urgency {
 }
 
 /// Writes the queue on the calling thread, or wakes the log thread to do so.
-pub(super) type WriteHere = Box<dyn Fn() + Send + Sync>;
+pub(super) type InlineWriter = Box<dyn Fn() + Send + Sync>;
 
 /// State shared by the log thread and its callers.
 pub(super) struct Shared {
@@ -95,7 +95,7 @@ pub(super) struct Shared {
     pub(super) wake: Condvar,
     pub(super) wake_task: Notify,
     /// Unset if inline writes are disabled.
-    pub(super) here: OnceLock<WriteHere>,
+    pub(super) here: OnceLock<InlineWriter>,
     /// Latency of a synced write in nanoseconds: the minimum of the last two, to ignore a single outlier.
     pub(super) write_ns: AtomicU64,
     last_write_ns: AtomicU64,
@@ -323,9 +323,9 @@ impl GroupLog for WalGroup {
         self.queue_append(entries, done, urgency);
     }
 
-    fn write_here(&self) {
-        if let Some(write_here) = self.shared.here.get() {
-            write_here();
+    fn write_inline(&self) {
+        if let Some(write_inline) = self.shared.here.get() {
+            write_inline();
         }
     }
 

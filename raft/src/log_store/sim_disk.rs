@@ -118,7 +118,7 @@ impl SimDisk {
     }
 
     /// Lifts the space limit after `looks` failed retries on a full disk.
-    pub fn room_returns_after(&self, looks: u32) {
+    pub fn space_returns_after(&self, looks: u32) {
         self.state.lock().room_after = Some(looks);
     }
 
@@ -274,7 +274,7 @@ impl Disk for Attached {
         PathBuf::from("sim").join(name)
     }
 
-    fn wait_for_room(&self) -> bool {
+    fn wait_for_space(&self) -> bool {
         let mut state = self.state.lock();
         match state.room_after {
             None => return false,

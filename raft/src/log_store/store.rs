@@ -121,7 +121,7 @@ fn failed(action: &str, disk: &dyn Disk, name: &str) -> impl Fn(io::Error) -> St
     move |error| StorageError::new(format!("{message}: {error}"))
 }
 
-fn out_of_room(error: &io::Error) -> bool {
+fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -179,7 +179,7 @@ impl Store {
             building: PendingFrame::default(),
             marked: false,
             compaction_due: false,
-            measures: options.here_us > 0,
+            measures: options.inline_us > 0,
         };
         match store.segments.get(&current) {
             // Recovered data from a killed process may still be unsynced.
@@ -209,7 +209,7 @@ impl Store {
     /// Like [`Self::run`], but avoids slow operations. Returns false if the segment or the disk is full; the
     /// frame then stays pending and [`Self::run`] writes it first. Requires that `commands` fit in one frame
     /// and that no frame is pending.
-    pub(super) fn run_here(&mut self, commands: Vec<Command>) -> Result<bool, StorageError> {
+    pub(super) fn run_inline(&mut self, commands: Vec<Command>) -> Result<bool, StorageError> {
         debug_assert!(!self.keeps_frame(), "a frame waits to be written");
         let mut commands = commands.into_iter();
         let filled = self.fill(&mut commands);
@@ -329,8 +329,8 @@ impl Store {
     }
 
     /// Writes and syncs the frame, then runs its callbacks. Returns false, with the frame still pending, if
-    /// that would block longer than `patience` allows.
-    fn flush(&mut self, patience: WriteMode) -> Result<bool, StorageError> {
+    /// that would block longer than `mode` allows.
+    fn flush(&mut self, mode: WriteMode) -> Result<bool, StorageError> {
         if self.building.count == 0 {
             let idle = std::mem::take(&mut self.building);
             idle.done.into_iter().for_each(|done| done(Ok(())));
@@ -338,7 +338,7 @@ impl Store {
         }
         if !self.building.sealed {
             if !self.fits(self.buffer.len()) {
-                if patience == WriteMode::None {
+                if mode == WriteMode::None {
                     return Ok(false);
                 }
                 self.begin_segment(self.buffer.len())?;
@@ -349,7 +349,7 @@ impl Store {
             self.building.sealed = true;
         }
         let at = self.tail;
-        if !self.write_synced(at, patience)? {
+        if !self.write_synced(at, mode)? {
             return Ok(false);
         }
         self.tail += self.buffer.len();
@@ -439,18 +439,18 @@ impl Store {
         self.tail >= HEAD && end as u64 <= room
     }
 
-    /// Returns false if the disk is full and `patience` forbids waiting.
-    fn write_synced(&self, at: usize, patience: WriteMode) -> Result<bool, StorageError> {
+    /// Returns false if the disk is full and `mode` forbids waiting.
+    fn write_synced(&self, at: usize, mode: WriteMode) -> Result<bool, StorageError> {
         let Some(segment) = self.segments.get(&self.current) else {
             return Err(StorageError::new("raft log has no segment"));
         };
         let begun = self.measures.then(crate::shell::now);
         let attempt = || segment.file.write_durably_at(at as u64, &self.buffer);
-        let written = match patience {
-            WriteMode::Endless => self.with_room(attempt),
+        let written = match mode {
+            WriteMode::Endless => self.retry_while_full(attempt),
             WriteMode::None => attempt(),
         };
-        if patience == WriteMode::None && written.as_ref().is_err_and(out_of_room) {
+        if mode == WriteMode::None && written.as_ref().is_err_and(is_disk_full) {
             return Ok(false);
         }
         written.map_err(|error| failed("write", &*self.disk, &slot_name(segment.slot))(error))?;
@@ -468,13 +468,13 @@ impl Store {
     /// failed attempt the kernel kept. A crash in between leaves at most a torn last frame (or manifest
     /// copy), which recovery expects. On file systems that write in place, only creating a segment can run
     /// out of space, since segments are preallocated.
-    fn with_room<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    fn retry_while_full<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut waits = false;
         let outcome = loop {
             let outcome = attempt();
-            if !outcome.as_ref().is_err_and(out_of_room)
+            if !outcome.as_ref().is_err_and(is_disk_full)
                 || self.shared.queue.lock().stopped
-                || !self.disk.wait_for_room()
+                || !self.disk.wait_for_space()
             {
                 break outcome;
             }
@@ -482,7 +482,7 @@ impl Store {
                 waits = true;
                 self.shared
                     .stats
-                    .waits_for_room
+                    .waits_for_space
                     .store(true, Ordering::Relaxed);
                 tracing::warn!("the Raft log waits for room on the disk: free some, or enlarge it");
             }
@@ -490,7 +490,7 @@ impl Store {
         if waits {
             self.shared
                 .stats
-                .waits_for_room
+                .waits_for_space
                 .store(false, Ordering::Relaxed);
             if outcome.is_ok() {
                 tracing::info!("the Raft log has room again");
@@ -520,7 +520,7 @@ impl Store {
         self.fill_block();
         let needed = HEAD + self.buffer.len() + self.in_blocks(bytes) + self.in_blocks(HEADER);
         let length = (self.options.segment_bytes).max((needed as u64).next_multiple_of(4096));
-        let taken = self.with_room(|| self.spares.take(&*self.disk, length));
+        let taken = self.retry_while_full(|| self.spares.take(&*self.disk, length));
         let Spare { slot, file, length } =
             taken.map_err(failed("extend raft log in", &*self.disk, ""))?;
 
@@ -594,7 +594,7 @@ impl Store {
             slot_length,
             ..self.manifest
         };
-        let written = self.with_room(|| self.manifest.write(&self.manifest_file));
+        let written = self.retry_while_full(|| self.manifest.write(&self.manifest_file));
         written.map_err(failed("write", &*self.disk, manifest::NAME))?;
         for spare in std::mem::take(&mut self.released) {
             self.spares.put(&*self.disk, spare, SPARES_MAX);

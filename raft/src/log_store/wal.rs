@@ -5,7 +5,7 @@
 //! runtime does the same.
 //!
 //! While the disk is fast and the writer is idle, a caller can write the queue inline
-//! ([`GroupLog::write_here`]). The queue is drained under the writer lock, so batches stay in order
+//! ([`GroupLog::write_inline`]). The queue is drained under the writer lock, so batches stay in order
 //! regardless of the thread. Slow cases (a new segment, a full disk) are left to the log thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -50,8 +50,8 @@ struct Writer {
 /// Idle time before the end-of-log marker is written.
 const MARK_AFTER: Duration = Duration::from_millis(200);
 /// Limits on the commands and entry bytes of one inline write.
-const HERE_COMMANDS_MAX: usize = 64;
-const HERE_BYTES_MAX: usize = 256 << 10;
+const INLINE_COMMANDS_MAX: usize = 64;
+const INLINE_BYTES_MAX: usize = 256 << 10;
 
 impl RaftLog {
     /// Opens the log in `directory`, creating it when there is none, and starts its thread.
@@ -89,7 +89,7 @@ impl RaftLog {
     ) -> Result<Arc<Self>, LogOpenError> {
         // No inline writes: only the task can wait for the simulated sync time.
         let options = LogOptions {
-            here_us: 0,
+            inline_us: 0,
             ..options
         };
         let log = Self::on_disk(disk.attach(), options, 1, false, Box::new(|_| {}))?;
@@ -149,17 +149,17 @@ impl RaftLog {
         }))
     }
 
-    /// Makes [`GroupLog::write_here`] write on the caller's thread.
+    /// Makes [`GroupLog::write_inline`] write on the caller's thread.
     fn let_callers_write(&self, options: LogOptions) {
-        if options.here_us == 0 {
+        if options.inline_us == 0 {
             return;
         }
-        let limit = options.here_us.saturating_mul(1_000);
+        let limit = options.inline_us.saturating_mul(1_000);
         let shared = Arc::downgrade(&self.shared);
         let writer = Arc::downgrade(&self.writer);
         let here = move || {
             if let (Some(shared), Some(writer)) = (shared.upgrade(), writer.upgrade()) {
-                write_here(&shared, &writer, limit);
+                write_inline(&shared, &writer, limit);
             }
         };
         // Cannot fail: it is set only once, at open.
@@ -255,7 +255,7 @@ fn wait_for_work(shared: &Shared) -> bool {
 }
 
 /// Writes the queue inline if that is fast; otherwise wakes the log thread.
-fn write_here(shared: &Shared, writer: &Mutex<Writer>, limit_ns: u64) {
+fn write_inline(shared: &Shared, writer: &Mutex<Writer>, limit_ns: u64) {
     let written = shared.write_ns.load(Ordering::Relaxed) <= limit_ns
         && writer
             .try_lock()
@@ -277,7 +277,7 @@ fn try_write(shared: &Shared, writer: &mut Writer) -> bool {
         }
         take(shared, &mut queue)
     };
-    let outcome = write(shared, writer, batch, Store::run_here);
+    let outcome = write(shared, writer, batch, Store::run_inline);
     if outcome == Some(false) {
         shared.queue.lock().urgent = true;
         shared.pending.store(true, Ordering::Release);
@@ -287,8 +287,8 @@ fn try_write(shared: &Shared, writer: &mut Writer) -> bool {
 }
 
 fn is_small(queue: &Queue) -> bool {
-    queue.commands.len() <= HERE_COMMANDS_MAX
-        && queue.commands.iter().map(Command::bytes).sum::<usize>() <= HERE_BYTES_MAX
+    queue.commands.len() <= INLINE_COMMANDS_MAX
+        && queue.commands.iter().map(Command::bytes).sum::<usize>() <= INLINE_BYTES_MAX
 }
 
 fn take(shared: &Shared, queue: &mut Queue) -> Vec<Command> {
@@ -432,7 +432,7 @@ impl LogEngine for RaftLog {
             bytes: stats.bytes.load(Ordering::Relaxed),
             segments: stats.segments.load(Ordering::Relaxed),
             bytes_rewritten: stats.bytes_rewritten.load(Ordering::Relaxed),
-            waits_for_room: stats.waits_for_room.load(Ordering::Relaxed),
+            waits_for_space: stats.waits_for_space.load(Ordering::Relaxed),
         }
     }
 

@@ -144,7 +144,7 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
         (
             "replicas_quiescent",
             "gauge",
-            "Replicas of ranges that nobody uses, which send nothing.",
+            "Replicas of idle ranges, which send no heartbeats.",
             count(now.quiescent),
         ),
         (

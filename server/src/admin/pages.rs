@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
 use pontoon_kv::db::Node;
+use pontoon_sql::disk_space::used_bytes;
 use pontoon_sql::engine::Engine;
-use pontoon_sql::room::used_bytes;
 
 use super::cluster;
 use crate::admin::Phase;
@@ -23,7 +23,7 @@ use crate::rpc::Network;
 const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
 const OK: &str = "200 OK";
-const NOT_NOW: &str = "503 Service Unavailable";
+const UNAVAILABLE: &str = "503 Service Unavailable";
 
 /// The data sources for the pages of a serving node.
 pub(crate) struct NodeFacts {
@@ -73,7 +73,7 @@ pub(super) async fn page(target: &str, phase: &Phase) -> Page {
         ("/" | "/health" | "/metrics" | "/cluster", _) => {
             let detail = phase.detail();
             Page::text(
-                NOT_NOW,
+                UNAVAILABLE,
                 format!("the database system is starting up\n{detail}\n"),
             )
         }
@@ -84,7 +84,7 @@ pub(super) async fn page(target: &str, phase: &Phase) -> Page {
 fn metrics(facts: &NodeFacts) -> String {
     let engine = facts.engine.upgrade();
     let mut text = facts.metrics.prometheus(Figures {
-        room: facts.monitor.db().room(),
+        disk_space: facts.monitor.db().disk_stats(),
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
     cluster::metrics(&facts.monitor, facts.network.as_ref(), &mut text);
@@ -95,7 +95,7 @@ fn metrics(facts: &NodeFacts) -> String {
 /// `ok` unless the check fails or no statement can run.
 async fn health(query: &str, monitor: &Monitor) -> Page {
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
-    let trouble = match diagnosis.is_well() {
+    let trouble = match diagnosis.is_healthy() {
         true => String::new(),
         false => diagnosis.lines(),
     };
@@ -106,7 +106,7 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
         "node" if diagnosis.stops_everything() => return Page::text(OK, trouble + &role(node)),
         "node" => Ok(Ok(())),
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_read()).await,
-        "write" if diagnosis.refuses_writes => return Page::text(NOT_NOW, trouble),
+        "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, trouble),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_write()).await,
         _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
     };
@@ -115,7 +115,7 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", PROBE_TIME_MAX.as_secs()),
     };
-    Page::text(NOT_NOW, format!("cannot {scope}: {reason}\n{trouble}"))
+    Page::text(UNAVAILABLE, format!("cannot {scope}: {reason}\n{trouble}"))
 }
 
 /// Describes the node's role if it has only one.
@@ -133,17 +133,17 @@ fn role(node: &Node) -> String {
 
 fn status_page(facts: &NodeFacts) -> String {
     let (metrics, db) = (&facts.metrics, facts.monitor.db());
-    let (room, node) = (db.room(), db.node().id());
+    let (disk_space, node) = (db.disk_stats(), db.node().id());
     let escape = |s: &str| {
         s.replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;")
     };
     let memory = used_bytes().map_or_else(|| "unknown".to_owned(), |b| format!("{} MiB", b >> 20));
-    let disk = room.free_bytes.map_or_else(
+    let disk = disk_space.free_bytes.map_or_else(
         || "unknown".to_owned(),
         |free| {
-            let refuses = if room.refuses { ", full" } else { "" };
+            let refuses = if disk_space.refuses { ", full" } else { "" };
             format!("{} MiB free{refuses}", free >> 20)
         },
     );

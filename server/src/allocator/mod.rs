@@ -11,7 +11,7 @@ mod huge_pages;
 use std::thread;
 use std::time::Duration;
 
-use pontoon_sql::room;
+use pontoon_sql::memory_limit;
 
 pub(crate) use huge_pages::before_replica;
 
@@ -23,7 +23,7 @@ const PURGE_EVERY: Duration = Duration::from_millis(200);
 
 /// Sets what the process may use.
 pub(crate) fn limit(bytes: usize) {
-    room::limit(bytes);
+    memory_limit::limit(bytes);
     huge_pages::limit(bytes);
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn prepare() {
     let _ = purger.spawn(|| {
         loop {
             thread::sleep(PURGE_EVERY);
-            let used = room::used_bytes().unwrap_or(0);
+            let used = memory_limit::used_bytes().unwrap_or(0);
             huge_pages::sample(used, processor_time().unwrap_or_default());
             purge();
         }

@@ -40,7 +40,7 @@ impl Pin {
         let verifier = Arc::new(Verifier {
             token,
             provider: provider(),
-            met_another: AtomicBool::new(false),
+            saw_other_authority: AtomicBool::new(false),
         });
         let mut config = client()
             .map_err(|e| e.to_string())?
@@ -60,8 +60,8 @@ impl Pin {
     }
 
     /// Whether a server has presented a CA other than the token's.
-    pub(crate) fn met_another(&self) -> bool {
-        self.verifier.met_another.load(Ordering::Relaxed)
+    pub(crate) fn saw_other_authority(&self) -> bool {
+        self.verifier.saw_other_authority.load(Ordering::Relaxed)
     }
 }
 
@@ -69,7 +69,7 @@ impl Pin {
 struct Verifier {
     token: JoinToken,
     provider: Arc<CryptoProvider>,
-    met_another: AtomicBool,
+    saw_other_authority: AtomicBool,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -83,7 +83,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let authority = intermediates.iter().find(|shown| self.token.is_of(shown));
         let Some(authority) = authority else {
-            self.met_another.store(true, Ordering::Relaxed);
+            self.saw_other_authority.store(true, Ordering::Relaxed);
             return Err(CertificateError::UnknownIssuer.into());
         };
         let mut roots = RootCertStore::empty();

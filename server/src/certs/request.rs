@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_the_key_gets_a_certificate_for_it() {
+    fn a_certificate_requires_proof_of_the_key() {
         let key = KeyPair::generate().unwrap();
         let request = SigningRequest::write(&key, b"secret").unwrap();
         let read = SigningRequest::check(&request, b"secret").unwrap();

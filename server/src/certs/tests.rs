@@ -62,7 +62,7 @@ fn a_certificate_names_its_node_and_its_time() {
 }
 
 #[test]
-fn what_does_not_belong_together_is_not_held() {
+fn mismatched_credentials_are_rejected() {
     let (one, two) = (Authority::found(7).unwrap(), Authority::found(7).unwrap());
     let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let certificate = one.certify(NodeId(3), &public(&key)).unwrap();

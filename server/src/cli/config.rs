@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_no_clients_does_not_listen_for_them() {
+    fn a_data_node_has_no_sql_listener() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pontoon.toml");
         let read = |text: &str, args: NodeArguments| {

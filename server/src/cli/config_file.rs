@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn unreadable_input_is_named() {
         for (bytes, named) in [
             (&b"locality = \"region=z\xfcrich\""[..], "save it as UTF-8"),
             (b"\nmemory_bytes = \"much\"", "line 2"),

@@ -105,7 +105,7 @@ impl Contact {
             loop {
                 let recipient = Recipient::Address(address.to_owned());
                 match self.network.call(recipient, call.clone()).await {
-                    Err(PeerError::Refused(Refusal::Elsewhere(_))) => sleep(RETRY_BACKOFF).await,
+                    Err(PeerError::Refused(Refusal::NotLeader(_))) => sleep(RETRY_BACKOFF).await,
                     answer => return answer,
                 }
             }
@@ -155,7 +155,7 @@ impl Contact {
 
     /// Sends a request to the coordinator, passing cluster errors on unchanged. `None` if that node is no
     /// longer the coordinator.
-    pub(super) async fn ask_coordinator(
+    pub(super) async fn call_coordinator(
         &self,
         overview: &Overview,
         call: Call,
@@ -170,7 +170,7 @@ impl Contact {
             .await?
         {
             Ok(Ok(answer)) => return Ok(Some(answer)),
-            Ok(Err(PeerError::Refused(Refusal::Elsewhere(_)))) => return Ok(None),
+            Ok(Err(PeerError::Refused(Refusal::NotLeader(_)))) => return Ok(None),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => {
                 return Err(Failure::Usage(message));
             }
@@ -186,10 +186,10 @@ impl Contact {
     pub(super) async fn operate(
         &self,
         operation: Operation,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<OperationResult, String> {
         let asked = self.network.operate(self.host.clone(), operation);
-        let answer = timeout(patience, asked).await;
+        let answer = timeout(wait_max, asked).await;
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
     }
 
@@ -206,7 +206,7 @@ impl Contact {
                     .for_each(|notice| say(&format!("{notice}\n")));
                 Ok(())
             }
-            Ok(_) => Err(self.odd()),
+            Ok(_) => Err(self.unexpected_response()),
             Err(reason) => Err(Failure::Usage(reason)),
         }
     }
@@ -215,13 +215,16 @@ impl Contact {
     pub(super) async fn look(&self) -> Result<Overview, Failure> {
         match self.ask(Call::Overview).await? {
             Answer::Overview(overview) => Ok(overview),
-            _ => Err(self.odd()),
+            _ => Err(self.unexpected_response()),
         }
     }
 
     /// The error for an unexpected response type.
-    pub(super) fn odd(&self) -> Failure {
-        Failure::Usage(format!("the node at {} gives an odd answer", self.host))
+    pub(super) fn unexpected_response(&self) -> Failure {
+        Failure::Usage(format!(
+            "the node at {} sent an unexpected response",
+            self.host
+        ))
     }
 }
 

@@ -33,7 +33,7 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
             Answer::Drained(left) => say(&format!(
                 "the node leads {left} ranges yet: no other member of them is there to lead\n"
             )),
-            _ => return Err(asked.odd()),
+            _ => return Err(asked.unexpected_response()),
         },
         NodeAction::Decommission { node } => asked.decommission(number(node)?).await?,
         NodeAction::Recommission { node } => asked.recommission(number(node)?).await?,
@@ -115,7 +115,7 @@ impl Contact {
         };
         match self.ask(call).await? {
             Answer::Done => say(&format!("{token}\n")),
-            _ => return Err(self.odd()),
+            _ => return Err(self.unexpected_response()),
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl Contact {
         self.ask(Call::SetNodeState { node, state }).await?;
         let mut said = String::new();
         loop {
-            let overview = self.look_at_ranges().await?;
+            let overview = self.fetch_ranges().await?;
             let known = |status: &&NodeStatus| status.row.place.node == node;
             // A new coordinator's overview is incomplete at first. Until it is complete, the node must not be
             // assumed empty.

@@ -19,7 +19,7 @@ use crate::rpc::{Operation, OperationResult};
 /// Timeout for resolving table names.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 /// Attempts to get a complete overview: a range is briefly unreported after a leader change.
-const LOOKS_MAX: usize = 6;
+const POLLS_MAX: usize = 6;
 /// The delay between those attempts.
 const POLL_DELAY: Duration = Duration::from_millis(500);
 
@@ -51,7 +51,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
         }
         RangeAction::Lead { range, node } => {
             let node = number(node)?;
-            let overview = asked.look_at_ranges().await?;
+            let overview = asked.fetch_ranges().await?;
             let report = find(&overview, *range)?;
             asked
                 .want(&overview, report, OperatorAction::Lead(node))
@@ -95,15 +95,15 @@ impl Contact {
             Ok(OperationResult::Named(named)) if named.len() == spans.len() => {
                 return (named, None);
             }
-            Ok(_) => "it gives an odd answer".to_owned(),
+            Ok(_) => "it sent an unexpected response".to_owned(),
             Err(reason) => reason,
         };
         (spans.iter().map(ranges::unnamed).collect(), Some(unknown))
     }
 
     /// Fetches the cluster overview, retrying briefly while ranges are missing from it.
-    pub(super) async fn look_at_ranges(&self) -> Result<Overview, Failure> {
-        for _ in 1..LOOKS_MAX {
+    pub(super) async fn fetch_ranges(&self) -> Result<Overview, Failure> {
+        for _ in 1..POLLS_MAX {
             let overview = self.look().await?;
             if overview.gaps().is_empty() {
                 return Ok(overview);
@@ -114,7 +114,7 @@ impl Contact {
     }
 
     async fn list_ranges(&self, table: Option<&str>) -> Result<(), Failure> {
-        let overview = self.look_at_ranges().await?;
+        let overview = self.fetch_ranges().await?;
         let gaps = overview.gaps();
         let spans = overview.ranges.iter();
         let spans = spans.map(|range| range.descriptor.span.clone());
@@ -151,10 +151,10 @@ impl Contact {
     }
 
     async fn show_range(&self, range: u64) -> Result<(), Failure> {
-        let overview = self.look_at_ranges().await?;
+        let overview = self.fetch_ranges().await?;
         let report = find(&overview, range)?;
         let (named, _) = self.names(vec![report.descriptor.span.clone()]).await;
-        let named = named.first().ok_or_else(|| self.odd())?;
+        let named = named.first().ok_or_else(|| self.unexpected_response())?;
         say(&ranges::status(&overview, report, named));
         Ok(())
     }
@@ -171,9 +171,9 @@ impl Contact {
             membership: range.membership.position,
             what,
         });
-        match self.ask_coordinator(overview, wish).await? {
+        match self.call_coordinator(overview, wish).await? {
             Some(Answer::Done) => Ok(()),
-            Some(_) => Err(self.odd()),
+            Some(_) => Err(self.unexpected_response()),
             None => Err(Failure::Usage(
                 "another node coordinates at this moment; try it again".to_owned(),
             )),
@@ -181,7 +181,7 @@ impl Contact {
     }
 
     async fn merge(&self, range: u64) -> Result<(), Failure> {
-        let overview = self.look_at_ranges().await?;
+        let overview = self.fetch_ranges().await?;
         let right = find(&overview, range)?;
         let start = &right.descriptor.span.start;
         let mut ranges = overview.ranges.iter();
@@ -201,7 +201,7 @@ impl Contact {
 
     /// Moves a replica and prints the progress.
     async fn move_replica(&self, range: u64, from: NodeId, to: NodeId) -> Result<(), Failure> {
-        let overview = self.look_at_ranges().await?;
+        let overview = self.fetch_ranges().await?;
         let report = find(&overview, range)?;
         let wanted = OperatorAction::Move { from, to };
         self.want(&overview, report, wanted).await?;

@@ -39,7 +39,7 @@ async fn print_health(asked: &Contact) -> Infallible {
     let mut told = None;
     loop {
         if let Some(found) = asked.diagnosis().await {
-            let trouble = (!found.is_well()).then(|| found.sentence());
+            let trouble = (!found.is_healthy()).then(|| found.sentence());
             if trouble != told {
                 // Ignore a closed standard error.
                 let _ = writeln!(io::stderr(), "{}", found.sentence());
@@ -103,7 +103,7 @@ async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &
         let text = if command.json {
             as_json(&page)
         } else {
-            in_words(&page)
+            as_text(&page)
         };
         let mut out = io::stdout().lock();
         if out
@@ -140,7 +140,7 @@ fn as_json(page: &Response) -> String {
 }
 
 /// A line for each event, which begins with its revision.
-fn in_words(page: &Response) -> String {
+fn as_text(page: &Response) -> String {
     let compacted = (page.kind == WatchedKind::Compacted).then(|| {
         let revision = page.revision;
         format!("{revision} what changed since is not known any more, this is what there is:\n")
@@ -228,12 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn events_are_told_in_words() {
+    fn events_are_printed_as_text() {
         let (active, leaving) = (
             "{\"state\":\"active\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
             "{\"state\":\"leaving\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
         );
-        let told = |value, old| in_words(&page(WatchedKind::Changes, value, old));
+        let told = |value, old| as_text(&page(WatchedKind::Changes, value, old));
         assert_eq!(
             told(active, ""),
             "7 node 2: state active, roles [data query]\n"
@@ -247,9 +247,9 @@ mod tests {
         assert_eq!(told("\"on\"", "\"off\""), "7 node 2 changed: off -> on\n");
         let members = "{\"replicas\":[{\"replica_id\":4,\"node_id\":1}]}";
         assert_eq!(told(members, ""), "7 node 2: replicas [n1]\n");
-        let gone = in_words(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
+        let gone = as_text(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
         assert!(!gone.contains("node 2"), "{gone}");
-        let compacted = in_words(&page(WatchedKind::Compacted, active, ""));
+        let compacted = as_text(&page(WatchedKind::Compacted, active, ""));
         assert!(compacted.starts_with("9 what changed since is not known any more"));
     }
 

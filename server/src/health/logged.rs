@@ -41,7 +41,7 @@ impl Logged {
     }
 
     /// Takes the diagnosis of a round; true if it is to be logged.
-    pub(super) fn is_news(&mut self, diagnosis: &Diagnosis) -> bool {
+    pub(super) fn is_change(&mut self, diagnosis: &Diagnosis) -> bool {
         let kind = Kind {
             silent: diagnosis.silent.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
@@ -66,15 +66,15 @@ impl Logged {
                 .recent
                 .iter()
                 .any(|(refused, _)| *refused == kind.refuses_writes);
-        let is_news = is_urgent || (kind != *said && is_due && !repeats);
-        if is_news {
+        let is_change = is_urgent || (kind != *said && is_due && !repeats);
+        if is_change {
             self.said = kind.clone();
             if !kind.full.is_empty() {
                 self.recent.push((kind.refuses_writes, 0));
             }
         }
         self.found = (kind, rounds);
-        is_news
+        is_change
     }
 }
 
@@ -92,7 +92,11 @@ mod tests {
             diagnosis
                 .silent
                 .extend((state == 's').then_some((NodeId(2), 0)));
-            if logged.is_news(&diagnosis) { '!' } else { ' ' }
+            if logged.is_change(&diagnosis) {
+                '!'
+            } else {
+                ' '
+            }
         };
         rounds.chars().map(round).collect()
     }

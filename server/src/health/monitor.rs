@@ -198,7 +198,7 @@ impl Rounds {
 
     fn log_changes(&mut self, found: &Diagnosis) {
         let was_full = self.logged.names_full_disk();
-        if self.logged.is_news(found) {
+        if self.logged.is_change(found) {
             match found.advice() {
                 Some(advice) => tracing::warn!("{}. {advice}", found.sentence()),
                 None if was_full => tracing::info!("no disk is full now; {}", found.sentence()),

@@ -14,12 +14,12 @@ use super::bound::address;
 use crate::metrics::Metrics;
 use crate::node::NodeConfig;
 use crate::pgwire::admission::Admission;
-use crate::pgwire::cancel::{CancelRegistry, PIDS_A_NODE};
+use crate::pgwire::cancel::{CancelRegistry, PIDS_PER_NODE};
 use crate::pgwire::listener::{self, SqlListener};
 use crate::pgwire::session_threads::SessionThreads;
 
 /// The interval at which running statements are cancelled during shutdown.
-const CANCEL_AGAIN: Duration = Duration::from_millis(100);
+const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The sessions of a node.
 pub(super) struct Clients {
@@ -49,7 +49,7 @@ impl Clients {
             session_threads,
             metrics: Arc::clone(metrics),
             admission: Arc::new(Admission::new(
-                config.sessions_max().min(PIDS_A_NODE as usize / 2),
+                config.sessions_max().min(PIDS_PER_NODE as usize / 2),
                 config.files.connecting,
             )),
             insecure: config.insecure,
@@ -76,7 +76,7 @@ impl Clients {
         // a multi-statement query may continue with the next.
         loop {
             self.front.cancels.cancel_all();
-            let ended = tokio::time::timeout(CANCEL_AGAIN, self.sessions.recv());
+            let ended = tokio::time::timeout(CANCEL_RETRY_DELAY, self.sessions.recv());
             if ended.await.is_ok() {
                 return;
             }

@@ -91,7 +91,7 @@ impl JoinClient for ByToken {
                     Err(NotJoined::Ever(format!("{denial}; {GET_ANOTHER}")))
                 }
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Ever(denial.to_string())),
-                Err(PeerError::Unreachable { .. }) if pin.met_another() => {
+                Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
                     Err(NotJoined::Ever(format!(
                         "the node to join belongs to another cluster than the join token; check \
                          --join, or {GET_ANOTHER}"
@@ -137,7 +137,7 @@ async fn not_joined(
     answer: Result<Answer, PeerError>,
 ) -> NotJoined {
     let reason = match answer {
-        Ok(_) => return NotJoined::Yet(format!("{address} gives an odd answer")),
+        Ok(_) => return NotJoined::Yet(format!("{address} sent an unexpected response")),
         Err(PeerError::Unreachable { reason }) => reason,
         Err(error) => return NotJoined::Yet(format!("{address}: {error}")),
     };

@@ -273,7 +273,7 @@ struct RpcDispatcher {
 
 impl RpcDispatcher {
     /// Admits a node that presents a join token's secret, and signs a certificate for it.
-    async fn let_in(
+    async fn admit_node(
         db: Db,
         candidate: JoinRequest,
         secret: &[u8],
@@ -317,7 +317,7 @@ impl Handler for RpcDispatcher {
                     candidate,
                     secret,
                     request,
-                } if secure => Self::let_in(db, candidate, &secret.0, &request).await,
+                } if secure => Self::admit_node(db, candidate, &secret.0, &request).await,
                 // A token is required even if the caller has a certificate.
                 Call::Join(_) if secure => Ok(Answer::Denied(Denial::Token)),
                 call => db.node().answer(call).await,
@@ -347,11 +347,11 @@ impl Handler for RpcDispatcher {
         .boxed()
     }
 
-    fn sql(&self, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn sql(&self, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
         async move {
             let engine = engine.ok_or("it does not run queries at this moment")?;
-            engine.answer(question).await.map_err(|e| e.to_string())
+            engine.answer(rpc_request).await.map_err(|e| e.to_string())
         }
         .boxed()
     }

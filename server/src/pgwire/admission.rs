@@ -53,14 +53,14 @@ struct Starting {
 }
 
 /// The slot of a connection from `accept` to the start of its session.
-pub(crate) struct StartingPlace {
+pub(crate) struct StartupSlot {
     admission: Arc<Admission>,
     connection: Arc<Starting>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// The slot of a session, released on drop.
-pub(crate) struct SessionPlace {
+pub(crate) struct SessionSlot {
     /// For a reserved slot: where the session registers as idle.
     reserved: Option<Arc<Admission>>,
     _permit: OwnedSemaphorePermit,
@@ -83,7 +83,7 @@ impl Admission {
 
     /// Acquires a startup slot. If none is free, evicts the oldest starting connection after its grace
     /// period.
-    pub(crate) async fn starting(self: &Arc<Self>) -> Option<StartingPlace> {
+    pub(crate) async fn starting(self: &Arc<Self>) -> Option<StartupSlot> {
         let permit = match Arc::clone(&self.starting).try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => self.close_oldest().await?,
@@ -93,7 +93,7 @@ impl Admission {
             close: Notify::new(),
         });
         self.oldest.lock().push_back(Arc::clone(&connection));
-        Some(StartingPlace {
+        Some(StartupSlot {
             admission: Arc::clone(self),
             connection,
             _permit: permit,
@@ -119,9 +119,9 @@ impl Admission {
     pub(crate) async fn session(
         self: &Arc<Self>,
         is_superuser: bool,
-    ) -> Result<SessionPlace, SqlError> {
+    ) -> Result<SessionSlot, SqlError> {
         if let Ok(permit) = Arc::clone(&self.ordinary).try_acquire_owned() {
-            return Ok(SessionPlace {
+            return Ok(SessionSlot {
                 reserved: None,
                 _permit: permit,
             });
@@ -133,7 +133,7 @@ impl Admission {
             Ok(permit) => permit,
             Err(_) => self.take_over().await.ok_or_else(too_many)?,
         };
-        Ok(SessionPlace {
+        Ok(SessionSlot {
             reserved: Some(Arc::clone(self)),
             _permit: permit,
         })
@@ -163,21 +163,21 @@ fn too_many() -> SqlError {
     )
 }
 
-impl StartingPlace {
+impl StartupSlot {
     /// Completes when the connection is evicted and must close.
     pub(crate) async fn closed(&self) {
         self.connection.close.notified().await;
     }
 }
 
-impl Drop for StartingPlace {
+impl Drop for StartupSlot {
     fn drop(&mut self) {
         let mut oldest = self.admission.oldest.lock();
         oldest.retain(|other| !Arc::ptr_eq(other, &self.connection));
     }
 }
 
-impl SessionPlace {
+impl SessionSlot {
     /// Registers the session as idle and completes when a superuser evicts it. Never completes for an
     /// ordinary slot.
     pub(crate) async fn taken_over(&self) {

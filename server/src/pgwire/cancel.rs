@@ -8,7 +8,7 @@ use pontoon_kv::NodeId;
 use pontoon_sql::session::CancelHandle;
 
 /// Backend PIDs per node. Those of n3 start at 3,000,001, so that no two nodes share one.
-pub(crate) const PIDS_A_NODE: u32 = 1_000_000;
+pub(crate) const PIDS_PER_NODE: u32 = 1_000_000;
 /// Node ids wrap around at this value, so that PIDs fit into an `int4`.
 const NODES_MAX: u64 = 2_000;
 
@@ -42,9 +42,9 @@ impl CancelRegistry {
 
     /// A backend PID that no open session of the cluster has.
     pub(crate) fn next_pid(&self) -> i32 {
-        let first = self.node.0 % NODES_MAX * u64::from(PIDS_A_NODE) + 1;
+        let first = self.node.0 % NODES_MAX * u64::from(PIDS_PER_NODE) + 1;
         loop {
-            let number = self.started.fetch_add(1, Ordering::Relaxed) % (PIDS_A_NODE - 1);
+            let number = self.started.fetch_add(1, Ordering::Relaxed) % (PIDS_PER_NODE - 1);
             let pid = i32::try_from(first + u64::from(number)).unwrap_or(i32::MAX);
             if !self.sessions.lock().contains_key(&pid) {
                 return pid;

@@ -16,9 +16,9 @@ use futures::FutureExt;
 use pontoon_sql::error::Severity;
 use pontoon_sql::result::{Format, RowBatch, RowSource, RowsTag, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
-use pontoon_sql::{SqlError, SqlState, place};
+use pontoon_sql::{SqlError, SqlState, scheduling};
 
-use super::admission::SessionPlace;
+use super::admission::SessionSlot;
 use super::frames::{self, Frame, Frontend};
 use super::io::{Io, Stream, Woken};
 use super::out;
@@ -74,7 +74,7 @@ pub(crate) struct Connection<S> {
     pub(crate) session: Session,
     pub(crate) cancel: CancelHandle,
     pub(crate) metrics: Arc<Metrics>,
-    place: Arc<SessionPlace>,
+    place: Arc<SessionSlot>,
     /// Portals by name; the unnamed one is by far the most used.
     pub(crate) unnamed: Option<Portal>,
     pub(crate) portals: HashMap<String, Portal>,
@@ -97,7 +97,7 @@ impl<S: Stream> Connection<S> {
     pub(crate) fn new(
         mut io: Io<S>,
         session: Session,
-        place: SessionPlace,
+        place: SessionSlot,
         metrics: Arc<Metrics>,
     ) -> Self {
         let cancel = session.cancel_handle();
@@ -121,16 +121,16 @@ impl<S: Stream> Connection<S> {
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;
         loop {
-            place::return_to_session_thread().await;
+            scheduling::return_to_session_thread().await;
             let woken = match self.place.is_reserved() {
                 false => self.wait().await,
-                true => Box::pin(self.wait_in_reserved_place()).await,
+                true => Box::pin(self.wait_in_reserved_slot()).await,
             };
             match woken {
                 Woken::Input => {}
                 Woken::Closed => break,
                 Woken::Shutdown => {
-                    self.farewell(SqlError::new(
+                    self.send_termination(SqlError::new(
                         SqlState::ADMIN_SHUTDOWN,
                         "terminating connection due to administrator command",
                     ));
@@ -143,7 +143,7 @@ impl<S: Stream> Connection<S> {
                 Err(panic) => {
                     let what = panic_text(&*panic);
                     tracing::error!("an internal error has ended a session: {what}");
-                    self.farewell(SqlError::internal(what));
+                    self.send_termination(SqlError::internal(what));
                     break;
                 }
             }
@@ -172,13 +172,13 @@ impl<S: Stream> Connection<S> {
                 }
                 (None, None) => continue,
             };
-            self.farewell(error);
+            self.send_termination(error);
             return Woken::Closed;
         }
     }
 
     /// Waits for input, unless another superuser evicts the session from its slot.
-    async fn wait_in_reserved_place(&mut self) -> Woken {
+    async fn wait_in_reserved_slot(&mut self) -> Woken {
         if self.session.status() != TransactionStatus::Idle {
             return self.wait().await;
         }
@@ -187,7 +187,7 @@ impl<S: Stream> Connection<S> {
             biased;
             woken = self.wait() => woken,
             () = place.taken_over() => {
-                self.farewell(
+                self.send_termination(
                     SqlError::new(
                         SqlState::IDLE_SESSION_TIMEOUT,
                         "terminating idle connection, as a superuser needs its slot",
@@ -200,7 +200,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Sends the FATAL error that ends the session.
-    fn farewell(&mut self, mut error: SqlError) {
+    fn send_termination(&mut self, mut error: SqlError) {
         error.0.severity = Severity::Fatal;
         out::error(&mut self.io.out, &error);
     }
@@ -217,19 +217,19 @@ impl<S: Stream> Connection<S> {
             }
             let frame = match frames::take(&mut self.io.input) {
                 Ok(Some(frame)) if is_long(&frame) => {
-                    place::leave().await;
+                    scheduling::leave().await;
                     frame
                 }
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Next::Continue,
                 Err(e) => {
-                    self.farewell(e);
+                    self.send_termination(e);
                     return Next::Close;
                 }
             };
             // A long pipeline of short statements.
             if taken.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
-                place::pause_when_long().await;
+                scheduling::pause_when_long().await;
             }
             taken += 1;
             if self.frame(&frame).await == Next::Close {

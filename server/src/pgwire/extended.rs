@@ -91,7 +91,7 @@ impl<S: Stream> Connection<S> {
         match self.take_portal(name) {
             Some(Portal::Suspended(running)) => {
                 let (began, fingerprint) = (Instant::now(), running.fingerprint);
-                let rows = self.go_on(name, running, rows_max).await?;
+                let rows = self.resume_portal(name, running, rows_max).await?;
                 if let Some(fingerprint) = fingerprint {
                     self.session.count_more(fingerprint, began.elapsed(), rows);
                 }
@@ -128,7 +128,7 @@ impl<S: Stream> Connection<S> {
         rows_max: usize,
     ) -> Result<u64, SqlError> {
         self.metrics.statements.add();
-        if self.session.looks_ahead() {
+        if self.session.wants_prefetch() {
             let next = frames::bound_next(&self.io.input);
             let next = next.iter().map_while(|frame| match frame.read() {
                 Ok(Frontend::Bind {
@@ -138,7 +138,7 @@ impl<S: Stream> Connection<S> {
                 }) => Some((statement, parameters)),
                 _ => None,
             });
-            self.session.foresee(name, next);
+            self.session.queue_prefetch(name, next);
         }
         let outcome = {
             let Self {
@@ -163,7 +163,7 @@ impl<S: Stream> Connection<S> {
                     pending: None,
                     fingerprint: self.session.fingerprint(),
                 });
-                return self.go_on(name, running, rows_max).await;
+                return self.resume_portal(name, running, rows_max).await;
             }
             Outcome::Done(tag) => tag,
             Outcome::Empty => {
@@ -178,7 +178,7 @@ impl<S: Stream> Connection<S> {
         self.complete(&tag).await.map(|()| rows_in(&tag))
     }
 
-    async fn go_on(
+    async fn resume_portal(
         &mut self,
         name: &str,
         mut running: Box<Running>,

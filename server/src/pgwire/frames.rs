@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_executed_next_is_seen_up_to_the_end_of_the_batch() {
+    fn lookahead_ends_with_the_batch() {
         let batch = |kinds: &[u8]| -> BytesMut {
             let frames = kinds.iter().map(|kind| frame(*kind, b""));
             frames.flat_map(|frame| frame.to_vec()).collect()

@@ -15,7 +15,7 @@ use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::result::{Format, RowBatch};
 use pontoon_sql::types::registry::EvalContext;
 use pontoon_sql::types::{Datum, Oid, PgType, io};
-use pontoon_sql::{SqlError, SqlState, room};
+use pontoon_sql::{SqlError, SqlState, memory_limit};
 
 use super::out;
 
@@ -238,14 +238,14 @@ fn value(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), SqlError> {
 #[inline]
 fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
     let needed = out.len() + bytes;
-    if needed < room::LARGE {
+    if needed < memory_limit::LARGE {
         return Ok(());
     }
     if needed > i32::MAX as usize {
         return Err(too_large());
     }
     if needed > out.capacity() {
-        let _room = room::take(needed)?;
+        let _room = memory_limit::take(needed)?;
         out.reserve(bytes);
     }
     Ok(())
@@ -257,7 +257,7 @@ fn sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), SqlE
     out.extend_from_slice(&[0; 4]);
     write(out);
     // Reserve space for another value of this length.
-    if at >= room::LARGE {
+    if at >= memory_limit::LARGE {
         reserve(out, out.len() - at)?;
     }
     let length = i32::try_from(out.len() - at - 4).map_err(|_| too_large())?;

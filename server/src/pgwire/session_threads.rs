@@ -1,7 +1,7 @@
 //! Session threads, and the migration of sessions to and from them.
 //!
 //! Each session thread has its own reactor, with which a session's socket stays registered. A session runs
-//! short statements on that thread and migrates to a separate pool for long ones ([`pontoon_sql::place`],
+//! short statements on that thread and migrates to a separate pool for long ones ([`pontoon_sql::scheduling`],
 //! [`pontoon_sql::threads`]). `docs/internals/sessions.md` has the rationale.
 
 use std::future::Future;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use pontoon_sql::place::{self, Place};
+use pontoon_sql::scheduling::{self, Place};
 use pontoon_sql::threads::{LongThreads, STACK_BYTES};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -195,7 +195,7 @@ impl Future for SessionTask {
         let Some((_, session)) = &mut self.stay else {
             return Poll::Ready(());
         };
-        let (polled, moves) = place::poll(here, || session.as_mut().poll(cx));
+        let (polled, moves) = scheduling::poll(here, || session.as_mut().poll(cx));
         if polled.is_pending() && moves {
             let place = match here {
                 Place::SessionThread => Place::Pool,
@@ -231,14 +231,14 @@ mod tests {
     async fn echo(mut socket: TcpStream) {
         while let Ok(number) = socket.read_u8().await {
             if number % 2 == 0 {
-                place::leave().await;
+                scheduling::leave().await;
             }
             let thread = std::thread::current();
             let is_on_session_thread = thread.name() == Some("pontoon-session");
             let written = socket
                 .write_all(&[number, u8::from(is_on_session_thread)])
                 .await;
-            place::return_to_session_thread().await;
+            scheduling::return_to_session_thread().await;
             if written.is_err() {
                 return;
             }

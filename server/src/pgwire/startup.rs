@@ -11,12 +11,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
 use pontoon_sql::session::Session;
-use pontoon_sql::{SqlError, SqlState, place};
+use pontoon_sql::{SqlError, SqlState, scheduling};
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
-use super::admission::{SessionPlace, StartingPlace};
+use super::admission::{SessionSlot, StartupSlot};
 use super::connection::Connection;
 use super::frames::utf8;
 use super::io::{Io, Stream};
@@ -35,7 +35,7 @@ const MINOR_MAX: u32 = 2;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
-pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &SqlListener) {
+pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, front: &SqlListener) {
     let Ok(peer) = socket.peer() else { return };
     let client = Client {
         peer,
@@ -48,7 +48,7 @@ pub(crate) async fn serve(mut socket: Socket, place: StartingPlace, front: &SqlL
         Some(First::Packet(packet)) => session(socket, input, packet, client, place, front).await,
         Some(First::Tls { is_direct }) => {
             let Some(tls) = &front.tls else { return };
-            place::leave().await;
+            scheduling::leave().await;
             let secured = async {
                 let mut socket = tls.accept(socket).await.ok()?;
                 if is_direct && socket.get_ref().1.alpn_protocol() != Some(tls::PROTOCOL) {
@@ -85,7 +85,7 @@ pub(super) async fn refuse(
 }
 
 /// Runs a start-up step; `None` on timeout or if the connection is evicted.
-async fn within<T>(place: &StartingPlace, step: impl Future<Output = Option<T>>) -> Option<T> {
+async fn within<T>(place: &StartupSlot, step: impl Future<Output = Option<T>>) -> Option<T> {
     tokio::select! {
         done = tokio::time::timeout(AUTHENTICATION_TIME_MAX, step) => done.ok()?,
         () = place.closed() => None,
@@ -187,7 +187,7 @@ async fn session<S: Stream>(
     input: BytesMut,
     packet: Packet,
     client: Client,
-    starting: StartingPlace,
+    starting: StartupSlot,
     front: &SqlListener,
 ) {
     let Client { peer, line } = client;
@@ -236,7 +236,7 @@ async fn open(
     peer: SocketAddr,
     front: &SqlListener,
     answer: &mut Vec<u8>,
-) -> Result<(Session, Vec<u8>, SessionPlace), SqlError> {
+) -> Result<(Session, Vec<u8>, SessionSlot), SqlError> {
     let Startup {
         minor,
         negotiate,

@@ -157,7 +157,7 @@ impl Exchange {
     }
 
     /// Fails pending calls, and new ones until the stream opens. Used when reconnecting is slow.
-    pub(super) fn doubt(&self, reason: Arc<str>) {
+    pub(super) fn suspect(&self, reason: Arc<str>) {
         self.fail(reason, false);
     }
 

@@ -193,7 +193,7 @@ pub(super) fn check_proof(
     let name = match proof {
         Proof::Node(name) => name,
         // Without a certificate or a node id, the caller may only ask to join.
-        Proof::Nothing if hello.from.0 == 0 => return Ok(AccessLevel::Stranger),
+        Proof::Nothing if hello.from.0 == 0 => return Ok(AccessLevel::Unauthenticated),
         Proof::Nothing => {
             return Err(Status::unauthenticated(format!(
                 "the caller says that it is {}, and shows no certificate",
@@ -237,7 +237,7 @@ pub(super) enum AccessLevel {
     /// Any request.
     Member,
     /// Unauthenticated: only a join request with a token.
-    Stranger,
+    Unauthenticated,
 }
 
 fn text<'a>(metadata: &'a MetadataMap, key: &str) -> Result<&'a str, Status> {

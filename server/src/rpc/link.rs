@@ -41,7 +41,7 @@ const DOUBLINGS_MAX: u32 = 5;
 /// Timeout for opening the stream once connected.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(3);
 /// After a failure, calls wait at most this long for the reconnect.
-const DOUBT_AFTER: Duration = Duration::from_millis(250);
+const SUSPECT_AFTER: Duration = Duration::from_millis(250);
 /// Idle checks per idle timeout.
 const IDLE_CHECKS: u32 = 10;
 
@@ -162,7 +162,7 @@ impl Link {
     }
 
     /// Whether requests may be relayed through another node.
-    pub(super) fn may_go_around(&self) -> bool {
+    pub(super) fn may_relay(&self) -> bool {
         Instant::now() >= self.state.lock().relaying_suspended_until
     }
 
@@ -222,7 +222,7 @@ impl Link {
     /// Drives an exchange until it ends, and starts the backoff if it failed.
     async fn run(self: Arc<Self>, exchange: Arc<Exchange>) {
         let end = tokio::select! {
-            end = self.converse(&exchange) => end,
+            end = self.run_stream(&exchange) => end,
             () = exchange.ended() => return,
         };
         let reason: Arc<str> = match end {
@@ -245,8 +245,8 @@ impl Link {
         exchange.end(reason);
     }
 
-    async fn converse(&self, exchange: &Arc<Exchange>) -> End {
-        let opened = self.open_or_doubt(exchange).await;
+    async fn run_stream(&self, exchange: &Arc<Exchange>) -> End {
+        let opened = self.open_or_suspect(exchange).await;
         self.state.lock().obstacle = opened.as_ref().err().and_then(|failed| failed.obstacle);
         let mut answers = match opened {
             Ok(answers) => answers,
@@ -293,12 +293,12 @@ impl Link {
 
     /// Opens the stream. After a recent failure the attempt gets the full timeout, but calls stop waiting for
     /// it early.
-    async fn open_or_doubt(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
+    async fn open_or_suspect(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
         let mut opening = Box::pin(self.open(exchange));
         if self.failures.load(Ordering::Relaxed) > 0 {
-            match tokio::time::timeout(DOUBT_AFTER, &mut opening).await {
+            match tokio::time::timeout(SUSPECT_AFTER, &mut opening).await {
                 Ok(opened) => return opened,
-                Err(_) => exchange.doubt(format!("{}: no connection", self.target).into()),
+                Err(_) => exchange.suspect(format!("{}: no connection", self.target).into()),
             }
         }
         opening.await

@@ -39,11 +39,11 @@ pub(super) enum RpcRequest {
     /// An operator request.
     Operate(Operation),
     /// A request to relay to a node that the caller cannot reach.
-    PassOn {
+    Relay {
         /// The final recipient.
         to: NodeId,
         /// The request, which must not itself be a relay request.
-        question: Box<RpcRequest>,
+        rpc_request: Box<RpcRequest>,
     },
 }
 
@@ -82,10 +82,10 @@ pub(super) enum Answer {
     Sql(Result<Bytes, String>),
     /// To [`RpcRequest::Operate`]; the error is a readable message.
     Operate(Result<OperationResult, String>),
-    /// To [`RpcRequest::PassOn`]: the final recipient's response.
-    PassedOn(Box<Answer>),
-    /// To [`RpcRequest::PassOn`]: the other node was not reached.
-    NotPassedOn,
+    /// To [`RpcRequest::Relay`]: the final recipient's response.
+    Relayed(Box<Answer>),
+    /// To [`RpcRequest::Relay`]: the other node was not reached.
+    NotRelayed,
 }
 
 /// A message that cannot be encoded.
@@ -113,9 +113,9 @@ impl RpcRequest {
         let envelope = match self {
             Self::Raft(envelope) => envelope,
             Self::Call(_) => return SMALL_BYTES,
-            Self::Sql(question) => return SMALL_BYTES + question.len(),
+            Self::Sql(rpc_request) => return SMALL_BYTES + rpc_request.len(),
             Self::Operate(_) => return SMALL_BYTES,
-            Self::PassOn { question, .. } => return SMALL_BYTES + question.bytes_hint(),
+            Self::Relay { rpc_request, .. } => return SMALL_BYTES + rpc_request.bytes_hint(),
         };
         SMALL_BYTES
             + match &envelope.body {

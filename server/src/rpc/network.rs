@@ -89,10 +89,10 @@ impl Network {
         Err(reason)
     }
 
-    /// Whether a node responds within `patience`. The request needs no quorum, and every release supports it.
-    pub(crate) async fn ping(&self, recipient: Recipient, patience: Duration) -> bool {
+    /// Whether a node responds within `wait_max`. The request needs no quorum, and every release supports it.
+    pub(crate) async fn ping(&self, recipient: Recipient, wait_max: Duration) -> bool {
         let called = self.call(recipient, Call::OpenTxns(Vec::new()));
-        matches!(tokio::time::timeout(patience, called).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(wait_max, called).await, Ok(Ok(_)))
     }
 
     /// Why the last attempt to open a data-class stream to a node failed, if the cause is permanent.
@@ -121,17 +121,17 @@ impl Network {
     /// Relays another node's request.
     ///
     /// Invariant: a request is relayed at most once, which rules out loops.
-    pub(super) async fn pass_on(&self, to: NodeId, class: Class, question: RpcRequest) -> Answer {
-        if matches!(question, RpcRequest::PassOn { .. }) {
-            return Answer::NotPassedOn;
+    pub(super) async fn relay(&self, to: NodeId, class: Class, rpc_request: RpcRequest) -> Answer {
+        if matches!(rpc_request, RpcRequest::Relay { .. }) {
+            return Answer::NotRelayed;
         }
         let link = self.inner.link(Target::Node(to), class);
         if link.check().is_err() {
-            return Answer::NotPassedOn;
+            return Answer::NotRelayed;
         }
-        match self.inner.ask_directly(&link, question).await {
-            Ok(answer) => Answer::PassedOn(Box::new(answer)),
-            Err(Broken::Unsent(_)) => Answer::NotPassedOn,
+        match self.inner.send_direct(&link, rpc_request).await {
+            Ok(answer) => Answer::Relayed(Box::new(answer)),
+            Err(Broken::Unsent(_)) => Answer::NotRelayed,
             Err(Broken::Lost(_)) => Answer::Failed,
         }
     }
@@ -172,7 +172,7 @@ impl Inner {
         &self,
         target: Target,
         class: Class,
-        question: RpcRequest,
+        rpc_request: RpcRequest,
     ) -> Result<Answer, Broken> {
         let around = match target {
             Target::Node(node) => Some(node),
@@ -180,22 +180,22 @@ impl Inner {
         };
         let link = self.link(target, class);
         match (link.check(), around) {
-            (Err(down), Some(node)) if link.may_go_around() => {
-                let asked = self.ask_around(node, &link, class, question).await;
+            (Err(down), Some(node)) if link.may_relay() => {
+                let asked = self.send_via_relay(node, &link, class, rpc_request).await;
                 asked.unwrap_or(Err(down))
             }
             (Err(down), _) => Err(down),
-            (Ok(()), _) => self.ask_directly(&link, question).await,
+            (Ok(()), _) => self.send_direct(&link, rpc_request).await,
         }
     }
 
     /// Relays a request through another node; `None` if it could not be delivered.
-    async fn ask_around(
+    async fn send_via_relay(
         &self,
         to: NodeId,
         link: &Link,
         class: Class,
-        question: RpcRequest,
+        rpc_request: RpcRequest,
     ) -> Option<Result<Answer, Broken>> {
         let here = self.here.identity.node();
         let others = self.here.view_cache.alive().into_iter();
@@ -205,13 +205,13 @@ impl Inner {
         // Rotate among the relays: some may be partitioned from the target too.
         let turn = usize::try_from(self.next.load(Ordering::Relaxed)).unwrap_or_default();
         let way = ways.get(turn.checked_rem(ways.len())?)?;
-        let question = Box::new(question);
+        let rpc_request = Box::new(rpc_request);
         match self
-            .ask_directly(way, RpcRequest::PassOn { to, question })
+            .send_direct(way, RpcRequest::Relay { to, rpc_request })
             .await
         {
-            Ok(Answer::PassedOn(answer)) => Some(Ok(*answer)),
-            Ok(Answer::NotPassedOn) => {
+            Ok(Answer::Relayed(answer)) => Some(Ok(*answer)),
+            Ok(Answer::NotRelayed) => {
                 link.suspend_relaying();
                 None
             }
@@ -223,12 +223,16 @@ impl Inner {
 
     /// Sends a request and waits until the response arrives or the stream ends. Dropping the future abandons
     /// the call.
-    async fn ask_directly(&self, link: &Arc<Link>, question: RpcRequest) -> Result<Answer, Broken> {
+    async fn send_direct(
+        &self,
+        link: &Arc<Link>,
+        rpc_request: RpcRequest,
+    ) -> Result<Answer, Broken> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let message = question
+        let message = rpc_request
             .encode(id)
             .map_err(|error| Broken::Unsent(error.to_string().into()))?;
-        drop(question);
+        drop(rpc_request);
         link.send(id, message)?.wait().await
     }
 }
@@ -292,11 +296,11 @@ impl Peers for Network {
 }
 
 impl SqlTransport for Network {
-    fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn ask(&self, node: NodeId, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::Bulk;
-            let asking = inner.ask(Target::Node(node), class, RpcRequest::Sql(question));
+            let asking = inner.ask(Target::Node(node), class, RpcRequest::Sql(rpc_request));
             let reason = match asking.await {
                 Ok(Answer::Sql(answer)) => return answer,
                 Ok(_) => format!("{node} could not answer"),

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_refused() {
+    fn malformed_input_is_refused() {
         let cases: [&[u8]; 6] = [
             b"\x08",
             b"\x0b",

@@ -52,7 +52,7 @@ fn hello(from: NodeId) -> Hello {
     )
 }
 
-fn question(call: Call) -> Vec<Bytes> {
+fn rpc_request(call: Call) -> Vec<Bytes> {
     vec![RpcRequest::Call(call).encode(1).unwrap()]
 }
 
@@ -82,7 +82,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
         "the caller says that it is n1, and shows no certificate"
     );
 
-    let asked = question(Call::Now { count: 1 });
+    let asked = rpc_request(Call::Now { count: 1 });
     let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), asked)
         .await
         .unwrap();
@@ -101,7 +101,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
         &peer.address,
         &stranger,
         hello(NodeId(0)),
-        question(call(20)),
+        rpc_request(call(20)),
     )
     .await
     .unwrap();
@@ -109,7 +109,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
     let answer = message::decode::<Answer>(&mut answer).unwrap();
     // The request reaches the test handler, which rejects all joins.
     assert!(matches!(answer, Some((1, Answer::Call(Err(_))))));
-    let long = question(call(100_000));
+    let long = rpc_request(call(100_000));
     let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), long)
         .await
         .unwrap();
@@ -117,7 +117,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_watches_shows_a_certificate_of_the_cluster() {
+async fn a_watch_requires_a_cluster_certificate() {
     let authority = Authority::found(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let watch = async |credentials: Credentials| {
@@ -217,7 +217,7 @@ async fn a_node_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_who_its_certificate_says() {
+async fn a_certificate_identifies_its_node() {
     let authority = Authority::found(CLUSTER).unwrap();
     // The client rejects a server with another node's certificate.
     let other = serving(&authority, NodeId(3));
@@ -278,7 +278,7 @@ async fn certificates_that_have_expired_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_left_is_heard_no_more() {
+async fn a_removed_node_is_ignored() {
     let authority = Authority::found(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let me = || identity(member(&authority, ME), ME);
@@ -322,7 +322,7 @@ async fn who_has_left_is_heard_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_finish_its_handshake_holds_up_nobody() {
+async fn an_unfinished_handshake_blocks_no_connection() {
     let authority = Authority::found(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let mut held = Vec::new();
@@ -352,7 +352,7 @@ async fn who_does_not_finish_its_handshake_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_of_another_cluster_is_shown_to_nobody() {
+async fn a_token_of_another_cluster_is_never_sent() {
     let (ours, theirs) = (
         Authority::found(CLUSTER).unwrap(),
         Authority::found(CLUSTER).unwrap(),
@@ -361,7 +361,7 @@ async fn a_token_of_another_cluster_is_shown_to_nobody() {
     let token = JoinToken::draw(theirs.certificate()).unwrap();
     let pin = Arc::new(Pin::new(token).unwrap());
     let me = identity(Credentials::Joining(Arc::clone(&pin)), NodeId(0));
-    assert!(!pin.met_another());
+    assert!(!pin.saw_other_authority());
     reason(now(&network_of(&peer.address, me)).await.unwrap_err());
-    assert!(pin.met_another());
+    assert!(pin.saw_other_authority());
 }

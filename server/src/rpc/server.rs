@@ -35,19 +35,19 @@ use super::socket::{self, Caller, Proof};
 use crate::certs::Credentials;
 
 /// Maximum in-flight requests per stream.
-const IN_WORK_MAX: u32 = 1_024;
+const IN_FLIGHT_MAX: u32 = 1_024;
 /// Maximum bytes of in-flight requests per stream; a larger request runs alone.
-const IN_WORK_BYTES_MAX: u32 = 128 << 20;
+const IN_FLIGHT_BYTES_MAX: u32 = 128 << 20;
 /// Maximum frame size for unauthenticated callers, which send only short join requests.
-const STRANGERS_FRAME_BYTES_MAX: usize = 16 << 10;
+const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 << 10;
 /// Maximum concurrent metadata watches on this node.
 const WATCHERS_MAX: usize = 1_024;
 /// How often a stream checks whether its caller has been decommissioned.
 const LEFT_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The grace period for in-flight requests at shutdown.
-const LAST_WORK_TIME_MAX: Duration = Duration::from_secs(1);
+const SHUTDOWN_WORK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The additional time for sending their responses.
-const LAST_WORDS_TIME_MAX: Duration = Duration::from_secs(1);
+const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handles requests of other nodes. If a handler panics, only that request fails.
 pub(crate) trait Handler: Send + Sync + 'static {
@@ -58,7 +58,7 @@ pub(crate) trait Handler: Send + Sync + 'static {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>>;
 
     /// Handles a request of the SQL layer.
-    fn sql(&self, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+    fn sql(&self, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 
     /// Handles an operator request.
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>>;
@@ -105,7 +105,7 @@ pub(crate) async fn serve(
     );
     let too_late = async {
         wait_for(shutdown).await;
-        tokio::time::sleep(LAST_WORK_TIME_MAX + LAST_WORDS_TIME_MAX).await;
+        tokio::time::sleep(SHUTDOWN_WORK_TIMEOUT + SHUTDOWN_FLUSH_TIMEOUT).await;
     };
     tokio::select! {
         served = serving => served,
@@ -152,7 +152,7 @@ impl NodeService {
         match self.0.network.identity().credentials() {
             Credentials::Insecure => FRAME_BYTES_MAX,
             _ if proven => FRAME_BYTES_MAX,
-            _ => STRANGERS_FRAME_BYTES_MAX,
+            _ => UNAUTHENTICATED_FRAME_BYTES_MAX,
         }
     }
 
@@ -204,8 +204,8 @@ impl NodeService {
             hello,
             standing,
             outbox,
-            in_work: Arc::new(Semaphore::new(IN_WORK_MAX as usize)),
-            bytes_in_work: Arc::new(Semaphore::new(IN_WORK_BYTES_MAX as usize)),
+            in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)),
+            bytes_in_flight: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
             ended: watch::Sender::new(false),
         };
         let questions = FrameReader::new(body, self.frame_bytes_max(caller));
@@ -214,11 +214,11 @@ impl NodeService {
     }
 }
 
-type Answers = Arc<Outbox<InWork>>;
+type Answers = Arc<Outbox<InFlight>>;
 
 /// The permits that count a request as in flight.
-struct InWork {
-    _question: OwnedSemaphorePermit,
+struct InFlight {
+    _request_permit: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
 
@@ -228,8 +228,8 @@ struct AcceptedStream {
     hello: Hello,
     standing: AccessLevel,
     outbox: Answers,
-    in_work: Arc<Semaphore>,
-    bytes_in_work: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
+    bytes_in_flight: Arc<Semaphore>,
     /// Dropped with the stream.
     ended: watch::Sender<bool>,
 }
@@ -271,8 +271,8 @@ impl AcceptedStream {
             };
             loop {
                 let before = frame.len();
-                let (id, question) = match message::decode::<RpcRequest>(&mut frame) {
-                    Ok(Some(question)) => question,
+                let (id, rpc_request) = match message::decode::<RpcRequest>(&mut frame) {
+                    Ok(Some(rpc_request)) => rpc_request,
                     Ok(None) => break,
                     Err(error) => {
                         let from = self.hello.from;
@@ -282,36 +282,36 @@ impl AcceptedStream {
                         return Some(Status::invalid_argument(error.to_string()));
                     }
                 };
-                let joins = matches!(&question, RpcRequest::Call(Call::JoinByToken { .. }));
-                if self.standing == AccessLevel::Stranger && !joins {
+                let joins = matches!(&rpc_request, RpcRequest::Call(Call::JoinByToken { .. }));
+                if self.standing == AccessLevel::Unauthenticated && !joins {
                     return Some(Status::unauthenticated(
                         "the caller shows no certificate of this cluster",
                     ));
                 }
                 self.outbox.room().await;
                 let bytes = before.saturating_sub(frame.len());
-                self.answer(id, question, self.begin(bytes).await?);
+                self.answer(id, rpc_request, self.begin(bytes).await?);
             }
         }
     }
 
     /// Acquires the in-flight permits for a request. Never `None`, since the semaphores are never closed.
-    async fn begin(&self, bytes: usize) -> Option<InWork> {
+    async fn begin(&self, bytes: usize) -> Option<InFlight> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let all_bytes = Arc::clone(&self.bytes_in_work);
-        let question = Arc::clone(&self.in_work).acquire_owned().await;
-        let bytes = all_bytes.acquire_many_owned(bytes.min(IN_WORK_BYTES_MAX));
-        Some(InWork {
-            _question: question.ok()?,
+        let all_bytes = Arc::clone(&self.bytes_in_flight);
+        let rpc_request = Arc::clone(&self.in_flight).acquire_owned().await;
+        let bytes = all_bytes.acquire_many_owned(bytes.min(IN_FLIGHT_BYTES_MAX));
+        Some(InFlight {
+            _request_permit: rpc_request.ok()?,
             _bytes: bytes.await.ok()?,
         })
     }
 
-    fn answer(&self, id: u64, question: RpcRequest, in_work: InWork) {
+    fn answer(&self, id: u64, rpc_request: RpcRequest, in_flight: InFlight) {
         let mut reply = ResponseGuard {
             outbox: Arc::clone(&self.outbox),
             id,
-            in_work: Some(in_work),
+            in_flight: Some(in_flight),
         };
         let (front, class) = (Arc::clone(&self.front), self.hello.class);
         let ended = self.ended.subscribe();
@@ -320,24 +320,26 @@ impl AcceptedStream {
                 handler, network, ..
             } = &*front;
             // The handler is called inside the task, so that a panic ends only this task.
-            reply.send(&match question {
+            reply.send(&match rpc_request {
                 RpcRequest::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),
                 RpcRequest::Call(call) => Answer::Call(handler.call(call).await),
                 // A plan fragment has no deadline and no side effects, so it is cancelled with its stream.
-                RpcRequest::Sql(question) => tokio::select! {
-                    answer = handler.sql(question) => Answer::Sql(answer),
+                RpcRequest::Sql(rpc_request) => tokio::select! {
+                    answer = handler.sql(rpc_request) => Answer::Sql(answer),
                     () = wait_for(ended) => Answer::Failed,
                 },
                 RpcRequest::Operate(operation) => Answer::Operate(handler.operate(operation).await),
-                RpcRequest::PassOn { to, question } => network.pass_on(to, class, *question).await,
+                RpcRequest::Relay { to, rpc_request } => {
+                    network.relay(to, class, *rpc_request).await
+                }
             });
         });
     }
 
     /// Waits for in-flight requests, up to the grace period.
     async fn finish(&self) {
-        let all = self.in_work.acquire_many(IN_WORK_MAX);
-        let _ = tokio::time::timeout(LAST_WORK_TIME_MAX, all).await;
+        let all = self.in_flight.acquire_many(IN_FLIGHT_MAX);
+        let _ = tokio::time::timeout(SHUTDOWN_WORK_TIMEOUT, all).await;
     }
 }
 
@@ -345,7 +347,7 @@ impl AcceptedStream {
 struct ResponseGuard {
     outbox: Answers,
     id: u64,
-    in_work: Option<InWork>,
+    in_flight: Option<InFlight>,
 }
 
 impl ResponseGuard {
@@ -355,15 +357,15 @@ impl ResponseGuard {
             Answer::Failed.encode(self.id)
         });
         // The push fails only if the stream has ended, which fails the call at the peer.
-        if let (Ok(message), Some(in_work)) = (message, self.in_work.take()) {
-            let _: Result<(), Refused> = self.outbox.push_anyway(in_work, message);
+        if let (Ok(message), Some(in_flight)) = (message, self.in_flight.take()) {
+            let _: Result<(), Refused> = self.outbox.push_anyway(in_flight, message);
         }
     }
 }
 
 impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        if self.in_work.is_some() {
+        if self.in_flight.is_some() {
             self.send(&Answer::Failed);
         }
     }

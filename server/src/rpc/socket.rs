@@ -53,7 +53,7 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum established connections queued for the server.
 const ACCEPTED_MAX: usize = 64;
 /// The retry delay after an `accept` error.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Streams of a connection. One is used; one more may be opened before the first has ended.
 const STREAMS_MAX: u32 = 4;
 
@@ -201,7 +201,7 @@ pub(super) fn accept(
                 Err(e) => {
                     // Mostly: too many open files. The listener works again when some are closed.
                     tracing::warn!("could not accept a connection of another node: {e}");
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         },

@@ -65,8 +65,8 @@ impl Handler for Echo {
         .boxed()
     }
 
-    fn sql(&self, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
-        async move { Ok(question) }.boxed()
+    fn sql(&self, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+        async move { Ok(rpc_request) }.boxed()
     }
 
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
@@ -318,10 +318,13 @@ async fn a_question_takes_a_way_around() {
     let refused = async { while now(&network).await.is_ok() {} };
     tokio::time::timeout(NOTICED, refused).await.unwrap();
     // A request is never relayed twice.
-    let question = Box::new(RpcRequest::Call(Call::Now { count: 1 }));
-    let question = RpcRequest::PassOn { to: PEER, question };
-    let answer = network.pass_on(THIRD, Class::Data, question).await;
-    assert!(matches!(answer, Answer::NotPassedOn));
+    let rpc_request = Box::new(RpcRequest::Call(Call::Now { count: 1 }));
+    let rpc_request = RpcRequest::Relay {
+        to: PEER,
+        rpc_request,
+    };
+    let answer = network.relay(THIRD, Class::Data, rpc_request).await;
+    assert!(matches!(answer, Answer::NotRelayed));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -499,7 +502,7 @@ async fn strangers_are_refused_in_plain_words() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_is_heard_and_learns_who_it_is() {
+async fn a_new_node_connects_and_learns_its_id() {
     let peer = Served::peer();
     let view_cache = Arc::new(ViewCache::default());
     let identity = Arc::new(Identity::default());
@@ -520,7 +523,7 @@ async fn a_new_node_is_heard_and_learns_who_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_calls_says_where_it_is() {
+async fn a_caller_sends_its_address() {
     let peer = Served::peer();
     let view_cache = Arc::new(ViewCache::default());
     view_cache.note(PEER, peer.address.clone());
@@ -535,7 +538,7 @@ async fn who_calls_says_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_node_that_dies_is_told_so() {
+async fn a_pending_request_fails_when_its_node_dies() {
     let mut peer = Served::peer();
     let network = network(&peer.address);
     now(&network).await.unwrap();
@@ -663,7 +666,7 @@ async fn a_large_message_passes_a_slow_line() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_hurts_nobody_else() {
+async fn garbage_affects_no_other_connection() {
     let peer = Served::peer();
     let network = network(&peer.address);
     now(&network).await.unwrap();
@@ -705,7 +708,7 @@ async fn garbage_hurts_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_finds_no_room_fails_at_once() {
+async fn a_request_without_capacity_fails_immediately() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let network = network(&silent.local_addr().unwrap().to_string());
     let command = Bytes::from(vec![0; 1 << 20]);
@@ -856,13 +859,13 @@ fn an_outbox_keeps_its_limits() {
 
 #[test]
 fn messages_are_read_as_they_were_written() {
-    let question = RpcRequest::Raft(append(&["a command".into()]));
+    let rpc_request = RpcRequest::Raft(append(&["a command".into()]));
     let call = RpcRequest::Call(Call::Now { count: 1 });
-    let mut frame = [question.encode(1).unwrap(), call.encode(2).unwrap()]
+    let mut frame = [rpc_request.encode(1).unwrap(), call.encode(2).unwrap()]
         .concat()
         .into();
     let read = message::decode::<RpcRequest>(&mut frame).unwrap().unwrap();
-    assert_eq!(format!("{read:?}"), format!("{:?}", (1, question)));
+    assert_eq!(format!("{read:?}"), format!("{:?}", (1, rpc_request)));
     let read = message::decode::<RpcRequest>(&mut frame).unwrap().unwrap();
     assert_eq!(format!("{read:?}"), format!("{:?}", (2, call)));
     assert!(message::decode::<RpcRequest>(&mut frame).unwrap().is_none());

@@ -83,7 +83,8 @@ impl Binder<'_> {
             return Ok(target);
         };
         self.named_types.insert(element);
-        if let Some(name) = written_name(ty).filter(|_| self.notes.is_some() && !reads_keys(ty))
+        if let Some(name) =
+            written_name(ty).filter(|_| self.view_edits.is_some() && !reads_keys(ty))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             let stored = reference::type_name(PgType::new(type_named(name, self)?));
@@ -100,7 +101,7 @@ impl Binder<'_> {
     /// A string literal, whose type its context determines.
     pub(super) fn string(&mut self, text: &str, span: Span) -> Expr {
         let text: Arc<str> = text.into();
-        if self.notes.is_some() {
+        if self.view_edits.is_some() {
             self.strings.push((Arc::clone(&text), span));
         }
         Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
@@ -124,7 +125,7 @@ impl Binder<'_> {
     }
 
     fn note_edit(&mut self, start: usize, end: usize, text: String) {
-        if let Some(edits) = &mut self.notes {
+        if let Some(edits) = &mut self.view_edits {
             edits.push((start, end, text));
         }
     }

@@ -63,7 +63,7 @@ pub struct Binder<'a> {
     /// Id of the most recent FROM clause.
     pub(crate) queries: u32,
     /// Replacements to apply to SQL text before it is stored: start, end, text.
-    pub(crate) notes: Option<Vec<(usize, usize, String)>>,
+    pub(crate) view_edits: Option<Vec<(usize, usize, String)>>,
     /// The `regclass` literals of stored text: relation, literal and position.
     pub(crate) named_relations: Vec<(Oid, String, usize)>,
     /// Checks for cancellation periodically during binding.
@@ -114,7 +114,7 @@ impl<'a> Binder<'a> {
             locked: LockedItems::default(),
             takes_locks: false,
             queries: 0,
-            notes: None,
+            view_edits: None,
             named_relations: Vec::new(),
             steps: Steps::default(),
             is_long: Cell::new(false),

@@ -437,7 +437,7 @@ impl Binder<'_> {
             ));
         }
         let relation = self.relation(name)?;
-        if let Some(notes) = &mut self.notes {
+        if let Some(view_edits) = &mut self.view_edits {
             let schema = match &relation {
                 Relation::Virtual(v) => v.schema,
                 Relation::Table(t) => t.schema_name.as_str(),
@@ -453,7 +453,7 @@ impl Binder<'_> {
                 super::deparse::identifier(schema),
                 super::deparse::identifier(&table.value)
             );
-            notes.push((start, end, text));
+            view_edits.push((start, end, text));
         }
         match relation {
             Relation::Virtual(v) => {
@@ -571,11 +571,11 @@ impl Binder<'_> {
         self.count_view()?;
         let query = crate::parse::query_text(text)?;
         let ctes = std::mem::take(&mut self.ctes);
-        let notes = self.notes.take();
+        let view_edits = self.view_edits.take();
         self.views += 1;
         let bound = self.item_query(&query, alias.map_or(&t.name, |a| &a.name.value), None);
         self.views -= 1;
-        self.notes = notes;
+        self.view_edits = view_edits;
         self.ctes = ctes;
         let bound = bound.map_err(|mut e| {
             e.0.position = None;

@@ -6,7 +6,7 @@ use super::coerce::{Context, array_of, category, element_of, is_polymorphic, pre
 use super::context::{Binder, RecordFields};
 use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
-use crate::place;
+use crate::scheduling;
 use crate::types::UserTypes;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
 use crate::types::{Datum, Oid, PgType, call, format_type};
@@ -592,7 +592,7 @@ impl Binder<'_> {
         }
         // A long-running call on a session thread would block other sessions.
         if function.volatility != Volatility::Immutable
-            || (function.is_long && place::is_on_session_thread())
+            || (function.is_long && scheduling::is_on_session_thread())
         {
             return None;
         }

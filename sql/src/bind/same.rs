@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn only_numbers_of_the_tree_are_counted_anew() {
+    fn only_numbers_of_the_tree_are_renumbered() {
         let found = numbers(r#"Column { id: ColId(7), name: "a\" ColId(8)" } ColId(9)"#);
         let found: Vec<_> = found.iter().map(|n| (n.digits, n.defined)).collect();
         assert_eq!(found, [("7", true), ("9", false)]);

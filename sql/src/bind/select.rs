@@ -341,7 +341,9 @@ impl Binder<'_> {
         columns: &[super::names::NamedColumn],
         level: &Level<'_>,
     ) {
-        let Some(notes) = &mut self.notes else { return };
+        let Some(view_edits) = &mut self.view_edits else {
+            return;
+        };
         let text = columns
             .iter()
             .map(|c| {
@@ -359,7 +361,7 @@ impl Binder<'_> {
             })
             .collect::<Vec<_>>()
             .join(", ");
-        notes.push((start, end, text));
+        view_edits.push((start, end, text));
     }
 
     /// Propagates the field names and types of a record expression to its output column.

@@ -12,8 +12,8 @@ use super::context::Binder;
 use super::tree::{Expr, Rel};
 use super::walk::{children, node_count, parts};
 use crate::error::{SqlError, SqlState};
+use crate::memory_limit::{self, Growth};
 use crate::parse::depth::{too_deep, too_repetitive, with_stack};
-use crate::room::{self, Growth};
 
 /// Nodes of all counted copies in a statement.
 const COPIED_NODES_MAX: usize = 1_000_000;
@@ -48,7 +48,7 @@ impl Binder<'_> {
     /// Counts a copy of an expression.
     ///
     /// # Errors
-    /// `54001` beyond the limit; those of [`room::made`].
+    /// `54001` beyond the limit; those of [`memory_limit::made`].
     pub(crate) fn count_copy(&mut self, copy: &Expr) -> Result<(), SqlError> {
         let nodes = node_count(copy);
         if nodes >= COUNTED_NODES_MIN {
@@ -57,7 +57,7 @@ impl Binder<'_> {
         if self.size.nodes > COPIED_NODES_MAX {
             return Err(too_repetitive());
         }
-        room::made(nodes * size_of::<Expr>())
+        memory_limit::made(nodes * size_of::<Expr>())
     }
 
     /// Counts an expression that was bound: the definition of a window is bound for each use. Checks for

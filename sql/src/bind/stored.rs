@@ -167,7 +167,7 @@ pub fn storable(ty: PgType) -> Result<(), SqlError> {
 impl Binder<'_> {
     /// Remembers a literal of a view's text that names a relation, as in `nextval('s')`.
     pub(super) fn note_named_relation(&mut self, relation: Oid, name: &str, position: usize) {
-        if self.notes.is_some() {
+        if self.view_edits.is_some() {
             self.named_relations
                 .push((relation, literal_of(name), position));
         }
@@ -205,21 +205,21 @@ fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
     let query = crate::parse::query_text(sql)?;
     let mut binder = Binder::new(cx);
-    binder.notes = Some(Vec::new());
+    binder.view_edits = Some(Vec::new());
     binder.query(&query)?;
-    let mut notes = binder.notes.take().unwrap_or_default();
+    let mut view_edits = binder.view_edits.take().unwrap_or_default();
     let mut chars: Vec<char> = sql.chars().collect();
     let mut needed = binder.grouped_keys;
     for (oid, written, position) in binder.named_relations {
         if let Some(literal) = qualified_literal(cx.catalog, oid) {
             needed.insert(oid);
             let end = end_of_literal(&chars, &written, position);
-            notes.extend(end.map(|end| (position, end, literal)));
+            view_edits.extend(end.map(|end| (position, end, literal)));
         }
     }
-    notes.sort_by_key(|n| std::cmp::Reverse(n.0));
-    notes.dedup_by_key(|edit| edit.0);
-    for (start, end, text) in notes {
+    view_edits.sort_by_key(|n| std::cmp::Reverse(n.0));
+    view_edits.dedup_by_key(|edit| edit.0);
+    for (start, end, text) in view_edits {
         if start == 0 || end <= start || end - 1 > chars.len() {
             continue;
         }

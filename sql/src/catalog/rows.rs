@@ -140,7 +140,7 @@ pub(crate) struct DroppedName {
 }
 
 /// Key of the UNDROP record of a dropped table.
-pub(crate) fn gone_key(database: Oid, oid: Oid) -> Key {
+pub(crate) fn undrop_key(database: Oid, oid: Oid) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'u');
     key.extend_from_slice(&oid.0.to_be_bytes());
@@ -151,7 +151,7 @@ pub(crate) fn gone_key(database: Oid, oid: Oid) -> Key {
 }
 
 /// Span of all UNDROP records.
-pub(crate) fn gone_span() -> Span {
+pub(crate) fn undrop_span() -> Span {
     let mut prefix = keys::sql_state_prefix();
     prefix.push(b'u');
     Span::prefix(&prefix)

@@ -11,8 +11,8 @@ use crate::bind::tree::OutputColumn;
 use crate::engine::run::rows_of;
 use crate::error::{SqlError, SqlState};
 use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
+use crate::memory_limit;
 use crate::result::{CopySource, RowSource};
-use crate::room;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
@@ -79,7 +79,7 @@ impl CopyOut {
     }
 
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
-        let _room = room::take(row.iter().map(Datum::shallow_memory).sum())?;
+        let _room = memory_limit::take(row.iter().map(Datum::shallow_memory).sum())?;
         let mut line = Vec::with_capacity(16 * row.len());
         if self.options.format == CopyFormat::Binary {
             let count = i16::try_from(row.len()).map_err(SqlError::internal)?;

@@ -54,7 +54,7 @@ fn is_assignable(from: Oid, to: Oid) -> bool {
         || cast().is_some_and(|c| c.context <= CastContext::Assignment)
 }
 
-fn no_way_to(ty: PgType, column: &str, using: bool, scope: &dyn UserTypes) -> SqlError {
+fn no_assignment_cast(ty: PgType, column: &str, using: bool, scope: &dyn UserTypes) -> SqlError {
     let shown = format_type(ty, scope);
     if using {
         let message = format!(
@@ -235,7 +235,7 @@ impl Ddl {
             None => (old.ty.oid, names::quote(&name.value)),
         };
         if !is_assignable(from, ty.oid) {
-            return Err(no_way_to(ty, &name.value, using.is_some(), self));
+            return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));
         }
         let in_place = using.is_none() && same_values(old.ty, ty);
         if let Some(column) = new.columns.get_mut(position) {

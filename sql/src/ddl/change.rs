@@ -299,7 +299,7 @@ impl CatalogChange {
                 name: table.name.clone(),
             };
             self.txn
-                .put(rows::gone_key(database, table.oid), rows::encode(&gone)?)?;
+                .put(rows::undrop_key(database, table.oid), rows::encode(&gone)?)?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::change::CatalogChange;
-use super::temporary::is_about_temporary;
+use super::temporary::changes_only_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::type_scope::TypeScope;
@@ -30,24 +30,24 @@ pub(crate) struct Ddl {
 
 /// Waits for the schema changes of other transactions to end. Returns true if the read timestamp advanced
 /// past one, so that `catalog` is stale.
-pub(crate) async fn wait_for_turn(
+pub(crate) async fn lock_catalog(
     statement: &SchemaChange,
     runner: &Runner,
     catalog: &CatalogSnapshot,
 ) -> Result<bool, SqlError> {
-    if is_about_temporary(statement, catalog, &runner.values.search_path) {
+    if changes_only_temporary(statement, catalog, &runner.values.search_path) {
         return Ok(false);
     }
     CatalogChange::lock(&runner.txn, catalog, runner.lock_wait()).await
 }
 
-/// Runs a schema change, after [`wait_for_turn`].
+/// Runs a schema change, after [`lock_catalog`].
 pub(crate) async fn execute(
     statement: &SchemaChange,
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
 ) -> Result<Done, SqlError> {
-    let change = match is_about_temporary(statement, &catalog, &runner.values.search_path) {
+    let change = match changes_only_temporary(statement, &catalog, &runner.values.search_path) {
         true => CatalogChange::begin_temporary(&runner.txn, &catalog),
         false => CatalogChange::begin(&runner.txn, &catalog).await?,
     };

@@ -313,7 +313,7 @@ impl Ddl {
 
     /// Restores the foreign keys of a table after UNDROP, as NOT VALID: parent rows may have been deleted
     /// since.
-    pub(crate) async fn take_back_foreign_keys(&mut self, old: &TableDesc) -> Result<(), SqlError> {
+    pub(crate) async fn restore_foreign_keys(&mut self, old: &TableDesc) -> Result<(), SqlError> {
         for key in &old.foreign_keys {
             let fits = self
                 .catalog()

@@ -29,6 +29,6 @@ mod user_type;
 mod view;
 
 pub(crate) use database::template_name;
-pub(crate) use execute::{execute, wait_for_turn};
+pub(crate) use execute::{execute, lock_catalog};
 pub(crate) use expression::column_default;
 pub(crate) use temporary::apply_on_commit;

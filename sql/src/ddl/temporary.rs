@@ -18,7 +18,7 @@ fn invalid(message: &'static str) -> SqlError {
 }
 
 /// Whether all targets of a statement are temporary objects.
-pub(super) fn is_about_temporary(
+pub(super) fn changes_only_temporary(
     statement: &SchemaChange,
     catalog: &CatalogSnapshot,
     path: &[String],

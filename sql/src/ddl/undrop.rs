@@ -42,13 +42,13 @@ impl Ddl {
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
-        self.take_back_sequences(&reader, &past, &old).await?;
+        self.restore_sequences(&reader, &past, &old).await?;
         let table = self.change.put_table(table)?;
         self.runner
             .txn
-            .delete(rows::gone_key(past.database, old.oid))?;
+            .delete(rows::undrop_key(past.database, old.oid))?;
         self.copy_keys(&reader, old.storage, table.storage).await?;
-        self.take_back_foreign_keys(&old).await?;
+        self.restore_foreign_keys(&old).await?;
         Ok("UNDROP TABLE")
     }
 
@@ -60,7 +60,7 @@ impl Ddl {
             None => self.search_path().contains(&gone.schema_name),
         };
         let txn = &self.runner.txn;
-        let mut scan = txn.scan(rows::gone_span(), ScanOptions::default());
+        let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         let mut last = None;
         while let Some(batch) = scan.next_batch().await? {
             for (key, value) in batch.iter() {
@@ -115,7 +115,7 @@ impl Ddl {
     }
 
     /// Restores the sequences that the table's columns own.
-    async fn take_back_sequences(
+    async fn restore_sequences(
         &mut self,
         reader: &Runner,
         past: &CatalogSnapshot,
@@ -154,7 +154,7 @@ impl Ddl {
                 let key = [&new.start[..], rest].concat();
                 txn.put(key.into(), Value::copy_from_slice(value))?;
             }
-            txn.make_room().await?;
+            txn.spill_if_full().await?;
         }
         Ok(())
     }

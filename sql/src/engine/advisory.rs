@@ -249,13 +249,13 @@ impl AdvisoryLocks {
             .map_or_else(Vec::new, |mut state| state.leave(count))
     }
 
-    /// Number of calls the transaction has made, for [`Self::begin_again`].
+    /// Number of calls the transaction has made, for [`Self::begin_retry`].
     pub(crate) fn asked(&self) -> usize {
         self.state().map_or(0, |state| state.done.len())
     }
 
     /// Prepares to replay the transaction's calls from index `from` on.
-    pub(crate) fn begin_again(&self, from: usize) {
+    pub(crate) fn begin_retry(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.done.len());
             let asked = state.done.split_off(from);

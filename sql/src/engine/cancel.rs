@@ -5,14 +5,14 @@ use std::future::Future;
 
 use crate::error::SqlError;
 use crate::interrupt::{cancelled, timed_out};
-use crate::place;
+use crate::scheduling;
 
 pub(crate) use crate::interrupt::{Bounds, CancelHandle};
 
 impl Bounds {
     /// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
     /// cancel request does not interrupt a commit.
-    pub(crate) async fn see_through(&self, txn: &pontoon_kv::Txn) -> Result<(), SqlError> {
+    pub(crate) async fn await_commit(&self, txn: &pontoon_kv::Txn) -> Result<(), SqlError> {
         let committed = match self.deadline {
             None => txn.commit().await,
             Some(deadline) => {
@@ -56,7 +56,7 @@ fn open_commit() -> SqlError {
 /// move to another thread meanwhile.
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     use tokio::runtime::{Handle, RuntimeFlavor};
-    place::pinned(|| match Handle::try_current() {
+    scheduling::pinned(|| match Handle::try_current() {
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => {
             tokio::task::block_in_place(|| handle.block_on(future))
         }

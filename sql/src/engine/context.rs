@@ -184,7 +184,7 @@ impl SharedSession {
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
-    pub(crate) fn take_back(&self, settings: &SavedSettings) {
+    pub(crate) fn roll_back_to(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
         self.deferred.clear();
         self.forget_taken();
@@ -197,7 +197,7 @@ impl SharedSession {
     }
 
     /// Prepares a transaction replay. Returns the number of queued client messages.
-    pub(crate) fn begin_again(&self) -> usize {
+    pub(crate) fn begin_retry(&self) -> usize {
         let mut taken = self.sequences.lock();
         taken.again.clear();
         for (sequence, value) in std::mem::take(&mut taken.in_transaction) {
@@ -207,7 +207,7 @@ impl SharedSession {
     }
 
     /// Discards the messages from a replay, which duplicate those of the first attempt.
-    pub(crate) fn end_again(&self, messages: usize) {
+    pub(crate) fn end_retry(&self, messages: usize) {
         self.messages.lock().truncate(messages);
     }
 
@@ -424,8 +424,8 @@ impl EvalContext for StatementContext {
         wait(self.bounds.run(self.shared.engine.stored_bytes(of).boxed()))
     }
 
-    fn signal(&self, backend: i32, signal: Signal, patience: Duration) -> Result<bool, SqlError> {
-        let signalled = self.shared.signal(backend, signal, patience);
+    fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {
+        let signalled = self.shared.signal(backend, signal, wait_max);
         let is_done = wait(self.bounds.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
         self.bounds.check().map(|()| is_done)

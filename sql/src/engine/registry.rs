@@ -186,9 +186,9 @@ impl SharedSession {
         summed(found.into_iter())
     }
 
-    /// Signals a session on any node and waits up to `patience` for it to exit. Returns false, with
+    /// Signals a session on any node and waits up to `wait_max` for it to exit. Returns false, with
     /// PostgreSQL's warning, if the session does not exist or the wait times out.
-    pub(crate) async fn signal(&self, pid: i32, signal: Signal, patience: Duration) -> bool {
+    pub(crate) async fn signal(&self, pid: i32, signal: Signal, wait_max: Duration) -> bool {
         let asked = |signal| BackendsOf {
             pid: Some(pid),
             signal,
@@ -198,9 +198,9 @@ impl SharedSession {
             return false;
         }
         let began = Instant::now();
-        while !patience.is_zero() && !self.backends(asked(None)).await.is_empty() {
-            if began.elapsed() >= patience {
-                let ms = patience.as_millis();
+        while !wait_max.is_zero() && !self.backends(asked(None)).await.is_empty() {
+            if began.elapsed() >= wait_max {
+                let ms = wait_max.as_millis();
                 self.warn(format!(
                     "backend with PID {pid} did not terminate within {ms} milliseconds"
                 ));

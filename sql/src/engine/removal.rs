@@ -36,7 +36,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
         let mut done = Ok(());
-        if engine.db.room().is_short {
+        if engine.db.disk_stats().is_short {
             done = engine.discard_dropped().await;
         }
         if has_work {
@@ -47,7 +47,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
         if done.is_ok() && Instant::now() >= forget_at {
             forget_at = Instant::now() + FORGET_EVERY;
             done = engine
-                .forget_gone()
+                .expire_undrop_records()
                 .await
                 .and(engine.forget_history().await);
         }
@@ -192,7 +192,7 @@ impl Engine {
     }
 
     async fn is_worth_discarding(&self, mark: &Mark) -> Result<bool, SqlError> {
-        Ok(self.db.room().is_short
+        Ok(self.db.disk_stats().is_short
             && self
                 .db
                 .holds_bytes(&mark.span(), DISCARDED_BYTES_MIN)
@@ -276,10 +276,10 @@ impl Engine {
     }
 
     /// Deletes the records of tables dropped so long ago that their rows are certainly gone.
-    async fn forget_gone(&self) -> Result<(), SqlError> {
+    async fn expire_undrop_records(&self) -> Result<(), SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
         let now = self.db.now().await?.millis();
-        let mut scan = txn.scan(rows::gone_span(), ScanOptions::default());
+        let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {
             for (key, _) in batch.iter() {
                 let key = Key::copy_from_slice(key);

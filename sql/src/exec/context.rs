@@ -133,7 +133,7 @@ pub struct Runtime {
     sql_peers: OnceLock<SqlPeers>,
     store: OnceLock<Db>,
     /// Random incarnation id. With the `parts` counter it identifies plan fragments.
-    life: u64,
+    incarnation: u64,
     parts: AtomicU64,
 }
 
@@ -165,7 +165,7 @@ impl Runtime {
             columns,
             sql_peers: OnceLock::new(),
             store: OnceLock::new(),
-            life: rand::random(),
+            incarnation: rand::random(),
             parts: AtomicU64::new(0),
         })
     }
@@ -212,8 +212,8 @@ impl Runtime {
     }
 
     /// Allocates an id for a remote plan fragment.
-    pub fn next_part(&self) -> FragmentId {
-        (self.life, self.parts.fetch_add(1, Ordering::Relaxed))
+    pub fn next_fragment_id(&self) -> FragmentId {
+        (self.incarnation, self.parts.fetch_add(1, Ordering::Relaxed))
     }
 
     /// The column cache.

@@ -56,7 +56,7 @@ pub async fn explain(
 ) -> Result<Vec<String>, SqlError> {
     if options.dist {
         cx.account = Some(FragmentStats::new(!options.analyze));
-        cx.txn.count_asked();
+        cx.txn.count_requests();
     }
     let mut out = Printer {
         cx: &cx,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use pontoon_kv::{NodeId, RequestStats};
 
 use super::context::ExecContext;
-use super::remote::{FragmentStats, Measured, SpreadAccount};
+use super::remote::{DistributionReport, FragmentStats, Measured};
 
 /// Maximum range ids listed per fragment.
 const RANGES_MAX: usize = 8;
@@ -55,7 +55,7 @@ impl DistReport {
             me: cx.runtime.sql_peers().map(|sql_peers| sql_peers.me),
             analyzed: !account.planned,
             spreads: account.spreads().iter().map(DistOperator::of).collect(),
-            asked: cx.txn.take_asked(),
+            asked: cx.txn.take_request_stats(),
             alone,
         }
     }
@@ -75,7 +75,7 @@ pub(super) fn alone(cx: &ExecContext) -> Option<&'static str> {
 }
 
 impl DistOperator {
-    fn of(spread: &Arc<SpreadAccount>) -> Self {
+    fn of(spread: &Arc<DistributionReport>) -> Self {
         let parts = spread.parts().into_iter().map(|part| DistFragment {
             node: part.node,
             ranges: part.ranges.clone(),
@@ -112,7 +112,7 @@ pub(super) fn lines(told: &DistReport) -> Vec<String> {
         lines.push(format!("  No parts{}", why.unwrap_or_default()));
     }
     if told.analyzed {
-        lines.extend(asked_lines(told));
+        lines.extend(request_lines(told));
     }
     lines
 }
@@ -174,7 +174,7 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
 }
 
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
-fn asked_lines(told: &DistReport) -> Vec<String> {
+fn request_lines(told: &DistReport) -> Vec<String> {
     let own = |asked: &RequestStats| {
         let mut spreads = told.spreads.iter();
         spreads.any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_measured_is_told() {
+    fn measurements_are_reported() {
         let expected = [
             "Distribution:",
             "  Scan of t",
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn where_parts_would_run_is_told_without_numbers() {
+    fn planned_fragments_are_shown_without_measurements() {
         let expected = [
             "Distribution:",
             "  Scan of t",
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn that_there_are_no_parts_is_told() {
+    fn a_plan_without_fragments_is_reported() {
         let mut told = told(true);
         told.spreads.clear();
         told.asked.truncate(1);

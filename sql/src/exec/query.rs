@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 
 use crate::bind::tree::{BoundQuery, Column, Expr};
 use crate::error::SqlError;
-use crate::place;
 use crate::plan::node::{Access, Op, Plan};
 use crate::plan::prune::children;
 use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
+use crate::scheduling;
 use crate::types::Datum;
 
 use super::context::{ExecContext, Runtime};
@@ -194,7 +194,7 @@ pub async fn collect_by_rows(
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     if work_of(plan) > LIGHT {
-        place::leave().await;
+        scheduling::leave().await;
     }
     let executor = Executor::new(cx.clone());
     let rows = executor.run(plan, None, None).await?;

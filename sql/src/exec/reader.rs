@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use pontoon_kv::{Key, KvBatch, Scan, ScanOptions, Span, Txn, Value};
 
 use crate::error::SqlError;
+use crate::memory_limit;
 use crate::plan::access::Keys;
-use crate::room;
 use crate::table::key;
 
 /// Keys of one batched read.
@@ -172,7 +172,7 @@ impl RowReader {
         let keys: Vec<Key> = self.rows.drain(..count).collect();
         let values = self.get(&keys).await?;
         let bytes: usize = values.iter().map(|value| value.len()).sum();
-        room::made(bytes)?;
+        memory_limit::made(bytes)?;
         self.get_rows = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
         Ok(Block::Values(values))
     }

@@ -28,7 +28,7 @@ const WRITE_BYTES: usize = 1 << 20;
 const READ_BYTES: usize = 256 << 10;
 
 /// Callback that reports free disk space.
-type Room = dyn Fn() -> DiskStats + Send + Sync;
+type SpillBudget = dyn Fn() -> DiskStats + Send + Sync;
 
 /// Creates spill files. Cheap to clone.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ pub struct SpillFiles(Arc<Shared>);
 
 struct Shared {
     scratch: Arc<dyn Scratch>,
-    room: Box<Room>,
+    disk_budget: Box<SpillBudget>,
     bytes_max: u64,
     /// Bytes of all files.
     used: AtomicU64,
@@ -46,19 +46,19 @@ impl SpillFiles {
     /// Spills to the store's scratch directory, up to `bytes_max` in total.
     pub fn beside(store: &Db, bytes_max: u64) -> Self {
         let (scratch, store) = (store.scratch(), store.clone());
-        Self::new(scratch, Box::new(move || store.room()), bytes_max)
+        Self::new(scratch, Box::new(move || store.disk_stats()), bytes_max)
     }
 
     /// Files in memory, for tests.
     pub fn in_memory() -> Self {
-        let (scratch, room) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
-        Self::new(scratch, room, u64::MAX)
+        let (scratch, disk_budget) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
+        Self::new(scratch, disk_budget, u64::MAX)
     }
 
-    fn new(scratch: Arc<dyn Scratch>, room: Box<Room>, bytes_max: u64) -> Self {
+    fn new(scratch: Arc<dyn Scratch>, disk_budget: Box<SpillBudget>, bytes_max: u64) -> Self {
         Self(Arc::new(Shared {
             scratch,
-            room,
+            disk_budget,
             bytes_max,
             used: AtomicU64::new(0),
         }))
@@ -73,10 +73,13 @@ impl SpillFiles {
 impl Shared {
     /// Reserves disk space for a write.
     fn take(&self, bytes: u64) -> Result<(), SqlError> {
-        let room = (self.room)();
+        let disk_budget = (self.disk_budget)();
         // Commits are refused below the free-space floor; spilling stops at twice the floor.
-        let least = room.floor_bytes.saturating_mul(2).saturating_add(bytes);
-        if room.free_bytes.is_some_and(|free| free < least) {
+        let least = disk_budget
+            .floor_bytes
+            .saturating_mul(2)
+            .saturating_add(bytes);
+        if disk_budget.free_bytes.is_some_and(|free| free < least) {
             return Err(full());
         }
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|sum| *sum <= self.bytes_max);
@@ -248,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_read() {
+    async fn values_round_trip() {
         let files = SpillFiles::in_memory();
         let bytes: Vec<u8> = (0..3 * WRITE_BYTES + 7).map(|n| (n % 251) as u8).collect();
         let file = written(&files, &bytes).unwrap();
@@ -264,12 +267,12 @@ mod tests {
     #[test]
     fn files_are_limited_in_sum_and_leave_room_for_commits() {
         let with = |free, bytes_max| {
-            let room = move || DiskStats {
+            let disk_budget = move || DiskStats {
                 free_bytes: Some(free),
                 floor_bytes: 1_000,
                 ..DiskStats::default()
             };
-            SpillFiles::new(Arc::new(MemoryScratch), Box::new(room), bytes_max)
+            SpillFiles::new(Arc::new(MemoryScratch), Box::new(disk_budget), bytes_max)
         };
         let files = with(u64::MAX, 10);
         let first = written(&files, b"123456").unwrap();

@@ -107,7 +107,7 @@ const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> {
     with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
-        crate::room::made(EXPR_BYTES)?;
+        crate::memory_limit::made(EXPR_BYTES)?;
         let mut left = prefix(p, narrow)?;
         // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
         let mut ceiling = u8::MAX;
@@ -435,7 +435,7 @@ fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
     if copied > LETTERS_MAX {
         return Err(super::depth::too_repetitive());
     }
-    crate::room::made(letters.min(LETTERS_MAX) * size_of::<Expr>())
+    crate::memory_limit::made(letters.min(LETTERS_MAX) * size_of::<Expr>())
 }
 
 fn in_list(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {

@@ -9,7 +9,7 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
-use crate::room;
+use crate::memory_limit;
 
 /// Longest identifier in bytes (NAMEDATALEN - 1).
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
@@ -39,19 +39,20 @@ struct Lexer<'a> {
 /// Tokenizes a text; comments and whitespace are dropped.
 pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let count = text.chars().count();
-    let granted = room::take(count * size_of::<(u32, char)>())?;
+    let granted = memory_limit::take(count * size_of::<(u32, char)>())?;
     let mut chars = Vec::with_capacity(count);
     // No text is longer than 1 GiB.
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
     chars.extend(text.char_indices().map(narrow));
     drop(granted);
     let mut lexer = Lexer { text, chars, at: 0 };
-    let mut out = Vec::with_capacity((text.len() / 4).min(room::LARGE / size_of::<Lexed>()));
+    let mut out =
+        Vec::with_capacity((text.len() / 4).min(memory_limit::LARGE / size_of::<Lexed>()));
     let mut steps = Steps::default();
     while let Some(lexed) = lexer.next()? {
         steps.step()?;
         if out.len() == out.capacity() {
-            room::take(size_of_val(out.as_slice()))?;
+            memory_limit::take(size_of_val(out.as_slice()))?;
         }
         out.push(lexed);
     }

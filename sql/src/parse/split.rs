@@ -13,7 +13,7 @@ use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::Parsed;
 use super::{normal, past};
 use crate::error::{Severity, SqlError, SqlState};
-use crate::room;
+use crate::memory_limit;
 
 /// Maximum number of statements in one query string.
 const STATEMENTS_MAX: usize = 1_000_000;
@@ -38,7 +38,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
                 "too many statements in one query string",
             ));
         }
-        room::made(size_of::<Parsed>())?;
+        memory_limit::made(size_of::<Parsed>())?;
         depth::check(part)?;
         let past = past::take(sql, part)?;
         let tokens = past.as_ref().map_or(part, |(rest, _)| rest);
@@ -129,7 +129,7 @@ pub(super) fn run_some<T>(
     tokens: &[Lexed],
     f: impl FnOnce(&mut Parser<'_>) -> Parse<T>,
 ) -> Result<T, SqlError> {
-    room::take(size_of_val(tokens))?;
+    memory_limit::take(size_of_val(tokens))?;
     let mut p = Parser::new(sql, tokens);
     with_stack(|| f(&mut p)).map_err(|error| p.report(error))
 }

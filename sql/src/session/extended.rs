@@ -8,8 +8,8 @@ use crate::bind::tree::OutputColumn;
 use crate::engine::context::now_micros;
 use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
-use crate::place;
 use crate::result::{Format, Outcome, StatementDescription, WireValue};
+use crate::scheduling;
 use crate::session::prefetch::Next;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
@@ -118,11 +118,11 @@ impl Session {
         let (runner, catalog) = self.catalog_now().await?;
         let types = Self::declared(types);
         let prepared = Prepared::bindable(Arc::clone(&parsed), &types, &runner, &catalog)?;
-        if !(prepared.is_long() && place::is_on_session_thread()) {
+        if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }
         // Rebind on the long-statement pool, where its constants are folded.
-        place::leave().await;
+        scheduling::leave().await;
         Prepared::bindable(parsed, &types, &runner, &catalog)
     }
 
@@ -296,7 +296,7 @@ impl Session {
         let prepared = Arc::clone(&portal.prepared);
         let params = Arc::clone(&portal.params);
         self.pass(&prepared);
-        self.beside_others = self.reads_yet(Some(name));
+        self.has_open_readers = self.has_open_portals(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
         self.show_active(&parsed.text, self.statement_time);
         self.note_start(&parsed);

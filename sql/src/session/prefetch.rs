@@ -19,14 +19,14 @@ use crate::types::Datum;
 pub(super) type Next = (Arc<Prepared>, Arc<[Datum]>);
 
 impl Session {
-    /// Whether [`Self::foresee`] may be of use now.
-    pub fn looks_ahead(&self) -> bool {
+    /// Whether [`Self::queue_prefetch`] may be of use now.
+    pub fn wants_prefetch(&self) -> bool {
         self.ahead.is_empty() && self.shared.engine.db.has_others()
     }
 
     /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
     /// Stops at the first unsupported or invalid one, which reports any error when it runs.
-    pub fn foresee<'a>(
+    pub fn queue_prefetch<'a>(
         &mut self,
         portal: &str,
         next: impl Iterator<Item = (&'a str, Vec<WireValue>)>,

@@ -33,7 +33,7 @@ const STEPS_MAX: usize = 1_000;
 /// Maximum rows hashed per statement.
 const ROWS_MAX: u64 = 10_000;
 /// Maximum replay attempts.
-const AGAIN_MAX: u32 = 20;
+const REPLAYS_MAX: u32 = 20;
 
 /// The replay log of a transaction.
 #[derive(Default)]
@@ -242,7 +242,7 @@ impl Session {
     /// # Errors
     /// The conflict, if a result differs or the attempts are exhausted; a cancel or timeout of the current
     /// statement.
-    pub(super) fn do_again(
+    pub(super) fn replay(
         &mut self,
         conflict: SqlError,
         attempt: u32,
@@ -257,7 +257,7 @@ impl Session {
                 return Err(conflict);
             };
             let mut last = None;
-            for attempt in attempt..AGAIN_MAX {
+            for attempt in attempt..REPLAYS_MAX {
                 self.restart_work(last.as_ref().unwrap_or(&conflict));
                 self.pause(attempt).await?;
                 match self.repeat(&log).await {
@@ -278,21 +278,21 @@ impl Session {
 
     /// Replays the log; returns whether all results match.
     async fn repeat(&mut self, log: &ReplayLog) -> Result<bool, SqlError> {
-        let (time, messages) = (self.statement_time, self.shared.begin_again());
+        let (time, messages) = (self.statement_time, self.shared.begin_retry());
         self.transaction().statements = 0;
         let mut same = Ok(true);
         for step in &log.steps {
             same = match step {
-                Step::Savepoint(number) => self.save_again(*number).await.map(|()| true),
+                Step::Savepoint(number) => self.restore_savepoint(*number).await.map(|()| true),
                 Step::Statement(done) => self.repeat_one(done).await,
             };
             if !matches!(same, Ok(true)) {
                 break;
             }
         }
-        self.values_again = None;
+        self.replayed_settings = None;
         self.statement_time = time;
-        self.shared.end_again(messages);
+        self.shared.end_retry(messages);
         same
     }
 
@@ -301,7 +301,7 @@ impl Session {
         if !told.ended {
             return Ok(false);
         }
-        self.values_again = Some(Arc::clone(&done.values));
+        self.replayed_settings = Some(Arc::clone(&done.values));
         self.statement_time = done.time;
         let params = Arc::clone(&done.params);
         let outcome = match &done.what {

@@ -33,8 +33,8 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{SchemaChange, StatementClass};
 use crate::parse::{self, Parsed, Statement};
-use crate::place;
 use crate::result::{Outcome, SideMessage, TransactionStatus};
+use crate::scheduling;
 use crate::session::prefetch::Next;
 use crate::session::replay::is_conflict;
 use crate::settings::values::Values;
@@ -87,9 +87,9 @@ pub struct Session {
     /// The text of the statement that runs, if it came as text.
     pub(super) text: Arc<str>,
     /// The variables of the statement being replayed.
-    pub(super) values_again: Option<Arc<Values>>,
+    pub(super) replayed_settings: Option<Arc<Values>>,
     /// An earlier statement of the transaction may still stream rows to the client.
-    pub(super) beside_others: bool,
+    pub(super) has_open_readers: bool,
     /// The last statement's catalog, if it has user-defined types: results can be formatted after the commit.
     pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
     pub(super) statement_time: i64,
@@ -116,8 +116,8 @@ impl Session {
             portals: HashMap::new(),
             cursors: HashMap::new(),
             text: Arc::from(""),
-            values_again: None,
-            beside_others: false,
+            replayed_settings: None,
+            has_open_readers: false,
             result_catalog: None,
             statement_time: now_micros(),
             source_at: None,
@@ -144,7 +144,7 @@ impl Session {
         self.begin_command();
         self.note_start(statement);
         self.text = Arc::clone(&statement.text);
-        self.beside_others = self.reads_yet(None);
+        self.has_open_readers = self.has_open_portals(None);
         let alone = last
             && self
                 .transaction
@@ -314,7 +314,7 @@ impl Session {
         let bounds = self.bounds();
         let statement_time = self.statement_time;
         let shared = Arc::clone(&self.shared);
-        let values = self.values_again.clone();
+        let values = self.replayed_settings.clone();
         let values = values.unwrap_or_else(|| shared.values());
         if values.logs_lock_waits {
             txn.observe_waits(LockLog::of(&shared));
@@ -418,7 +418,7 @@ impl Session {
                     self.restart_work(&error);
                     self.pause(attempt).await?;
                 }
-                Err(error) => self.do_again(error, attempt).await?,
+                Err(error) => self.replay(error, attempt).await?,
             }
             attempt += 1;
         }
@@ -435,7 +435,7 @@ impl Session {
         for _ in 0..RERUNS_MAX {
             match self.try_bound(work, Arc::clone(&params), alone).await {
                 Err(error) if exec::is_rerun(&error) => {
-                    self.shared.advisory.begin_again(asked);
+                    self.shared.advisory.begin_retry(asked);
                     self.bounds().check()?;
                 }
                 other => return other,
@@ -455,8 +455,8 @@ impl Session {
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let mut bound = work.bound(&runner, &catalog)?;
-        if bound.is_long && place::is_on_session_thread() {
-            place::leave().await;
+        if bound.is_long && scheduling::is_on_session_thread() {
+            scheduling::leave().await;
             // Rebind on the long-statement pool, where its constants are folded.
             bound = work.bound(&runner, &catalog)?;
         }
@@ -541,7 +541,7 @@ impl Session {
         let (txn, mut catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
-        let turn = ddl::wait_for_turn(statement, &runner, &catalog);
+        let turn = ddl::lock_catalog(statement, &runner, &catalog);
         if bounds.run(turn.boxed()).await? {
             (_, catalog) = self.begin_work().await?;
         }
@@ -599,7 +599,7 @@ impl Session {
     }
 
     /// Whether a cursor, or a portal other than `portal`, may still read rows of an earlier statement.
-    pub(super) fn reads_yet(&self, portal: Option<&str>) -> bool {
+    pub(super) fn has_open_portals(&self, portal: Option<&str>) -> bool {
         let mut portals = self.portals.iter();
         !self.cursors.is_empty()
             || portals.any(|(name, other)| other.is_started() && Some(name.as_str()) != portal)

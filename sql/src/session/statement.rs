@@ -14,8 +14,8 @@ use crate::parse::statement::{
     DiscardWhat, Execute, LockTable, Name, Prepare, SchemaChange, Set, StatementClass,
 };
 use crate::parse::{Parsed, Statement, normal};
-use crate::place;
 use crate::result::{Outcome, RowsTag};
+use crate::scheduling;
 use crate::settings::table::VARIABLES;
 use crate::settings::variables;
 use crate::settings::variables::set_text;
@@ -45,7 +45,7 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         self.check_not_failed(statement)?;
         if statement.class() == StatementClass::Long {
-            place::leave().await;
+            scheduling::leave().await;
         }
         match statement {
             Statement::Query(..)

@@ -608,7 +608,7 @@ async fn writers_at_every_level_notice_a_new_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_only_read_before_a_schema_change_may_write_after_it() {
+async fn a_reader_may_write_after_a_schema_change() {
     let engine = engine().await;
     let (mut a, mut b) = (connect(&engine), connect(&engine));
     b.check("CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE")

@@ -162,7 +162,7 @@ impl Session {
     async fn begin_unbounded(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
         let shared = Arc::clone(&self.shared);
         let (engine, advisory) = (&shared.engine, &shared.advisory);
-        let (beside_others, session) = (self.beside_others, self.shared.pid);
+        let (has_open_readers, session) = (self.has_open_readers, self.shared.pid);
         let tx = self.transaction();
         let mut fresh = false;
         let txn = match &tx.txn {
@@ -178,7 +178,7 @@ impl Session {
                     ..TxnOptions::default()
                 };
                 let txn = match tx.before.take() {
-                    Some(before) => before.begin_again().boxed().await?,
+                    Some(before) => before.begin_retry().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
                 shared.temporary.lend(&txn);
@@ -187,7 +187,7 @@ impl Session {
             }
         };
         if !fresh {
-            txn.begin_statement(beside_others).await?;
+            txn.begin_statement(has_open_readers).await?;
             // After acquiring an advisory lock, the transaction must see the previous holder's writes.
             if tx.isolation == IsolationLevel::Serializable && advisory.is_behind() {
                 txn.catch_up().boxed().await?;
@@ -210,7 +210,7 @@ impl Session {
     /// other transactions wait for them.
     pub(crate) fn restart_work(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
-        self.shared.advisory.begin_again(0);
+        self.shared.advisory.begin_retry(0);
         self.shared.deferred.forget_events();
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
@@ -237,7 +237,7 @@ impl Session {
             let Err(error) = committed else {
                 break;
             };
-            if let Err(error) = self.do_again(error, attempt).await {
+            if let Err(error) = self.replay(error, attempt).await {
                 self.rollback_work().await;
                 return Err(error);
             }
@@ -262,13 +262,13 @@ impl Session {
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
-        self.bounds().see_through(txn).await
+        self.bounds().await_commit(txn).await
     }
 
     /// Rolls the open transaction back and closes it.
     pub(crate) async fn rollback_work(&mut self) {
         if let Some(mut tx) = self.transaction.take() {
-            self.shared.take_back(&tx.settings);
+            self.shared.roll_back_to(&tx.settings);
             tx.roll_back();
         }
         self.release_advisory().await;
@@ -295,7 +295,7 @@ impl Session {
                 return;
             }
         } else {
-            self.shared.take_back(&tx.settings);
+            self.shared.roll_back_to(&tx.settings);
         }
         // Locks are released now, not when the client sends ROLLBACK.
         tx.roll_back();
@@ -481,7 +481,7 @@ impl Session {
     }
 
     /// Recreates a savepoint during replay, unless it has been released.
-    pub(super) async fn save_again(&mut self, number: u64) -> Result<(), SqlError> {
+    pub(super) async fn restore_savepoint(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_work().await?;
         let deferred = self.shared.deferred.mark();
         let mut savepoints = self.transaction().savepoints.iter_mut();

@@ -135,7 +135,7 @@ pub fn check_length(
     index: Option<&IndexDesc>,
     key: &[u8],
 ) -> Result<(), SqlError> {
-    let Err(TooLong { bytes, limit }) = pontoon_kv::keys::check_room(key) else {
+    let Err(TooLong { bytes, limit }) = pontoon_kv::keys::check_key_length(key) else {
         return Ok(());
     };
     let primary = || table.indexes.iter().find(|index| is_primary(index));

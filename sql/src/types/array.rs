@@ -6,7 +6,7 @@ use super::other::OtherValue;
 use super::record::RecordValue;
 use super::registry::registry;
 use crate::error::{SqlError, SqlState};
-use crate::room;
+use crate::memory_limit;
 
 /// Bytes of the elements of an array, or of the fields of a row value.
 const ITEMS_BYTES_MAX: usize = 1 << 30;
@@ -17,18 +17,18 @@ pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64
 /// which is copied per item when the whole is stored, compared or sent.
 ///
 /// # Errors
-/// `54000` beyond PostgreSQL's limit; those of [`room::made`].
+/// `54000` beyond PostgreSQL's limit; those of [`memory_limit::made`].
 pub(crate) fn check_items<'a>(items: impl IntoIterator<Item = &'a Datum>) -> Result<(), SqlError> {
     let mut bytes = 0;
     for item in items {
         bytes += item.memory();
         if bytes > ITEMS_BYTES_MAX {
-            let most = room::TEXT_BYTES_MAX;
+            let most = memory_limit::TEXT_BYTES_MAX;
             let message = format!("array size exceeds the maximum allowed ({most})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
     }
-    room::made(bytes)
+    memory_limit::made(bytes)
 }
 
 /// Refuses more dimensions than PostgreSQL's arrays have.

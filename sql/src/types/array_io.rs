@@ -9,8 +9,8 @@ use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{Steps, push_escaped};
-use crate::room::{Growth, Written};
-use crate::{interrupt, room};
+use crate::memory_limit::{Growth, Written};
+use crate::{interrupt, memory_limit};
 
 const DIMS_MAX: usize = 6;
 
@@ -404,7 +404,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs {
             // Each level of nesting doubles the quotes.
-            let _room = room::take(text.len() * 4).map_err(interrupt::leave);
+            let _room = memory_limit::take(text.len() * 4).map_err(interrupt::leave);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));
             push_escaped(text, escape, &mut escaped);

@@ -20,7 +20,7 @@ use super::oid::Oid;
 use super::other::{OtherValue, TypeOps};
 use super::representation::Representation;
 use crate::error::SqlError;
-use crate::{interrupt, room};
+use crate::{interrupt, memory_limit};
 
 /// The Arrow type of a PostgreSQL type.
 pub fn arrow_type(ty: Oid) -> DataType {
@@ -237,7 +237,7 @@ fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef,
             }
             Datum::Array(v) => {
                 interrupt::check()?;
-                let _room = room::take(value.shallow_memory())?;
+                let _room = memory_limit::take(value.shallow_memory())?;
                 builder.push(Some(&v.to_bytes()))?;
             }
             Datum::Record(fields) => {

@@ -5,13 +5,13 @@ use super::datum::Datum;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
 use crate::interrupt::caught;
-use crate::room::{self, Reservation};
+use crate::memory_limit::{self, Reservation};
 
 /// Calls a scalar function on values. A long call is cancelled with its statement, and memory is reserved for
 /// the result.
 ///
 /// # Errors
-/// Those of the function, of [`caught`] and of [`room::take`].
+/// Those of the function, of [`caught`] and of [`memory_limit::take`].
 pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     if function.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
@@ -24,7 +24,7 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     };
     let value = if args.iter().any(is_large) {
         cx.check_cancelled()?;
-        let _room = room_for_result(function, args)?;
+        let _room = reserve_result(function, args)?;
         caught(|| eval(cx, args))??
     } else if function.is_long {
         caught(|| eval(cx, args))??
@@ -33,19 +33,19 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     };
     match &value {
         Datum::Array(array) => check_items(&array.items)?,
-        other => room::made(other.shallow_memory())?,
+        other => memory_limit::made(other.shallow_memory())?,
     }
     Ok(value)
 }
 
 /// Reserves memory for a result as large as the arguments, which is built and then copied into a datum.
-fn room_for_result(function: &Function, args: &[Datum]) -> Result<Option<Reservation>, SqlError> {
+fn reserve_result(function: &Function, args: &[Datum]) -> Result<Option<Reservation>, SqlError> {
     let result = registry().type_info(function.result);
     if result.is_some_and(|ty| ty.len > 0) {
         return Ok(None);
     }
     let bytes: usize = args.iter().map(Datum::shallow_memory).sum();
-    room::take(bytes.saturating_mul(2)).map(Some)
+    memory_limit::take(bytes.saturating_mul(2)).map(Some)
 }
 
 /// Size in bytes or elements above which a value warrants a cancellation check.

@@ -9,7 +9,7 @@ use arrow::array::{ArrayRef, GenericByteBuilder};
 use arrow::datatypes::{BinaryType, ByteArrayType, Utf8Type};
 
 use crate::error::{SqlError, SqlState};
-use crate::room::{self, Reservation};
+use crate::memory_limit::{self, Reservation};
 
 /// Bytes of a column: Arrow addresses them with 31 bits.
 const COLUMN_BYTES_MAX: usize = i32::MAX as usize;
@@ -39,7 +39,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
     /// Appends a value, or NULL.
     ///
     /// # Errors
-    /// `53200` when the column gets too large for Arrow; those of [`room::take`].
+    /// `53200` when the column gets too large for Arrow; those of [`memory_limit::take`].
     #[inline]
     pub(crate) fn push(&mut self, value: Option<&T::Native>) -> Result<(), SqlError> {
         let Some(value) = value else {
@@ -61,19 +61,19 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
         }
         // The process's memory usage already includes the previous reservation.
         self.room = None;
-        self.room = Some(room::take(bytes)?);
+        self.room = Some(memory_limit::take(bytes)?);
         Ok(())
     }
 
     /// The column.
     ///
     /// # Errors
-    /// Those of [`room::made`]: a statement may hold many columns.
+    /// Those of [`memory_limit::made`]: a statement may hold many columns.
     pub(crate) fn finish(mut self) -> Result<ArrayRef, SqlError> {
         self.room = None;
         let bytes = self.values.values_slice().len();
         if bytes >= COUNTED_BYTES_MIN {
-            room::made(bytes)?;
+            memory_limit::made(bytes)?;
         }
         Ok(Arc::new(self.values.finish()))
     }

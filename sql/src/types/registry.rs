@@ -123,7 +123,7 @@ pub trait EvalContext: Send + Sync {
     fn stored_bytes(&self, _of: Stored) -> Result<StoredBytes, SqlError> {
         Ok(StoredBytes::default())
     }
-    /// Signals a session and waits up to `patience` for it to end; false if it does not exist or the wait
+    /// Signals a session and waits up to `wait_max` for it to end; false if it does not exist or the wait
     /// times out.
     fn signal(
         &self,

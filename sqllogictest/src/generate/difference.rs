@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_apart_by_their_sqlstate() {
+    fn errors_are_compared_by_sqlstate() {
         assert_eq!(
             compare(&failed("22012"), Ok(&failed("22012")), false),
             Verdict::Same(true)

@@ -63,7 +63,7 @@ impl Session {
     pub(super) fn open(address: Address, setting: &str) -> Result<Self, WireError> {
         let settings = [setting.to_owned(), "SET timezone = 'UTC'".to_owned()];
         let address = Address {
-            patience: ANSWER_MAX,
+            wait_max: ANSWER_MAX,
             ..address
         };
         Ok(Self {
@@ -85,7 +85,7 @@ impl Session {
     /// Goes on at another server.
     pub(super) fn move_to(&mut self, address: Address) -> Result<(), WireError> {
         self.address = Address {
-            patience: ANSWER_MAX,
+            wait_max: ANSWER_MAX,
             ..address
         };
         self.client = connect(&self.address, &self.settings)?;

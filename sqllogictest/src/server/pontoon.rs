@@ -337,16 +337,16 @@ impl PontoonNode {
         self.status_kib("VmHWM:")
     }
 
-    /// Waits until [`Self::resident_kib`] is `kib` or less, or `patience` is over; returns it then.
+    /// Waits until [`Self::resident_kib`] is `kib` or less, or `wait_max` is over; returns it then.
     pub fn wait_for_resident_kib(
         &self,
         kib: u64,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<u64, ServerFailure> {
         let since = Instant::now();
         loop {
             let resident = self.resident_kib()?;
-            if resident <= kib || since.elapsed() > patience {
+            if resident <= kib || since.elapsed() > wait_max {
                 return Ok(resident);
             }
             std::thread::sleep(Duration::from_millis(100));
@@ -362,12 +362,12 @@ impl PontoonNode {
         })
     }
 
-    /// Waits until [`Self::is_computing`] is `wanted` several times in a row; false when `patience` is
+    /// Waits until [`Self::is_computing`] is `wanted` several times in a row; false when `wait_max` is
     /// over first.
-    pub fn wait_for_computing(&self, wanted: bool, patience: Duration) -> bool {
+    pub fn wait_for_computing(&self, wanted: bool, wait_max: Duration) -> bool {
         const SAMPLES: usize = 10;
         let (since, mut in_a_row) = (Instant::now(), 0);
-        while in_a_row < SAMPLES && since.elapsed() < patience {
+        while in_a_row < SAMPLES && since.elapsed() < wait_max {
             in_a_row = if self.is_computing() == wanted {
                 in_a_row + 1
             } else {

@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_have_happened_is_right() {
+    fn a_serializable_history_passes() {
         let fine = "0-9 ok 1+1 1=1 2+2
                     2-8 ok 1=1 1+3 1=1,3
                     3-7 unknown 2+9

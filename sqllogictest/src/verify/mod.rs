@@ -34,7 +34,7 @@ use worker::Worker;
 /// The schema of all tables; it is dropped before and after.
 const SCHEMA: &str = "pontoon_verify";
 /// How long a cluster may take to answer when all is over.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// An isolation level, defined by the anomalies that it forbids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -284,7 +284,7 @@ fn calm<T>(
         });
         match done {
             Ok(client) => return Ok(client),
-            Err(error) if since.elapsed() > PATIENCE => return Err(error),
+            Err(error) if since.elapsed() > WAIT_MAX => return Err(error),
             Err(_) => thread::sleep(Duration::from_millis(100)),
         }
     }

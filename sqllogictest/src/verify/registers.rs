@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_is_not_forgotten() {
+    fn observed_values_are_not_forgotten() {
         assert_eq!(
             found(&[(0, 2, true, 1), (1, 5, false, 0), (3, 4, false, 1)]),
             0

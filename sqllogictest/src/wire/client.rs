@@ -22,7 +22,7 @@ pub struct Address {
     /// Database.
     pub database: String,
     /// How long any single answer may take.
-    pub patience: Duration,
+    pub wait_max: Duration,
 }
 
 impl Address {
@@ -33,7 +33,7 @@ impl Address {
             port,
             user: "postgres".to_owned(),
             database: "postgres".to_owned(),
-            patience: Duration::from_secs(30),
+            wait_max: Duration::from_secs(30),
         }
     }
 
@@ -51,10 +51,10 @@ impl Address {
                 "no such host",
             ))
         })?;
-        let stream = TcpStream::connect_timeout(first, self.patience).map_err(WireError::Io)?;
+        let stream = TcpStream::connect_timeout(first, self.wait_max).map_err(WireError::Io)?;
         stream.set_nodelay(true).map_err(WireError::Io)?;
         stream
-            .set_write_timeout(Some(self.patience))
+            .set_write_timeout(Some(self.wait_max))
             .map_err(WireError::Io)?;
         Ok(stream)
     }
@@ -351,12 +351,12 @@ impl Client {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.address.patience
+        Instant::now() + self.address.wait_max
     }
 
     fn receive(&mut self, deadline: Instant) -> Result<Frame, WireError> {
         self.reader
-            .next(&mut self.stream, deadline, self.address.patience)
+            .next(&mut self.stream, deadline, self.address.wait_max)
             .inspect_err(|_| self.dead = true)
     }
 }

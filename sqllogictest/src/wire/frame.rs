@@ -71,9 +71,9 @@ impl FrameReader {
         &mut self,
         stream: &mut TcpStream,
         deadline: Instant,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<Frame, WireError> {
-        self.fill(stream, 5, deadline, patience)?;
+        self.fill(stream, 5, deadline, wait_max)?;
         let head = self.pending().get(..5).unwrap_or_default();
         let (kind, length) = match head {
             [kind, a, b, c, d] => (*kind, u32::from_be_bytes([*a, *b, *c, *d]) as usize),
@@ -82,7 +82,7 @@ impl FrameReader {
         if !(4..=FRAME_BYTES_MAX).contains(&length) {
             return Err(WireError::Protocol(format!("frame of {length} bytes")));
         }
-        self.fill(stream, length + 1, deadline, patience)?;
+        self.fill(stream, length + 1, deadline, wait_max)?;
         let body = self
             .pending()
             .get(5..length + 1)
@@ -105,7 +105,7 @@ impl FrameReader {
         stream: &mut TcpStream,
         want: usize,
         deadline: Instant,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<(), WireError> {
         if self.start > 0 && self.buffer.len() - self.start < want {
             self.buffer.drain(..self.start);
@@ -115,7 +115,7 @@ impl FrameReader {
         while self.buffer.len() - self.start < want {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(WireError::Timeout(patience.as_millis()));
+                return Err(WireError::Timeout(wait_max.as_millis()));
             }
             stream.set_read_timeout(Some(left)).map_err(WireError::Io)?;
             match stream.read(&mut chunk) {
@@ -126,7 +126,7 @@ impl FrameReader {
                 Err(error) => match error.kind() {
                     ErrorKind::Interrupted => {}
                     ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                        return Err(WireError::Timeout(patience.as_millis()));
+                        return Err(WireError::Timeout(wait_max.as_millis()));
                     }
                     ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
                         return Err(WireError::Closed);

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use pontoon_sqllogictest::wire::Client;
 
-use super::{Cluster, PATIENCE, retry};
+use super::{Cluster, WAIT_MAX, retry};
 
 #[test]
 fn an_advisory_lock_is_one_for_all_nodes_and_outlives_none() {
@@ -39,6 +39,6 @@ fn an_advisory_lock_is_one_for_all_nodes_and_outlives_none() {
         cluster.nodes[2].kill9().unwrap();
         let waited = waits.map(|wait| wait.join().unwrap());
         println!("taken {waited:?} after the kill");
-        assert!(waited.iter().all(|waited| *waited < PATIENCE / 2));
+        assert!(waited.iter().all(|waited| *waited < WAIT_MAX / 2));
     });
 }

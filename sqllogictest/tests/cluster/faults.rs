@@ -1,7 +1,7 @@
 //! Three nodes in separate network namespaces, under load from clients of every node. The faults are full, one-
 //! way and partial partitions, a frozen process and a slow disk.
 //!
-//! Nodes that reach a majority resume within [`GOES_ON`], and the others return an error within
+//! Nodes that reach a majority resume within [`RESUMES_WITHIN`], and the others return an error within
 //! `statement_timeout`. All work again within [`HEALS`] of the end of the fault. Every acknowledged write is
 //! complete and visible, and leadership settles.
 //!
@@ -21,10 +21,10 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::verify::{self, Level, Options};
 use pontoon_sqllogictest::wire::Client;
 
-use super::{Cluster, PATIENCE};
+use super::{Cluster, WAIT_MAX};
 
 /// A majority is without an answer no longer.
-const GOES_ON: Duration = Duration::from_secs(5);
+const RESUMES_WITHIN: Duration = Duration::from_secs(5);
 /// Every node works again so long after the end of a fault.
 const HEALS: Duration = Duration::from_secs(5);
 /// The allowed delay beyond `statement_timeout`, on a busy machine.
@@ -123,7 +123,7 @@ impl Trial {
                     return (node, others);
                 }
             }
-            assert!(since.elapsed() < PATIENCE, "who coordinates? {said:?}");
+            assert!(since.elapsed() < WAIT_MAX, "who coordinates? {said:?}");
             thread::sleep(Duration::from_millis(50));
         }
     }
@@ -160,9 +160,9 @@ impl Trial {
         let before = self.elections(None);
         let struck = load.now();
         let begun = begin(self);
-        thread::sleep(GOES_ON);
+        thread::sleep(RESUMES_WITHIN);
         let early = self.elections(fault.frozen);
-        thread::sleep(LASTS.saturating_sub(GOES_ON));
+        thread::sleep(LASTS.saturating_sub(RESUMES_WITHIN));
         let late = self.elections(fault.frozen) - early;
         let ends = load.now();
         end(self, begun);
@@ -187,7 +187,7 @@ impl Trial {
                     pause.as_millis()
                 );
                 let text = format!("{name}: n{} {asked:?} stood still for {pause:?}", node + 1);
-                self.expect(pause <= GOES_ON, text);
+                self.expect(pause <= RESUMES_WITHIN, text);
             }
         }
         for node in &fault.minority {
@@ -228,7 +228,7 @@ impl Trial {
                 return write.max(read);
             }
             assert!(
-                load.now() < since + PATIENCE,
+                load.now() < since + WAIT_MAX,
                 "n{} does not heal:\n{}",
                 node + 1,
                 self.cluster.nodes[node].log_tail()

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::wire::Client;
 
 use super::ranges::range;
-use super::{Cluster, PATIENCE};
+use super::{Cluster, WAIT_MAX};
 
 /// Changes of the leader.
 const HANDOVERS: usize = 30;
@@ -35,7 +35,7 @@ fn count_up(mut client: Client, id: usize, stop: &AtomicBool) -> Option<String> 
 fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
     let since = Instant::now();
     // The coordinator refuses until the last leader has reported to it.
-    while since.elapsed() < PATIENCE {
+    while since.elapsed() < WAIT_MAX {
         let (done, said) = range(cluster, &["lead", number, "--node", node]);
         if done || said.contains(&format!("{node} leads range {number} already")) {
             return true;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::wire::{Client, WireError};
 
-use super::{Cluster, PATIENCE, retry};
+use super::{Cluster, WAIT_MAX, retry};
 
 /// How a session has joins done.
 const WAYS: [(&str, &str); 4] = [
@@ -292,7 +292,7 @@ fn a_node_that_goes_away_fails_no_join() {
         let wait_for = |more: u64| {
             let (before, since) = (answers.load(Ordering::Relaxed), Instant::now());
             while answers.load(Ordering::Relaxed) < before + more && !joins.is_finished() {
-                assert!(since.elapsed() < PATIENCE, "no more answers");
+                assert!(since.elapsed() < WAIT_MAX, "no more answers");
                 thread::sleep(Duration::from_millis(1));
             }
         };

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
-use super::{Cluster, PATIENCE};
+use super::{Cluster, WAIT_MAX};
 
 /// Without writes after a kill: at most, and for half of the kills.
 const WRITES_AGAIN: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(3)];
@@ -113,7 +113,7 @@ fn read(load: &Load, number: usize) {
 }
 
 /// The leader of range 1, which issues all timestamps, and the rows that each node leads.
-fn what_they_lead(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>) {
+fn leaderships(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>) {
     let sql = "SELECT leader_node, start_key, range_id FROM pontoon_internal.ranges \
                WHERE range_id = 1 OR (table_name = 'apart' AND start_key LIKE '%index 1, %')";
     let rows = super::retry(|| Client::connect(&load.addresses[0])?.query(sql)).rows;
@@ -139,11 +139,11 @@ fn read_what_they_lead(cluster: &Cluster, load: &Load) -> Option<usize> {
     let mut before = None;
     let since = Instant::now();
     let (coordinator, led) = loop {
-        let now = what_they_lead(cluster, load);
+        let now = leaderships(cluster, load);
         if before.as_ref() == Some(&now) {
             break now;
         }
-        assert!(since.elapsed() < PATIENCE, "leaders move without end");
+        assert!(since.elapsed() < WAIT_MAX, "leaders move without end");
         before = Some(now);
         thread::sleep(REPORTED);
     };
@@ -241,7 +241,7 @@ fn kill_9_of_any_node_loses_nothing() {
         let before = load.acknowledged.lock().unwrap().len();
         let since = Instant::now();
         while load.acknowledged.lock().unwrap().len() < before + 50 {
-            assert!(since.elapsed() < PATIENCE, "no writes before kill {kill}");
+            assert!(since.elapsed() < WAIT_MAX, "no writes before kill {kill}");
             thread::sleep(Duration::from_millis(5));
         }
         let coordinator = read_what_they_lead(&cluster, &load);
@@ -259,7 +259,7 @@ fn kill_9_of_any_node_loses_nothing() {
             || load.acknowledged.lock().unwrap().len() < before + 20
         {
             assert!(
-                killed.elapsed() < PATIENCE,
+                killed.elapsed() < WAIT_MAX,
                 "writes do not resume after kill {kill}"
             );
             thread::sleep(Duration::from_millis(5));

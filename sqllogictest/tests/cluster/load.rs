@@ -69,7 +69,7 @@ pub(super) struct Load {
 impl Load {
     pub(super) fn new(addresses: Vec<Address>) -> Self {
         let patient = |address: Address| Address {
-            patience: ANSWER_MAX,
+            wait_max: ANSWER_MAX,
             ..address
         };
         Self {

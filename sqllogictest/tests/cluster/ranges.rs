@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::pontoon_binary;
 use pontoon_sqllogictest::wire::Client;
 
-use super::{Cluster, PATIENCE};
+use super::{Cluster, WAIT_MAX};
 
 /// A range as `pontoon range ls` shows it.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ fn change(cluster: &Cluster, row: &str, args: impl Fn(&Shown) -> Vec<String>) ->
         }
         let passes = ["try it again", "look at it again", "is to be changed first"];
         let passes = passes.iter().any(|reason| said.contains(reason));
-        assert!(passes && since.elapsed() < PATIENCE, "{args:?}: {said}");
+        assert!(passes && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
         thread::sleep(Duration::from_millis(200));
     }
 }
@@ -118,7 +118,7 @@ fn operators_see_and_change_ranges() {
     let (done, said) = range(&cluster, &split);
     assert!(done && said.contains("1000; 2000"), "{said}");
     cluster.wait_for_replicas();
-    what_is_refused(&cluster);
+    invalid_input_is_refused(&cluster);
 
     let shown = range_at(&cluster, "inventory (1000)");
     assert_eq!(shown.tables, "inventory");
@@ -151,7 +151,7 @@ fn operators_see_and_change_ranges() {
     assert_eq!(count.unwrap().as_deref(), Some("3000"));
 }
 
-fn what_is_refused(cluster: &Cluster) {
+fn invalid_input_is_refused(cluster: &Cluster) {
     let refused = |args: &[&str], why: &str| {
         let since = Instant::now();
         loop {
@@ -160,7 +160,7 @@ fn what_is_refused(cluster: &Cluster) {
                 return;
             }
             // For a moment a range may have no leader, or be changed.
-            assert!(!done && since.elapsed() < PATIENCE, "{args:?}: {said}");
+            assert!(!done && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
             thread::sleep(Duration::from_millis(100));
         }
     };
@@ -191,7 +191,7 @@ fn ranges_are_counted(cluster: &Cluster) {
     let since = Instant::now();
     while sum("leaders") * 3 != sum("replicas") || sum("replicas_behind") > 0 {
         let page = cluster.nodes[0].admin_page("/metrics").unwrap();
-        assert!(since.elapsed() < PATIENCE, "{page}");
+        assert!(since.elapsed() < WAIT_MAX, "{page}");
         thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(sum("replicas_without_quorum"), 0);
@@ -228,7 +228,7 @@ fn ranges_are_merged(cluster: &Cluster) {
         let Some(right) = at(row) else {
             break;
         };
-        assert!(since.elapsed() < PATIENCE, "{ranges:?}");
+        assert!(since.elapsed() < WAIT_MAX, "{ranges:?}");
         let left = at("inventory (1000)").unwrap_or_else(|| panic!("{ranges:?}"));
         let mut only_left = left.replicas.iter();
         let only_left = only_left.find(|node| !right.replicas.contains(node));

@@ -12,7 +12,7 @@ use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::{Address, Client};
 
 use super::growth::copy;
-use super::{Cluster, PATIENCE, retry};
+use super::{Cluster, WAIT_MAX, retry};
 
 /// Every node answers so long after its start.
 const ANSWERS: Duration = Duration::from_secs(15);
@@ -94,7 +94,7 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
         all.spawn(|| write(&address, &stop, &acknowledged));
         // The first write may wait until the loaded rows are applied.
         let since = Instant::now();
-        while acknowledged.lock().unwrap().is_empty() && since.elapsed() < PATIENCE {
+        while acknowledged.lock().unwrap().is_empty() && since.elapsed() < WAIT_MAX {
             thread::sleep(Duration::from_millis(10));
         }
         println!("  the first row after {:.1?}", since.elapsed());

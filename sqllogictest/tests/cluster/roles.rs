@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::wire::Client;
 
-use super::{Cluster, PATIENCE, retry, run, wait_for};
+use super::{Cluster, WAIT_MAX, retry, run, wait_for};
 
 #[test]
 fn a_node_without_data_answers_by_way_of_the_others() {
@@ -55,7 +55,7 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     // The coordinator hears of it half a second later.
     let since = Instant::now();
     while status().contains("n2 has no role data") {
-        assert!(since.elapsed() < PATIENCE, "{}", status());
+        assert!(since.elapsed() < WAIT_MAX, "{}", status());
         thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(counted(&cluster.nodes[1]), "5001");

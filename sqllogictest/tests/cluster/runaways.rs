@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::wire::{Client, message};
 
-use super::{Cluster, PATIENCE, retry};
+use super::{Cluster, WAIT_MAX, retry};
 
 /// Half of the lease of a part, so that its expiry passes no test.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ fn begin(cluster: &Cluster, sql: &str) -> Client {
     let mut client = cluster.client(1);
     let query = message(b'Q', format!("{sql}\0").as_bytes());
     client.send(&query).unwrap();
-    assert!(cluster.nodes[0].wait_for_computing(true, PATIENCE), "{sql}");
+    assert!(cluster.nodes[0].wait_for_computing(true, WAIT_MAX), "{sql}");
     client
 }
 

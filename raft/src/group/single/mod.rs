@@ -3,7 +3,7 @@
 //! Without peers, an entry is committed once it is durable locally. While the disk is fast, a proposer
 //! queues, writes and applies its entry in its own task; otherwise the log thread writes it and the apply
 //! task applies it. There are no timers or messages. Before a second member is added,
-//! [`GroupInner::take_peers`](crate::group::GroupInner::take_peers) ends this mode and starts openraft on the
+//! [`GroupInner::switch_to_openraft`](crate::group::GroupInner::take_peers) ends this mode and starts openraft on the
 //! same log.
 //!
 //! ```text
@@ -71,7 +71,7 @@ struct Shared {
     /// task need not be woken while this is non-zero.
     writers: AtomicUsize,
     /// Wakes the apply task.
-    bell: AtomicWaker,
+    apply_waker: AtomicWaker,
     /// Notified when entries are applied or the replica stops.
     changed: Notify,
     #[cfg(test)]
@@ -168,7 +168,7 @@ impl SingleReplica {
                 ..Queue::default()
             }),
             writers: AtomicUsize::new(0),
-            bell: AtomicWaker::new(),
+            apply_waker: AtomicWaker::new(),
             changed: Notify::new(),
             #[cfg(test)]
             fault: Mutex::default(),
@@ -185,7 +185,7 @@ impl SingleReplica {
         });
         if let Some(payload) = founding {
             shared.append(0, payload, None);
-            shared.log.write_here();
+            shared.log.write_inline();
         }
         let vote = Vote {
             term,
@@ -204,7 +204,7 @@ impl SingleReplica {
         // Invariant: this leader serves reads only after applying its first entry, and thus every entry that
         // an earlier leader acknowledged.
         shared.append(term, EntryPayload::Blank, None);
-        shared.log.write_here();
+        shared.log.write_inline();
         let task = crate::shell::spawn_task(Arc::clone(&shared).run(last.index));
         Ok(Self {
             shared,
@@ -262,13 +262,13 @@ impl SingleReplica {
     }
 
     /// Appends a command and waits until it is applied, or only until it is durable if the current term is
-    /// `enough_in`.
+    /// `early_ack_term`.
     pub(in crate::group) async fn submit(
         &self,
         command: Bytes,
-        enough_in: u64,
+        early_ack_term: u64,
     ) -> Result<Committed, ProposeError> {
-        let proposal = Proposal::new(enough_in);
+        let proposal = Proposal::new(early_ack_term);
         let proposer = Proposer::new(&proposal);
         let responder = ProposalResponder::new(&proposal);
         let shared = &self.shared;
@@ -276,7 +276,7 @@ impl SingleReplica {
         if !shared.append_and_write(payload, responder) {
             return Err(ProposeError::Stopped);
         }
-        match proposer.news().await {
+        match proposer.next_event().await {
             ProposalEvent::Committed => Ok(Committed::Unapplied),
             ProposalEvent::Answered(proposed) => Ok(Committed::Applied(proposed)),
             ProposalEvent::Dropped => Err(ProposeError::Ambiguous { hint: None }),
@@ -382,7 +382,7 @@ impl Drop for SingleReplica {
 }
 
 impl Shared {
-    /// Queues an entry; false if the replica has stopped. The caller must call [`GroupLog::write_here`] next.
+    /// Queues an entry; false if the replica has stopped. The caller must call [`GroupLog::write_inline`] next.
     fn append(
         self: &Arc<Self>,
         term: u64,
@@ -430,12 +430,12 @@ impl Shared {
         self.writers.fetch_add(1, Ordering::AcqRel);
         let appended = self.append(self.term, payload, Some(proposer));
         if appended {
-            self.log.write_here();
+            self.log.write_inline();
         }
         self.writers.fetch_sub(1, Ordering::AcqRel);
         // Invariant: every durable entry has a task that will apply it. Entries that became durable while
         // this proposer was counted in `writers` did not wake the apply task.
-        self.apply_here();
+        self.apply_inline();
         appended
     }
 
@@ -463,7 +463,7 @@ impl Shared {
             queue.end.is_some() || !left
         };
         if wakes {
-            self.bell.wake();
+            self.apply_waker.wake();
         }
     }
 
@@ -475,7 +475,7 @@ impl Shared {
                 _ => return,
             }
         }
-        self.bell.wake();
+        self.apply_waker.wake();
         self.changed.notify_waiters();
     }
 
@@ -524,7 +524,7 @@ impl Shared {
     }
 
     /// Applies durable entries on the calling thread, unless another task is applying or the batch may block.
-    fn apply_here(&self) {
+    fn apply_inline(&self) {
         let batch = {
             let mut queue = self.queue.lock();
             queue.take_batch()
@@ -532,10 +532,10 @@ impl Shared {
         let Some(mut batch) = batch else { return };
         if self.applier.may_block(batch.entries.len(), batch.bytes) {
             self.queue.lock().put_back(batch);
-            return self.bell.wake();
+            return self.apply_waker.wake();
         }
         let positions = batch.positions();
-        match self.applier.apply_here(&mut batch.entries) {
+        match self.applier.apply_inline(&mut batch.entries) {
             Ok(replies) => self.applied(positions, batch.proposers, replies),
             Err(error) => {
                 {
@@ -543,7 +543,7 @@ impl Shared {
                     queue.applying = false;
                     queue.fail(error.to_string());
                 }
-                self.bell.wake();
+                self.apply_waker.wake();
             }
         }
     }
@@ -566,7 +566,7 @@ impl Shared {
             queue.end.is_some() || queue.has_durable()
         };
         if more {
-            self.bell.wake();
+            self.apply_waker.wake();
         }
         self.changed.notify_waiters();
     }
@@ -577,7 +577,7 @@ impl Shared {
 
     /// The next batch to apply; `None` once the replica stops.
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
-        self.bell.register(cx.waker());
+        self.apply_waker.register(cx.waker());
         let mut queue = self.queue.lock();
         if queue.applying {
             return Poll::Pending;

@@ -106,7 +106,7 @@ impl StateMachine for Recorder {
 struct Life {
     engine: Arc<RaftLog>,
     cell: Arc<LeaderCell>,
-    alone: Arc<SingleReplica>,
+    single: Arc<SingleReplica>,
 }
 
 async fn begin(disk: &SimDisk, data: &Data, fault: Fault) -> Result<Life, String> {
@@ -141,30 +141,30 @@ async fn start(
     founds: Option<Membership>,
     fault: Fault,
 ) -> Result<Life, String> {
-    let alone = SingleReplica::start(ME, log, applier, &cell, founds);
-    let alone = Arc::new(alone.await.map_err(|error| error.to_string())?);
-    *alone.shared.fault.lock() = fault;
+    let single = SingleReplica::start(ME, log, applier, &cell, founds);
+    let single = Arc::new(single.await.map_err(|error| error.to_string())?);
+    *single.shared.fault.lock() = fault;
     let ready =
-        alone.wait(|| cell.view() == crate::group::leadership::CellView::Sole(alone.term()));
+        single.wait(|| cell.view() == crate::group::leadership::CellView::Sole(single.term()));
     if !ready.await {
-        return Err(format!("it failed: {:?}", alone.failure()));
+        return Err(format!("it failed: {:?}", single.failure()));
     }
     Ok(Life {
         engine,
         cell,
-        alone,
+        single,
     })
 }
 
 /// The acknowledged commands.
 type Acked = Arc<Mutex<BTreeSet<Bytes>>>;
 
-fn propose(alone: &Arc<SingleReplica>, acked: &Acked, name: u64, waits: bool) {
-    let (alone, acked) = (Arc::clone(alone), Arc::clone(acked));
+fn propose(single: &Arc<SingleReplica>, acked: &Acked, name: u64, waits: bool) {
+    let (single, acked) = (Arc::clone(single), Arc::clone(acked));
     tokio::spawn(async move {
         let name = Bytes::from(name.to_string());
-        let enough_in = if waits { 0 } else { alone.term() };
-        if alone.submit(name.clone(), enough_in).await.is_ok() {
+        let early_ack_term = if waits { 0 } else { single.term() };
+        if single.submit(name.clone(), early_ack_term).await.is_ok() {
             acked.lock().insert(name);
         }
     });
@@ -180,16 +180,16 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
         ..HostConfig::new(Place::default())
     };
     let mut life = begin(&disk, &data, fault).await?;
-    let mut term = life.alone.term();
+    let mut term = life.single.term();
     for step in 0..300_u64 {
         match rng.random_range(0..100) {
-            0..70 => propose(&life.alone, &acked, step, rng.random()),
+            0..70 => propose(&life.single, &acked, step, rng.random()),
             70..80 => {
                 let mut data = data.0.lock();
                 data.1 = data.0.clone();
             }
             80..90 => {
-                life.alone
+                life.single
                     .compact(config.log_entries_kept, config.log_bytes_kept)
                     .await
             }
@@ -200,18 +200,18 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
                 let before = acked.lock().clone();
                 acked = Arc::new(Mutex::new(before));
                 data = Data(Arc::new(Mutex::new((survived.clone(), survived))));
-                life.alone.stop().await;
+                life.single.stop().await;
                 life.engine.shutdown();
                 life = begin(&disk, &data, fault).await?;
             }
             94..97 => {
-                life.alone.stop().await;
+                life.single.stop().await;
                 life.engine.shutdown();
                 life = begin(&disk, &data, fault).await?;
             }
             _ => {
-                life.alone.drain().await?;
-                let (log, applier) = (Arc::clone(life.alone.log()), life.alone.applier().clone());
+                life.single.drain().await?;
+                let (log, applier) = (Arc::clone(life.single.log()), life.single.applier().clone());
                 if log.state().last != applier.applied() {
                     return Err("it ended before all was applied".to_owned());
                 }
@@ -220,8 +220,8 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
                 life = start(life.engine, log, applier, life.cell, None, fault).await?;
             }
         }
-        if life.alone.term() > term {
-            term = life.alone.term();
+        if life.single.term() > term {
+            term = life.single.term();
             let data = data.0.lock();
             let seen: BTreeSet<_> = data.0.commands.iter().cloned().collect();
             let lost: Vec<_> = acked.lock().difference(&seen).cloned().collect();
@@ -233,7 +233,7 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
             tokio::time::sleep(Duration::from_micros(rng.random_range(0..300))).await;
         }
     }
-    life.alone.drain().await?;
+    life.single.drain().await?;
     let commands = data.0.lock().0.commands.clone();
     let distinct: BTreeSet<_> = commands.iter().cloned().collect();
     if distinct.len() != commands.len() || !distinct.is_superset(&acked.lock()) {

@@ -71,7 +71,7 @@ impl GroupLog for QuickLog {
         content.waiting.push(done);
     }
 
-    fn write_here(&self) {
+    fn write_inline(&self) {
         match self.writer.try_lock() {
             // Now and then the disk is slow.
             Some(mut writer) if *writer % 7 != 3 => self.write(&mut writer),
@@ -116,7 +116,7 @@ impl GroupLog for QuickLog {
 }
 
 #[test]
-fn nobody_is_left_waiting() {
+fn no_waiter_is_forgotten() {
     const CLIENTS: u64 = 3;
     const ROUNDS: u64 = 5_000;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -130,17 +130,17 @@ fn nobody_is_left_waiting() {
         let machine = Box::new(Recorder(data.clone()));
         let applier = Applier::new(machine, Arc::clone(&cell), Arc::default()).unwrap();
         let log = QuickLog::open();
-        let alone = SingleReplica::start(me, log, applier, &cell, Some(alone_in(me)));
-        let alone = Arc::new(alone.await.unwrap());
+        let single = SingleReplica::start(me, log, applier, &cell, Some(alone_in(me)));
+        let single = Arc::new(single.await.unwrap());
         // Each round waits for all responses, so that a later proposal cannot mask a lost wake-up.
         let rounds = async {
             for round in 0..ROUNDS {
                 let clients = (0..CLIENTS).map(|client| {
-                    let alone = Arc::clone(&alone);
+                    let single = Arc::clone(&single);
                     tokio::spawn(async move {
-                        let enough_in = if round % 5 == 0 { alone.term() } else { 0 };
+                        let early_ack_term = if round % 5 == 0 { single.term() } else { 0 };
                         let command = Bytes::from(format!("{client} {round}"));
-                        alone.submit(command, enough_in).await.unwrap();
+                        single.submit(command, early_ack_term).await.unwrap();
                     })
                 });
                 futures::future::join_all(clients.collect::<Vec<_>>()).await;
@@ -148,9 +148,12 @@ fn nobody_is_left_waiting() {
         };
         let done = tokio::time::timeout(Duration::from_secs(60), rounds).await;
         assert!(done.is_ok(), "somebody waits for ever");
-        let drained = tokio::time::timeout(Duration::from_secs(60), alone.drain()).await;
+        let drained = tokio::time::timeout(Duration::from_secs(60), single.drain()).await;
         drained.expect("it ends").unwrap();
         assert_eq!(data.commands().len() as u64, CLIENTS * ROUNDS);
-        assert!(alone.submit(Bytes::new(), 0).await.is_err(), "it has ended");
+        assert!(
+            single.submit(Bytes::new(), 0).await.is_err(),
+            "it has ended"
+        );
     });
 }

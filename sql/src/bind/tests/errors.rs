@@ -254,7 +254,7 @@ fn errors_are_postgresqls() {
 }
 
 #[test]
-fn what_postgresql_accepts_is_bound() {
+fn statements_that_postgresql_accepts_bind() {
     let f = Fixture::new(DDL);
     for sql in [
         "select *, t.*, t.a + 1.5, a || 'x', 'a' || 1 from t",

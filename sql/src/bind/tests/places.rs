@@ -5,7 +5,7 @@ use std::task::Poll;
 use super::fixture::Fixture;
 use crate::bind::Binder;
 use crate::interrupt::{Bounds, CancelHandle};
-use crate::place::{self, Place};
+use crate::scheduling::{self, Place};
 
 /// Returns whether the statement is flagged as long-running, and whether a call remains unfolded.
 fn bound(sql: &str, place: Place) -> (bool, bool) {
@@ -13,7 +13,7 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
     let parsed = crate::parse::split(sql).unwrap();
     let cx = f.context();
     let mut binder = Binder::new(&cx);
-    let (out, _) = place::poll(place, || {
+    let (out, _) = scheduling::poll(place, || {
         Poll::Ready(binder.statement(&parsed[0].statement).unwrap())
     });
     let Poll::Ready(statement) = out else {

@@ -18,8 +18,8 @@ use crate::exec::reader::RowReader;
 use crate::exec::vector::batch_size::BATCH_BYTES;
 use crate::exec::write::{apply, values_at};
 use crate::interrupt::Steps;
+use crate::memory_limit;
 use crate::parse::statement::ReferentialAction;
-use crate::room;
 use crate::table::key;
 use crate::types::Datum;
 
@@ -165,7 +165,7 @@ async fn act_once(
         for (row, parent) in children {
             let bytes: usize = row.iter().map(Datum::memory).sum();
             piece_bytes += bytes;
-            room::push(&mut piece, change.of(link, row, parent)?, bytes)?;
+            memory_limit::push(&mut piece, change.of(link, row, parent)?, bytes)?;
         }
         if (piece.len() >= PIECE_ROWS || piece_bytes >= BATCH_BYTES) && !change.moves_keys {
             apply(link.child, &std::mem::take(&mut piece), cx).await?;

@@ -11,7 +11,7 @@ use crate::catalog::desc::{IndexKind, TableDesc};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::write::{RowChange, values_at};
-use crate::room;
+use crate::memory_limit;
 use crate::table::key;
 use crate::types::{Datum, Oid, are_identical};
 
@@ -196,7 +196,7 @@ impl Events {
         let bytes = values.iter().chain(&other).map(Datum::memory).sum();
         let mut lists = self.0.lock();
         let events = &mut lists.entry(subject).or_default().events;
-        room::push(events, Event { values, other }, bytes)
+        memory_limit::push(events, Event { values, other }, bytes)
     }
 
     /// Drains the children whose parents are not looked up yet, once there are enough of them.

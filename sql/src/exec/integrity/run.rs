@@ -12,7 +12,7 @@ use super::{parents, unique};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::parse::statement::{Deferral, ReferentialAction};
-use crate::place;
+use crate::scheduling;
 
 /// Maximum attempts of a check whose rows other transactions change.
 pub(super) const ATTEMPTS_MAX: usize = 64;
@@ -46,7 +46,7 @@ async fn handle(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     while let Some((subject, events)) = queue.pop_front() {
-        place::pause_when_long().await;
+        scheduling::pause_when_long().await;
         let Subject {
             cause, constraint, ..
         } = subject;

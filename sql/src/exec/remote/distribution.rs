@@ -20,7 +20,7 @@ use super::spread::{DistributedScan, LeaderSpans};
 use super::wire::encode_batches;
 use crate::exec::remote::fragment::ExchangeInput;
 use crate::exec::remote::operators::FragmentOperators;
-use crate::exec::remote::stats::SpreadAccount;
+use crate::exec::remote::stats::DistributionReport;
 
 /// How a plan runs in parallel across nodes.
 pub enum Distribution {
@@ -43,7 +43,7 @@ pub struct Shuffled {
     pub(super) read_at: Timestamp,
     /// The broadcast inputs of every consumer.
     pub(super) exchange_inputs: Vec<ExchangeInput>,
-    pub(super) account: Option<Arc<SpreadAccount>>,
+    pub(super) account: Option<Arc<DistributionReport>>,
 }
 
 /// The spans that a draft's scans read, grouped by leader.

@@ -26,7 +26,7 @@ use super::serve::{FragmentId, PeerRequest};
 use super::spread::DistributedScan;
 use super::wire::{Page, Reply, UNFINISHED, decode, decode_batches, encode};
 use crate::exec::remote::fragment::PlanFragment;
-use crate::exec::remote::stats::PartAccount;
+use crate::exec::remote::stats::FragmentReport;
 
 /// Fragments opened ahead of the reader, so that nodes work in parallel.
 const AHEAD: usize = 4;
@@ -47,15 +47,15 @@ pub struct RemoteFragment {
     /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
     pub instead: Option<Arc<dyn ExecutionPlan>>,
     /// Statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<PartAccount>>,
+    pub account: Option<Arc<FragmentReport>>,
 }
 
 /// A local or remote fragment.
 pub enum Placed {
     /// Local.
-    Here(Arc<dyn ExecutionPlan>),
+    Local(Arc<dyn ExecutionPlan>),
     /// Remote.
-    Away(RemoteFragment),
+    Remote(RemoteFragment),
 }
 
 /// State shared by an operator's streams.
@@ -139,8 +139,8 @@ pub fn in_order(
             let (reading, parts) = (own.clone(), Arc::clone(&parts));
             async move {
                 match parts.get(n) {
-                    Some(Placed::Here(exec)) => execute(&reading, exec),
-                    Some(Placed::Away(away)) => open(&reading, away).await,
+                    Some(Placed::Local(exec)) => execute(&reading, exec),
+                    Some(Placed::Remote(away)) => open(&reading, away).await,
                     None => Ok(stream::empty().boxed()),
                 }
             }
@@ -175,7 +175,7 @@ pub(super) fn open_later(reading: &Reading, away: &RemoteFragment) -> Batches {
 async fn open(reading: &Reading, away: &RemoteFragment) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
         node: away.node,
-        number: reading.runtime.next_part(),
+        number: reading.runtime.next_fragment_id(),
         partition: None,
         sql_peers: reading.sql_peers.clone(),
         open: true,
@@ -184,8 +184,8 @@ async fn open(reading: &Reading, away: &RemoteFragment) -> Result<Batches, SqlEr
     if let Some(account) = &away.account {
         account.begin();
     }
-    let question = PeerRequest::Open(cursor.number, away.part.clone());
-    let mut first = cursor.page(&question).await?;
+    let peer_request = PeerRequest::Open(cursor.number, away.part.clone());
+    let mut first = cursor.page(&peer_request).await?;
     if let Err(reason) = &first {
         if let Some(account) = &away.account {
             account.instead(reason);
@@ -195,7 +195,7 @@ async fn open(reading: &Reading, away: &RemoteFragment) -> Result<Batches, SqlEr
             return execute(reading, instead);
         }
         cursor.node = reading.sql_peers.me;
-        first = cursor.page(&question).await?;
+        first = cursor.page(&peer_request).await?;
     }
     let first = match first {
         Ok(page) => page,
@@ -221,7 +221,7 @@ pub(super) struct Cursor {
     pub(super) partition: Option<u32>,
     pub(super) sql_peers: SqlPeers,
     pub(super) open: bool,
-    pub(super) account: Option<Arc<PartAccount>>,
+    pub(super) account: Option<Arc<FragmentReport>>,
 }
 
 impl Cursor {
@@ -229,9 +229,9 @@ impl Cursor {
     /// failure.
     async fn page(
         &self,
-        question: &PeerRequest,
+        peer_request: &PeerRequest,
     ) -> Result<Result<(Page, usize), String>, SqlError> {
-        match ask(&self.sql_peers, self.node, question).await? {
+        match ask(&self.sql_peers, self.node, peer_request).await? {
             Ok((Reply::Page(page), bytes)) => Ok(Ok((page, bytes))),
             Ok((Reply::Refused(reason), _)) | Err(reason) => Ok(Err(reason)),
             Ok((Reply::Failed(failure), _)) => Err(failure.into()),
@@ -257,9 +257,9 @@ pub fn is_lost(error: &SqlError) -> bool {
 pub(super) async fn ask(
     sql_peers: &SqlPeers,
     node: NodeId,
-    question: &PeerRequest,
+    peer_request: &PeerRequest,
 ) -> Result<Result<(Reply, usize), String>, SqlError> {
-    match sql_peers.others.ask(node, encode(question)?).await {
+    match sql_peers.others.ask(node, encode(peer_request)?).await {
         Ok(reply) => Ok(Ok((decode(&reply)?, reply.len()))),
         Err(reason) => Ok(Err(reason)),
     }
@@ -267,19 +267,24 @@ pub(super) async fn ask(
 
 impl Drop for Cursor {
     fn drop(&mut self) {
-        let question = match self.partition {
+        let peer_request = match self.partition {
             None => PeerRequest::Close(self.number),
             Some(partition) => PeerRequest::Leave(self.number, partition),
         };
         if self.open
-            && let Ok(question) = encode(&question)
+            && let Ok(peer_request) = encode(&peer_request)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let (sql_peers, node) = (self.sql_peers.clone(), self.node);
             runtime.spawn(async move {
                 // If no request arrives, the fragment's lease expires.
                 for _ in 0..GIVEN_UP_MAX {
-                    if sql_peers.others.ask(node, question.clone()).await.is_ok() {
+                    if sql_peers
+                        .others
+                        .ask(node, peer_request.clone())
+                        .await
+                        .is_ok()
+                    {
                         return;
                     }
                     tokio::time::sleep(GIVEN_UP_AGAIN).await;
@@ -342,11 +347,11 @@ impl Pages {
             if !self.cursor.open {
                 return Ok(None);
             }
-            let question = match self.cursor.partition {
+            let peer_request = match self.cursor.partition {
                 None => PeerRequest::Next(self.cursor.number),
                 Some(partition) => PeerRequest::Take(self.cursor.number, partition),
             };
-            match self.cursor.page(&question).await? {
+            match self.cursor.page(&peer_request).await? {
                 Ok(page) => self.take(page)?,
                 Err(reason) => return Err(lost(self.cursor.node, reason)),
             }

@@ -13,7 +13,7 @@ use crate::bind::tree::Column;
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::rows::Executor;
-use crate::exec::vector::aggregate::half_of;
+use crate::exec::vector::aggregate::aggregate_stage;
 use crate::exec::vector::lower::{lower, with_columns};
 
 use super::serve::FragmentId;
@@ -58,7 +58,7 @@ impl PlanFragment {
         let plan = self.work.plan(&self.spans, read);
         let executor = self.executor(cx);
         match self.work.half() {
-            Some(half) => half_of(&executor, &plan, half).await,
+            Some(half) => aggregate_stage(&executor, &plan, half).await,
             None => {
                 let lowered = lower(&executor, &plan).await?;
                 with_columns(lowered, &plan.columns)
@@ -73,6 +73,6 @@ impl PlanFragment {
 
     /// Creates the fragment's executor.
     pub fn executor(&self, cx: &ExecContext) -> Arc<Executor> {
-        Executor::for_part(cx.clone(), self.exchange_inputs.clone())
+        Executor::for_fragment(cx.clone(), self.exchange_inputs.clone())
     }
 }

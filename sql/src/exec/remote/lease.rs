@@ -15,8 +15,8 @@ impl Renewal {
     pub(super) fn start(sql_peers: SqlPeers, parts: Vec<(NodeId, FragmentId)>) -> Self {
         Self(tokio::spawn(async move {
             let renew = |(node, number): &(NodeId, FragmentId)| {
-                let question = encode(&PeerRequest::Keep(*number)).ok()?;
-                Some(sql_peers.others.ask(*node, question))
+                let peer_request = encode(&PeerRequest::Keep(*number)).ok()?;
+                Some(sql_peers.others.ask(*node, peer_request))
             };
             loop {
                 tokio::time::sleep(KEPT_EVERY).await;

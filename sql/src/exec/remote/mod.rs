@@ -47,7 +47,7 @@ pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
 pub use shuffle::shuffle;
 pub use spread::{DistributedScan, Placement};
-pub use stats::{FragmentStats, Measured, PartAccount, SpreadAccount};
+pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ use pontoon_kv::NodeId;
 pub trait SqlTransport: Send + Sync + 'static {
     /// Sends a request to a node's [`crate::engine::Engine::answer`]. The error describes why there is no
     /// response. Dropping the future abandons the request.
-    fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+    fn ask(&self, node: NodeId, peer_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
 /// This node's id and its transport to peers.

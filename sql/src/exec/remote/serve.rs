@@ -97,7 +97,7 @@ impl Drop for Running {
 /// State shared by the requests for a fragment.
 struct Cursor {
     /// One per partition, or a single one without a shuffle.
-    outlets: Vec<tokio::sync::Mutex<mpsc::Receiver<Piece>>>,
+    output_queues: Vec<tokio::sync::Mutex<mpsc::Receiver<Piece>>>,
     /// A shuffle producer stays registered until it is closed.
     shuffles: bool,
     progress: Arc<Progress>,
@@ -132,11 +132,11 @@ impl Cursors {
     /// Handles a request. `context` builds a fragment's execution context and cancel handle.
     pub(crate) async fn answer(
         &self,
-        question: &[u8],
+        peer_request: &[u8],
         context: impl FnOnce(&PlanFragment) -> Result<(ExecContext, Bounds), SqlError>,
         sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
-        let reply = match decode(question)? {
+        let reply = match decode(peer_request)? {
             PeerRequest::Open(number, part) => match context(&part) {
                 Ok((cx, bounds)) => match self.open(number, part, cx, bounds) {
                     Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
@@ -156,10 +156,13 @@ impl Cursors {
             }
             PeerRequest::Leave(number, partition) => {
                 let cursor = self.find(number);
-                if let Some(outlet) = cursor.as_ref().and_then(|cursor| cursor.outlet(partition)) {
-                    let mut outlet = outlet.lock().await;
-                    outlet.close();
-                    while outlet.try_recv().is_ok() {}
+                if let Some(output_queue) = cursor
+                    .as_ref()
+                    .and_then(|cursor| cursor.output_queue(partition))
+                {
+                    let mut output_queue = output_queue.lock().await;
+                    output_queue.close();
+                    while output_queue.try_recv().is_ok() {}
                 }
                 Reply::Page(Page::default())
             }
@@ -202,9 +205,12 @@ impl Cursors {
         }
         let partitions = part.work.shuffle().map(|shuffle| shuffle.partitions);
         let channels = (0..partitions.unwrap_or(1)).map(|_| mpsc::channel(1));
-        let (senders, outlets): (Vec<_>, Vec<_>) = channels.unzip();
+        let (senders, output_queues): (Vec<_>, Vec<_>) = channels.unzip();
         let cursor = Arc::new(Cursor {
-            outlets: outlets.into_iter().map(tokio::sync::Mutex::new).collect(),
+            output_queues: output_queues
+                .into_iter()
+                .map(tokio::sync::Mutex::new)
+                .collect(),
             shuffles: partitions.is_some(),
             progress: Arc::default(),
             renewed: Mutex::new(Instant::now()),
@@ -262,8 +268,8 @@ impl Registry {
 }
 
 impl Cursor {
-    fn outlet(&self, partition: u32) -> Option<&tokio::sync::Mutex<mpsc::Receiver<Piece>>> {
-        self.outlets.get(usize::try_from(partition).ok()?)
+    fn output_queue(&self, partition: u32) -> Option<&tokio::sync::Mutex<mpsc::Receiver<Piece>>> {
+        self.output_queues.get(usize::try_from(partition).ok()?)
     }
 
     fn renew(&self) {
@@ -272,8 +278,8 @@ impl Cursor {
 
     /// The next page of a partition.
     async fn next(&self, partition: u32) -> Option<Piece> {
-        let mut outlet = self.outlet(partition)?.lock().await;
-        self.produced(outlet.recv()).await?
+        let mut output_queue = self.output_queue(partition)?.lock().await;
+        self.produced(output_queue.recv()).await?
     }
 
     /// Whether the partial aggregate is small.
@@ -299,7 +305,12 @@ impl Cursor {
     /// for shuffled rows come from other fragments, which can outlive the gateway.
     async fn expired(&self) {
         loop {
-            if !self.shuffles && self.outlets.iter().any(|outlet| outlet.try_lock().is_err()) {
+            if !self.shuffles
+                && self
+                    .output_queues
+                    .iter()
+                    .any(|output_queue| output_queue.try_lock().is_err())
+            {
                 self.renew();
             }
             let until = *self.renewed.lock() + LEASE;
@@ -318,9 +329,9 @@ mod tests {
     use super::*;
 
     fn cursor(shuffles: bool) -> (mpsc::Sender<Piece>, Cursor) {
-        let (producer, outlet) = mpsc::channel(1);
+        let (producer, output_queue) = mpsc::channel(1);
         let cursor = Cursor {
-            outlets: vec![outlet.into()],
+            output_queues: vec![output_queue.into()],
             shuffles,
             progress: Arc::default(),
             renewed: Mutex::new(Instant::now()),

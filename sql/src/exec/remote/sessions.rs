@@ -34,8 +34,8 @@ impl StatisticsOf {
         sql_peers: &SqlPeers,
         node: NodeId,
     ) -> Option<Vec<StatementStatistics>> {
-        let question = encode(&PeerRequest::Statistics(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
+        let peer_request = encode(&PeerRequest::Statistics(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Statistics(statistics)) => Some(statistics),
             _ => None,
         }
@@ -53,8 +53,8 @@ pub(crate) struct BackendsOf {
 impl BackendsOf {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
-        let question = encode(&PeerRequest::Backends(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
+        let peer_request = encode(&PeerRequest::Backends(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Backends(backends)) => Some(backends),
             _ => None,
         }
@@ -72,8 +72,8 @@ pub(crate) struct SessionsOf {
 impl SessionsOf {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
-        let question = encode(&PeerRequest::Sessions(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, question).await.ok()?) {
+        let peer_request = encode(&PeerRequest::Sessions(self)).ok()?;
+        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Sessions(count)) => Some(count),
             _ => None,
         }

@@ -31,7 +31,7 @@ use super::spread::{DistributedScan, Placement};
 use super::wire::{Reply, encode};
 use crate::exec::remote::fragment::{ExchangeInput, PlanFragment};
 use crate::exec::remote::operators::AggregateStage;
-use crate::exec::remote::stats::PartAccount;
+use crate::exec::remote::stats::FragmentReport;
 
 /// An operator that gathers the output of all consumers, in any order.
 pub fn shuffle(
@@ -60,7 +60,7 @@ pub fn shuffle(
 struct OpenProducer {
     node: NodeId,
     number: FragmentId,
-    account: Option<Arc<PartAccount>>,
+    account: Option<Arc<FragmentReport>>,
     /// Which side it reads.
     side: usize,
 }
@@ -78,9 +78,9 @@ impl Drop for Sources {
             return;
         };
         for begun in &self.begun {
-            if let Ok(question) = encode(&PeerRequest::Close(begun.number)) {
+            if let Ok(peer_request) = encode(&PeerRequest::Close(begun.number)) {
                 // If the request is lost, the fragment's lease expires.
-                runtime.spawn(self.sql_peers.others.ask(begun.node, question));
+                runtime.spawn(self.sql_peers.others.ask(begun.node, peer_request));
             }
         }
     }
@@ -158,7 +158,9 @@ async fn few(sql_peers: &SqlPeers, parts: &[OpenProducer]) -> Result<bool, SqlEr
         match ask(sql_peers, part.node, &PeerRequest::Few(part.number)).await? {
             Ok((Reply::Few(few), _)) => Ok(few),
             Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(part.node, reason)),
-            Ok(_) => Err(SqlError::internal("a part gives an odd answer")),
+            Ok(_) => Err(SqlError::internal(
+                "a plan fragment sent an unexpected response",
+            )),
         }
     });
     Ok(try_join_all(asked).await?.into_iter().all(|few| few))
@@ -192,7 +194,7 @@ fn remote_fragment(
     }
 }
 
-type Placed = (NodeId, PlanFragment, Option<Arc<PartAccount>>);
+type Placed = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.
 fn parts_of(side: &DistributedScan) -> Vec<Placed> {
@@ -210,33 +212,35 @@ async fn begin(
     (node, part, account): Placed,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
-    let number = runtime.next_part();
+    let number = runtime.next_fragment_id();
     if let Some(account) = &account {
         account.begin();
     }
-    let question = PeerRequest::Open(number, part);
+    let peer_request = PeerRequest::Open(number, part);
     let mut begun = OpenProducer {
         node,
         number,
         account,
         side,
     };
-    let reason = match ask(sql_peers, node, &question).await? {
+    let reason = match ask(sql_peers, node, &peer_request).await? {
         Ok((Reply::Page(_), _)) => return Ok(begun),
         Ok((Reply::Failed(failure), _)) => return Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => reason,
-        Ok(_) => "it gives an odd answer".to_owned(),
+        Ok(_) => "it sent an unexpected response".to_owned(),
     };
     tracing::debug!(%node, reason, "a part of a query is run here instead");
     if let Some(account) = begun.account.take() {
         account.instead(&reason);
     }
     begun.node = sql_peers.me;
-    match ask(sql_peers, sql_peers.me, &question).await? {
+    match ask(sql_peers, sql_peers.me, &peer_request).await? {
         Ok((Reply::Page(_), _)) => Ok(begun),
         Ok((Reply::Failed(failure), _)) => Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(sql_peers.me, reason)),
-        Ok(_) => Err(SqlError::internal("a part gives an odd answer")),
+        Ok(_) => Err(SqlError::internal(
+            "a plan fragment sent an unexpected response",
+        )),
     }
 }
 

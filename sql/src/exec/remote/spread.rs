@@ -13,7 +13,7 @@ use crate::plan::node::{Access, TableScan};
 use super::SqlPeers;
 use crate::exec::remote::fragment::{ExchangeInput, PlanFragment};
 use crate::exec::remote::operators::FragmentOperators;
-use crate::exec::remote::stats::{PartAccount, SpreadAccount};
+use crate::exec::remote::stats::{DistributionReport, FragmentReport};
 
 /// A scan with more spans is not distributed.
 const SPANS_MAX: usize = 4_096;
@@ -33,7 +33,7 @@ pub struct DistributedScan {
     exchange_inputs: Vec<ExchangeInput>,
     /// Runs of spans with the same leader, in the order of their keys.
     runs: Vec<Run>,
-    account: Option<Arc<SpreadAccount>>,
+    account: Option<Arc<DistributionReport>>,
 }
 
 /// A scan's spans, grouped by leader.
@@ -58,7 +58,7 @@ pub struct Placement {
     /// The fragment.
     pub part: PlanFragment,
     /// Statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<PartAccount>>,
+    pub account: Option<Arc<FragmentReport>>,
 }
 
 impl LeaderSpans {

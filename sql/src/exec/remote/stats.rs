@@ -12,12 +12,12 @@ use pontoon_kv::NodeId;
 pub struct FragmentStats {
     /// Fragments are only assigned to nodes, not run.
     pub planned: bool,
-    spreads: Mutex<Vec<Arc<SpreadAccount>>>,
+    spreads: Mutex<Vec<Arc<DistributionReport>>>,
 }
 
 /// Statistics of one distributed scan or aggregate.
 #[derive(Debug)]
-pub struct SpreadAccount {
+pub struct DistributionReport {
     /// "Scan of t", "Aggregate over t".
     pub what: String,
     /// This node.
@@ -26,12 +26,12 @@ pub struct SpreadAccount {
     pub here: Vec<u64>,
     /// Rows read by all fragments.
     read: Arc<AtomicUsize>,
-    away: Mutex<Vec<Arc<PartAccount>>>,
+    away: Mutex<Vec<Arc<FragmentReport>>>,
 }
 
 /// Statistics of one remote fragment.
 #[derive(Debug)]
-pub struct PartAccount {
+pub struct FragmentReport {
     /// The node it is assigned to.
     pub node: NodeId,
     /// The ranges it reads.
@@ -77,8 +77,8 @@ impl FragmentStats {
         me: NodeId,
         here: Vec<u64>,
         read: &Arc<AtomicUsize>,
-    ) -> Arc<SpreadAccount> {
-        let spread = Arc::new(SpreadAccount {
+    ) -> Arc<DistributionReport> {
+        let spread = Arc::new(DistributionReport {
             what,
             me,
             here,
@@ -90,15 +90,15 @@ impl FragmentStats {
     }
 
     /// All registered operations, in registration order.
-    pub fn spreads(&self) -> Vec<Arc<SpreadAccount>> {
+    pub fn spreads(&self) -> Vec<Arc<DistributionReport>> {
         self.spreads.lock().clone()
     }
 }
 
-impl SpreadAccount {
+impl DistributionReport {
     /// Registers a remote fragment.
-    pub fn part(&self, node: NodeId, ranges: Vec<u64>) -> Arc<PartAccount> {
-        let part = Arc::new(PartAccount {
+    pub fn part(&self, node: NodeId, ranges: Vec<u64>) -> Arc<FragmentReport> {
+        let part = Arc::new(FragmentReport {
             node,
             ranges,
             begun: Mutex::default(),
@@ -109,7 +109,7 @@ impl SpreadAccount {
     }
 
     /// The remote fragments.
-    pub fn parts(&self) -> Vec<Arc<PartAccount>> {
+    pub fn parts(&self) -> Vec<Arc<FragmentReport>> {
         self.away.lock().clone()
     }
 
@@ -122,7 +122,7 @@ impl SpreadAccount {
     }
 }
 
-impl PartAccount {
+impl FragmentReport {
     /// Records the time of the first request.
     pub fn begin(&self) {
         *self.begun.lock() = Some(Instant::now());

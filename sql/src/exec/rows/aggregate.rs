@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use crate::bind::tree::{AggCall, Expr};
 use crate::error::SqlError;
+use crate::memory_limit;
 use crate::plan::node::{Op, Plan};
-use crate::room;
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext, Function, FunctionBody};
 use crate::types::{Datum, PgType};
 
@@ -127,7 +127,7 @@ impl Grouper {
                 let at = match index.get(&bytes) {
                     Some(at) => *at,
                     None => {
-                        room::made(bytes.len())?;
+                        memory_limit::made(bytes.len())?;
                         index.insert(bytes, groups.len());
                         executor.hold(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
@@ -226,7 +226,7 @@ impl Executor {
                 &mut order,
             );
         }
-        room::made(order.len())?;
+        memory_limit::made(order.len())?;
         Ok(Some((order, args)))
     }
 }
@@ -264,7 +264,7 @@ fn take(
             for (value, arg) in args.iter().zip(&call.args) {
                 group_key(value, arg.ty().oid, &mut bytes);
             }
-            room::made(bytes.len())?;
+            memory_limit::made(bytes.len())?;
             if !seen.insert(bytes.clone()) {
                 continue;
             }
@@ -286,8 +286,8 @@ fn take(
 impl Running {
     /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
-        room::kept(order.len() + size_of_val(args))?;
-        room::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))
+        memory_limit::kept(order.len() + size_of_val(args))?;
+        memory_limit::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))
     }
 
     fn finish(mut self, cx: &dyn EvalContext) -> Result<Datum, SqlError> {

@@ -35,7 +35,7 @@ impl Executor {
             Rows::Catalog(rows) => rows(catalog, eval)?,
             Rows::Cluster(rows) => rows(self.overview().await?.as_ref(), catalog, eval)?,
             Rows::Locks(rows) => {
-                let store = self.cx.runtime.store().ok_or_else(nobody)?;
+                let store = self.cx.runtime.store().ok_or_else(no_coordinator)?;
                 rows(&store.node().gateway.locks().await, catalog, eval)?
             }
         };
@@ -56,7 +56,7 @@ impl Executor {
                     return Ok(Arc::new(overview));
                 }
                 if Instant::now() >= until {
-                    return Err(nobody());
+                    return Err(no_coordinator());
                 }
                 self.cx.eval.check_cancelled()?;
                 tokio::time::sleep(PAUSE).await;
@@ -68,16 +68,16 @@ impl Executor {
 
 /// Queries the coordinator once; `None` if it is not found or has no node reports yet.
 async fn look(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
-    let store = runtime.store().ok_or_else(nobody)?;
+    let store = runtime.store().ok_or_else(no_coordinator)?;
     match store.node().coordinator.overview().await {
         Ok(overview) => Ok((!overview.view.nodes.is_empty()).then_some(overview)),
-        Err(Refusal::Error(error)) => Err(nobody().with_detail(format!("{error}."))),
+        Err(Refusal::Error(error)) => Err(no_coordinator().with_detail(format!("{error}."))),
         Err(_) => Ok(None),
     }
 }
 
 /// `57P03`: no coordinator is reachable.
-pub(super) fn nobody() -> SqlError {
+pub(super) fn no_coordinator() -> SqlError {
     SqlError::new(
         SqlState::CANNOT_CONNECT_NOW,
         "the coordinator of the cluster does not answer",

@@ -14,10 +14,10 @@ use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::reader::RowReader;
 use crate::exec::remote::ExchangeInput;
-use crate::place;
+use crate::memory_limit;
 use crate::plan::access::{Keys, resolve};
 use crate::plan::node::{Access, Op, Plan, TableScan};
-use crate::room;
+use crate::scheduling;
 use crate::table::key;
 use crate::types::registry::{Function, FunctionBody, SetBody};
 use crate::types::{Datum, Oid, RecordValue};
@@ -57,11 +57,11 @@ pub struct Executor {
 impl Executor {
     /// An executor for one statement.
     pub fn new(cx: ExecContext) -> Arc<Self> {
-        Self::for_part(cx, Vec::new())
+        Self::for_fragment(cx, Vec::new())
     }
 
     /// An executor for a fragment with these exchange inputs.
-    pub fn for_part(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Arc<Self> {
+    pub fn for_fragment(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>) -> Arc<Self> {
         Self::at_depth(cx, exchange_inputs, 0)
     }
 
@@ -95,7 +95,7 @@ impl Executor {
                 )),
             );
         }
-        room::counted(held - bytes, held)
+        memory_limit::counted(held - bytes, held)
     }
 
     /// Evaluates an expression whose subqueries have been run.
@@ -144,7 +144,7 @@ impl Executor {
     /// Checks for an interrupt, and yields if this poll has run long.
     pub(super) async fn pause(&self) -> Result<(), SqlError> {
         self.cx.eval.check_cancelled()?;
-        place::pause_when_long().await;
+        scheduling::pause_when_long().await;
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl Executor {
                 let args = self.computed(args, &Slots::default(), &[], outer).await?;
                 let mut rows = self.call_set(function, &args).await?;
                 if *ordinality {
-                    let _room = room::take(rows.len() * size_of::<Datum>())?;
+                    let _room = memory_limit::take(rows.len() * size_of::<Datum>())?;
                     for (i, row) in rows.iter_mut().enumerate() {
                         row.reserve_exact(1);
                         row.push(Datum::Int8(i64::try_from(i).unwrap_or(i64::MAX - 1) + 1));
@@ -194,7 +194,9 @@ impl Executor {
                     })
                     .collect();
                 if let Some(order) = simple {
-                    return room::rows(rows.into_iter().map(|row| columns_at(&row, &order)));
+                    return memory_limit::rows(
+                        rows.into_iter().map(|row| columns_at(&row, &order)),
+                    );
                 }
                 let needed = Subqueries::of(exprs);
                 let mut out = Vec::with_capacity(rows.len());
@@ -207,7 +209,7 @@ impl Executor {
                     for expr in exprs {
                         values.push(self.eval(expr, &env)?);
                     }
-                    room::push_row(&mut out, values)?;
+                    memory_limit::push_row(&mut out, values)?;
                 }
                 Ok(out)
             }
@@ -254,7 +256,7 @@ impl Executor {
                             continue 'rows;
                         }
                     }
-                    room::push_row(&mut out, row)?;
+                    memory_limit::push_row(&mut out, row)?;
                 }
                 Ok(out)
             }
@@ -306,7 +308,7 @@ impl Executor {
             Op::CteRef { cte, positions } => {
                 let rows = self.ctes.lock().get(cte).map(|c| Arc::clone(&c.rows));
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
-                room::rows(rows.iter().map(|row| columns_at(row, positions)))
+                memory_limit::rows(rows.iter().map(|row| columns_at(row, positions)))
             }
             Op::ExchangeInput(_) => Err(SqlError::internal(
                 "what a part is given is not read by rows",
@@ -387,7 +389,7 @@ impl Executor {
                     let value = part.get_mut(i).map(std::mem::take).unwrap_or_default();
                     new.push(one_value(function, value));
                 }
-                room::push_row(&mut out, new)?;
+                memory_limit::push_row(&mut out, new)?;
             }
         }
         Ok(out)
@@ -441,8 +443,8 @@ impl Executor {
                     .map(|p| layout.datum(&view, *p))
                     .collect::<Result<Values, _>>()?;
                 if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
-                    room::made(row.iter().map(Datum::shallow_memory).sum())?;
-                    room::push_row(&mut out, row)?;
+                    memory_limit::made(row.iter().map(Datum::shallow_memory).sum())?;
+                    memory_limit::push_row(&mut out, row)?;
                     if out.len() >= wanted {
                         return Ok(out);
                     }

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::exec::vector::keys::widened;
+use crate::memory_limit;
 use crate::plan::node::{JoinKey, JoinType, Op, Plan};
-use crate::room;
 use crate::types::{Datum, sort_key};
 
 use super::Values;
@@ -149,7 +149,7 @@ impl Executor {
                 if !used {
                     let mut new = vec![Datum::Null; left.columns.len()];
                     new.extend_from_slice(row);
-                    room::push_row(&mut out, new)?;
+                    memory_limit::push_row(&mut out, new)?;
                 }
             }
         }
@@ -173,7 +173,7 @@ impl Executor {
             let (value, oid) = widened(value, key.left.ty().oid, key.right.ty().oid);
             sort_key::append(&value, oid, &mut bytes);
         }
-        room::made(bytes.len())?;
+        memory_limit::made(bytes.len())?;
         Ok(Some(bytes))
     }
 }
@@ -186,9 +186,9 @@ fn emit(
     out: &mut Vec<Values>,
 ) -> Result<bool, SqlError> {
     match kind {
-        JoinType::Semi => room::push_row(out, left.to_vec())?,
+        JoinType::Semi => memory_limit::push_row(out, left.to_vec())?,
         JoinType::Anti => {}
-        _ => room::push_row(out, [left, right].concat())?,
+        _ => memory_limit::push_row(out, [left, right].concat())?,
     }
     Ok(matches!(kind, JoinType::Semi | JoinType::Anti))
 }
@@ -206,9 +206,9 @@ fn unmatched_left(
     match kind {
         JoinType::Left | JoinType::Full => {
             row.resize(row.len() + right_width, Datum::Null);
-            room::push_row(out, row)
+            memory_limit::push_row(out, row)
         }
-        JoinType::Anti => room::push_row(out, row),
+        JoinType::Anti => memory_limit::push_row(out, row),
         _ => Ok(()),
     }
 }

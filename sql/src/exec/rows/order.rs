@@ -4,8 +4,8 @@
 use crate::bind::tree::{Column, Expr, SortKey};
 use crate::error::SqlError;
 use crate::interrupt;
+use crate::memory_limit;
 use crate::plan::node::Plan;
-use crate::room;
 use crate::table::key::append_secondary;
 use crate::types::{Datum, Oid};
 
@@ -62,8 +62,8 @@ impl Executor {
             for key in keys {
                 append_ordered(&self.eval(&key.expr, &env)?, key, &mut bytes);
             }
-            room::made(bytes.len())?;
-            room::push(&mut keyed, (bytes, row), keys.len() * 10)?;
+            memory_limit::made(bytes.len())?;
+            memory_limit::push(&mut keyed, (bytes, row), keys.len() * 10)?;
         }
         Ok(keyed)
     }
@@ -86,7 +86,7 @@ impl Executor {
         for expr in exprs {
             group_key(&self.eval(expr, env)?, expr.ty().oid, &mut key);
         }
-        room::made(key.len())?;
+        memory_limit::made(key.len())?;
         Ok(key)
     }
 }

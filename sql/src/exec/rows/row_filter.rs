@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use crate::bind::tree::{Column, SetOp};
 use crate::error::SqlError;
 use crate::interrupt::Steps;
-use crate::room;
+use crate::memory_limit;
 use crate::types::{Datum, OWN_BLANKS};
 
 use super::Values;
@@ -25,7 +25,7 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
             _ => group_key(value, column.ty.oid, &mut key),
         }
     }
-    room::made(key.len())?;
+    memory_limit::made(key.len())?;
     Ok(key)
 }
 
@@ -84,7 +84,7 @@ impl RowFilter {
         for row in rows {
             steps.step()?;
             if self.keeps(&row)? {
-                room::push_row(&mut kept, row)?;
+                memory_limit::push_row(&mut kept, row)?;
             }
         }
         Ok(kept)

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use crate::bind::tree::{Expr, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
+use crate::memory_limit;
 use crate::plan::node::{Op, Plan};
-use crate::room;
 use crate::types::Datum;
 
 use super::Values;
@@ -208,5 +208,5 @@ impl Executor {
 
 fn copy_rows(rows: &[Values], out: &mut Vec<Values>) -> Result<(), SqlError> {
     rows.iter()
-        .try_for_each(|row| room::push_row(out, row.clone()))
+        .try_for_each(|row| memory_limit::push_row(out, row.clone()))
 }

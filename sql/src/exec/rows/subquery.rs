@@ -20,9 +20,9 @@ use crate::error::SqlError;
 use crate::eval::{Row, SubqueryRows};
 use crate::exec::context::ExecContext;
 use crate::exec::query::{collect_by_batches, is_large, is_scan};
+use crate::memory_limit;
 use crate::plan::node::Plan;
 use crate::plan::{build, free};
-use crate::room;
 use crate::types::registry::Comparison;
 use crate::types::{Datum, sort_key};
 
@@ -342,7 +342,7 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
         for (value, column) in row.iter().zip(&query.columns) {
             sort_key::append(value, column.ty.oid, &mut key);
         }
-        room::made(key.len())?;
+        memory_limit::made(key.len())?;
         keys.insert(key);
     }
     Ok(SubqueryRows {

@@ -14,7 +14,7 @@ use crate::types::json::parse_value;
 use crate::types::registry::ClusterCall;
 
 use super::Values;
-use super::computed::nobody;
+use super::computed::no_coordinator;
 use super::executor::Executor;
 
 /// Maximum wait in milliseconds; a waiting statement holds back MVCC garbage collection.
@@ -29,7 +29,7 @@ impl Executor {
         call: ClusterCall,
         args: &[Datum],
     ) -> Result<Vec<Values>, SqlError> {
-        let store = self.cx.runtime.store().ok_or_else(nobody)?;
+        let store = self.cx.runtime.store().ok_or_else(no_coordinator)?;
         match call {
             ClusterCall::Watch => watch(store, args).await,
             ClusterCall::Revision => {
@@ -73,7 +73,9 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
     // Boxed, because it would otherwise enlarge every statement's future.
     match Box::pin(store.watch(&topics, Timestamp(since), wait)).await {
         Ok(watched) => rows(&watched, what),
-        Err(error @ Error::Unavailable { .. }) => Err(nobody().with_detail(format!("{error}."))),
+        Err(error @ Error::Unavailable { .. }) => {
+            Err(no_coordinator().with_detail(format!("{error}.")))
+        }
         Err(error) => Err(error.into()),
     }
 }

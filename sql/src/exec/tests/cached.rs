@@ -131,7 +131,7 @@ impl Bench {
 }
 
 #[tokio::test]
-async fn what_is_read_is_what_the_transaction_sees() {
+async fn reads_match_the_transactions_view() {
     for seed in 0..12 {
         let mut bench = Bench::new(seed);
         // Transactions that stay open for a while: some read at an old timestamp, some have

@@ -102,7 +102,7 @@ pub(super) async fn aggregate(executor: &Arc<Executor>, plan: &Plan) -> Result<L
         && let Some(distribution) =
             remote::distribution(executor, plan, RequestedResult::Groups).await?
     {
-        return in_halves(executor, plan, natives, distribution).await;
+        return in_two_stages(executor, plan, natives, distribution).await;
     }
     let below = lower(executor, input).await?;
     let grouped = match natives(plan) {
@@ -119,12 +119,12 @@ pub(super) async fn aggregate(executor: &Arc<Executor>, plan: &Plan) -> Result<L
 }
 
 /// Whether an aggregate can be split into partial and final stages.
-pub(super) fn has_halves(plan: &Plan) -> bool {
+pub(super) fn has_two_stages(plan: &Plan) -> bool {
     natives(plan).is_some()
 }
 
 /// Lowers the partial or final aggregate of a plan fragment.
-pub async fn half_of(
+pub async fn aggregate_stage(
     executor: &Arc<Executor>,
     plan: &Plan,
     half: AggregateStage,
@@ -141,7 +141,7 @@ pub async fn half_of(
 }
 
 /// Lowers a distributed aggregate: each node computes a partial aggregate of its rows.
-async fn in_halves(
+async fn in_two_stages(
     executor: &Arc<Executor>,
     plan: &Plan,
     natives: Natives,

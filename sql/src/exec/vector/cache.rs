@@ -134,7 +134,7 @@ impl ColumnCache {
         let mut held = self.held.lock();
         held.remove_span(storage, chunk.span());
         while held.memory + chunk.memory() > self.budget {
-            if !held.give_way(storage) {
+            if !held.evict(storage) {
                 return;
             }
         }
@@ -185,7 +185,7 @@ impl CachedChunk {
     }
 
     /// Evicts the least recently used table other than `but`; returns whether there was one.
-    fn give_way(&mut self, but: u32) -> bool {
+    fn evict(&mut self, but: u32) -> bool {
         let others = self.tables.iter().filter(|(storage, _)| **storage != but);
         let Some(oldest) = others.min_by_key(|(_, table)| table.used).map(|(s, _)| *s) else {
             return false;

@@ -18,8 +18,8 @@ use crate::eval::{NoRow, Row, SubqueryRows, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::error::from_arrow;
 use crate::exec::rows::Slots;
+use crate::memory_limit;
 use crate::parse::depth::with_stack;
-use crate::room;
 use crate::types::arrow::{arrow_type, build_array, datum_at};
 use crate::types::column_builder::BytesBuilder;
 use crate::types::registry::{Comparison, Function, FunctionBody};
@@ -268,7 +268,7 @@ impl Evaluator {
                 row_args.push(match column {
                     Value::Column(array) => {
                         let value = datum_at(array.as_ref(), row, arg.ty().oid);
-                        room::made(value.shallow_memory())?;
+                        memory_limit::made(value.shallow_memory())?;
                         value
                     }
                     Value::Single(value) => value.clone(),

@@ -137,7 +137,7 @@ fn operator<'a>(
             Op::Join { .. } => {
                 match remote::distribution(executor, plan, RequestedResult::Joined).await? {
                     Some(distribution) => Ok(Lowered {
-                        exec: side_by_side(executor, plan, distribution).await?,
+                        exec: in_parallel(executor, plan, distribution).await?,
                         columns: plan.columns.clone(),
                     }),
                     None => join(executor, plan).await,
@@ -280,14 +280,14 @@ async fn first_in_parts(
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
         Some(Distribution::Spread(spread)) if !sorts => in_parts(executor, plan, &spread).await?,
-        Some(distribution) => side_by_side(executor, plan, distribution).await?,
+        Some(distribution) => in_parallel(executor, plan, distribution).await?,
     };
     let columns = plan.columns.clone();
     Ok(Some(Lowered { exec, columns }))
 }
 
 /// Gathers the output of a distributed plan, in any order.
-async fn side_by_side(
+async fn in_parallel(
     executor: &Arc<Executor>,
     plan: &Plan,
     distribution: Distribution,
@@ -346,9 +346,9 @@ async fn in_parts(
         placed.push(match placement.node {
             None => {
                 let part = placement.part;
-                Placed::Here(part.lowered(&executor.cx, &spread.read).await?)
+                Placed::Local(part.lowered(&executor.cx, &spread.read).await?)
             }
-            Some(node) => Placed::Away(remote_fragment(executor, spread, node, placement).await?),
+            Some(node) => Placed::Remote(remote_fragment(executor, spread, node, placement).await?),
         });
     }
     let schema = schema_of(&plan.columns);

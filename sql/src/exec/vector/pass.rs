@@ -13,7 +13,7 @@ use futures::StreamExt;
 
 use crate::exec::context::ExecContext;
 use crate::exec::error::into_datafusion;
-use crate::place;
+use crate::scheduling;
 
 use super::leaf::OwnExec;
 
@@ -26,7 +26,7 @@ pub fn pass(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn Execution
         let batches = futures::stream::iter(inputs).flatten().then(move |batch| {
             let eval = Arc::clone(&eval);
             async move {
-                place::pause_when_long().await;
+                scheduling::pause_when_long().await;
                 eval.check_cancelled().map_err(into_datafusion)?;
                 batch
             }

@@ -12,7 +12,7 @@ use crate::plan::node::{Op, Plan};
 use crate::plan::prune::children;
 use crate::types::Datum;
 
-use super::aggregate::has_halves;
+use super::aggregate::has_two_stages;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
@@ -21,7 +21,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
     }
     match &plan.op {
         Op::Scan(_) => place_as(executor, plan, RequestedResult::Scan, None),
-        Op::Aggregate { input, .. } if has_halves(plan) => {
+        Op::Aggregate { input, .. } if has_two_stages(plan) => {
             place_as(executor, plan, RequestedResult::Groups, Some(input))
         }
         // The gateway reads only as many rows as it needs.

@@ -15,8 +15,8 @@ use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::error::{from_arrow, into_datafusion};
 use crate::exec::rows::keys_of;
-use crate::place;
 use crate::plan::node::{Access, TableScan};
+use crate::scheduling;
 
 use super::columns::{ColumnReader, Columns};
 use super::evaluate::Evaluator;
@@ -81,7 +81,7 @@ impl Running {
                 part.read.fetch_add(columns.rows, Ordering::Relaxed);
             }
             self.evaluator.cx.eval.check_cancelled()?;
-            place::pause_when_long().await;
+            scheduling::pause_when_long().await;
             let batch = self.filtered(columns)?;
             if batch.num_rows() > 0 {
                 return Ok(Some(batch));

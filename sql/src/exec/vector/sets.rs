@@ -16,7 +16,7 @@ use crate::bind::tree::{Column, Expr, SetOp};
 use crate::error::SqlError;
 use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
 use crate::exec::rows::{Executor, RowFilter, Slots, Values};
-use crate::place;
+use crate::scheduling;
 use crate::types::OWN_BLANKS;
 
 use super::leaf::{OwnExec, schema_of};
@@ -190,7 +190,7 @@ async fn next_batch(
     executor: &Executor,
     side: &mut Option<SendableRecordBatchStream>,
 ) -> Result<Option<RecordBatch>, SqlError> {
-    place::pause_when_long().await;
+    scheduling::pause_when_long().await;
     executor.cx.eval.check_cancelled()?;
     let Some(stream) = side else {
         return Ok(None);

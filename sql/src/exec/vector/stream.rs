@@ -13,10 +13,10 @@ use crate::exec::error::from_datafusion;
 use crate::exec::query::order_of;
 use crate::exec::remote::is_lost;
 use crate::exec::rows::{Executor, Slots};
-use crate::place;
+use crate::memory_limit;
 use crate::plan::node::Plan;
 use crate::result::{RowBatch, RowSource};
-use crate::room;
+use crate::scheduling;
 use crate::types::Datum;
 use crate::types::arrow::{datum_at, value_offsets};
 
@@ -29,7 +29,7 @@ pub async fn stream(
     plan: &Arc<Plan>,
     wanted: &[Column],
 ) -> Result<Box<dyn RowSource>, SqlError> {
-    place::leave().await;
+    scheduling::leave().await;
     let mut batches = match Batches::start(executor, plan, wanted).await {
         Err(error) if is_lost(&error) => return alone(executor, plan, wanted, &error).await,
         started => started?,
@@ -106,7 +106,7 @@ impl RowSource for Batches {
         async move {
             loop {
                 self.executor.cx.eval.check_cancelled()?;
-                place::leave().await;
+                scheduling::leave().await;
                 let Some(batch) = self.stream.next().await else {
                     return Ok(None);
                 };
@@ -138,11 +138,11 @@ pub fn rows_of(
     out: &mut Vec<Vec<Datum>>,
 ) -> Result<(), SqlError> {
     let offsets = columns.iter().filter_map(value_offsets);
-    room::made(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
+    memory_limit::made(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
     for i in 0..rows {
         let row = columns.iter().zip(types);
         let row = row.map(|(array, column)| datum_at(array.as_ref(), i, column.ty.oid));
-        room::push_row(out, row.collect())?;
+        memory_limit::push_row(out, row.collect())?;
     }
     Ok(())
 }

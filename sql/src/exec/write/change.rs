@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::error::rerun;
 use crate::interrupt::Steps;
-use crate::room;
+use crate::memory_limit;
 use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
@@ -86,7 +86,7 @@ impl<'a> KeyChanges<'a> {
     ) -> Result<Self, SqlError> {
         let layout = cx.layout(table)?;
         let added_max = changes.len() * (1 + table.indexes.len());
-        let _room = room::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
+        let _room = memory_limit::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
         let mut keys = Self {
             rows: Vec::with_capacity(changes.len()),
             removed: HashMap::with_capacity(changes.len()),
@@ -116,7 +116,7 @@ impl<'a> KeyChanges<'a> {
         let row_key = key::row_key(table, row)?;
         key::check_length(table, None, &row_key)?;
         let value = Value::from(layout.encode(row)?);
-        room::made(row_key.len() + value.len())?;
+        memory_limit::made(row_key.len() + value.len())?;
         let primary = table.indexes.iter().find(|index| key::is_primary(index));
         self.added.push(Added {
             key: row_key.clone(),
@@ -126,7 +126,7 @@ impl<'a> KeyChanges<'a> {
         for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
             let (key, value) = key::index_entry(table, index, row, &row_key)?;
             key::check_length(table, Some(index), &key)?;
-            room::made(key.len())?;
+            memory_limit::made(key.len())?;
             let exclusive = key::is_exclusive(index, row).then_some((&**index, row));
             self.added.push(Added {
                 key,
@@ -204,7 +204,7 @@ pub async fn apply(
     }
     for a in added {
         steps.step()?;
-        cx.txn.make_room().await?;
+        cx.txn.spill_if_full().await?;
         match removed.remove(&a.key) {
             // The entry stays as it is.
             Some(Some(before)) if before == a.value => {}
@@ -213,7 +213,7 @@ pub async fn apply(
     }
     for (k, _) in removed {
         steps.step()?;
-        cx.txn.make_room().await?;
+        cx.txn.spill_if_full().await?;
         cx.txn.delete(k)?;
     }
     let inserted = changes

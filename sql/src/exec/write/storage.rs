@@ -93,7 +93,7 @@ pub async fn backfill_index(
             }
             cx.txn.put(entry, value)?;
         }
-        cx.txn.make_room().await?;
+        cx.txn.spill_if_full().await?;
     }
     Ok(())
 }
@@ -108,7 +108,7 @@ pub async fn delete_storage(table: &TableDesc, cx: &ExecContext) -> Result<(), S
         for (k, _) in batch.iter() {
             cx.txn.delete(pontoon_kv::Key::copy_from_slice(k))?;
         }
-        cx.txn.make_room().await?;
+        cx.txn.spill_if_full().await?;
     }
     Ok(())
 }

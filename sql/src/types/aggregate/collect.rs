@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::State;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::caught;
-use crate::room::{self, Buffer};
+use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::datum::Datum;
 use crate::types::json::{Json, append_datum, datum_to_value, key_text, quote};
@@ -46,8 +46,8 @@ impl AggregateState for Collect {
         if !skip {
             let bytes = args.iter().map(Datum::memory).sum::<usize>();
             self.bytes += bytes;
-            room::kept(bytes)?;
-            room::push_row(&mut self.rows, args.to_vec())?;
+            memory_limit::kept(bytes)?;
+            memory_limit::push_row(&mut self.rows, args.to_vec())?;
         }
         Ok(())
     }
@@ -90,7 +90,7 @@ impl AggregateState for Collect {
                 Datum::Text(out.finish()?)
             }
             Into::Bytes => {
-                let _room = room::take(self.bytes)?;
+                let _room = memory_limit::take(self.bytes)?;
                 let mut out = Vec::new();
                 for (i, row) in self.rows.iter().enumerate() {
                     if let (true, Datum::Bytea(v)) = (i > 0, value(row, 1)) {
@@ -103,7 +103,7 @@ impl AggregateState for Collect {
                 Datum::Bytea(out.into())
             }
             Into::Array(element) => {
-                let _room = room::take(self.rows.len() * size_of::<Datum>())?;
+                let _room = memory_limit::take(self.rows.len() * size_of::<Datum>())?;
                 let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
                 Datum::Array(Arc::new(ArrayValue::collected(element, items)?))
             }
@@ -125,7 +125,7 @@ impl AggregateState for Collect {
             }
             Into::Jsonb => {
                 // Memory for one copy of the values and two of their text.
-                let _room = room::take(self.bytes * 3)?;
+                let _room = memory_limit::take(self.bytes * 3)?;
                 let items = self
                     .rows
                     .iter()
@@ -154,7 +154,7 @@ impl AggregateState for Collect {
                     let key = key_text(&value(row, 0), cx)?;
                     Ok((key, datum_to_value(&value(row, 1), cx)?))
                 };
-                let _room = room::take(self.bytes * 3)?;
+                let _room = memory_limit::take(self.bytes * 3)?;
                 let pairs = self
                     .rows
                     .iter()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::error::{SqlError, SqlState};
-use crate::room;
+use crate::memory_limit;
 use crate::types::array::ArrayValue;
 use crate::types::compare::compare;
 use crate::types::datetime::arith;
@@ -86,8 +86,8 @@ impl AggregateState for Ordered {
             self.fraction = args.first().cloned().unwrap_or_default();
         }
         if let Some(value) = args.last().filter(|v| !v.is_null()) {
-            room::kept(value.memory())?;
-            room::push(&mut self.values, value.clone(), 0)?;
+            memory_limit::kept(value.memory())?;
+            memory_limit::push(&mut self.values, value.clone(), 0)?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
-use crate::room;
+use crate::memory_limit;
 use crate::types::array::check_dimensions;
 use crate::types::array::{ArrayValue, FILLED_MAX};
 use crate::types::body::{Args, Scalar, Value};
@@ -302,7 +302,7 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         ));
     }
     let dims = lengths.into_iter().zip(lowers).collect();
-    let _room = room::take(count as usize * size_of::<Datum>())?;
+    let _room = memory_limit::take(count as usize * size_of::<Datum>())?;
     Ok(make(
         io::type_of(a.datum(0)),
         dims,

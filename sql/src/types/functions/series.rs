@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::error::{SqlError, SqlState};
-use crate::room;
+use crate::memory_limit;
 use crate::types::body::{Args, Set};
 use crate::types::datetime::{INFINITY, NEG_INFINITY, arith};
 use crate::types::datum::{Datum, Interval};
@@ -34,7 +34,7 @@ fn integers(cx: &dyn EvalContext, a: &[Datum], make: fn(i64) -> Datum) -> Rows {
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }
-        room::push_row(&mut out, vec![make(v)])?;
+        memory_limit::push_row(&mut out, vec![make(v)])?;
         at = v.checked_add(step);
     }
     Ok(out)
@@ -86,7 +86,7 @@ fn numeric(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
         }
         let value = Datum::Numeric(at.clone());
         let owned = value.memory();
-        room::push(&mut out, vec![value], owned)?;
+        memory_limit::push(&mut out, vec![value], owned)?;
         at = at.add(&step)?;
     }
     Ok(out)
@@ -115,7 +115,7 @@ fn moments(
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }
-        room::push_row(&mut out, vec![make(at)])?;
+        memory_limit::push_row(&mut out, vec![make(at)])?;
         at = add(at, step)?;
     }
     Ok(out)

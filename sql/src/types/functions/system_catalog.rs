@@ -95,7 +95,7 @@ fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let request_timeout_ms = u64::try_from(a.datum(1).as_i64().unwrap_or(0)).map_err(|_| {
+    let timeout_ms = u64::try_from(a.datum(1).as_i64().unwrap_or(0)).map_err(|_| {
         SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             "\"timeout\" must not be negative",
@@ -104,7 +104,7 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     cx.signal(
         a.int4(0)?,
         Signal::Terminate,
-        Duration::from_millis(request_timeout_ms),
+        Duration::from_millis(timeout_ms),
     )
     .map(Datum::Bool)
 }

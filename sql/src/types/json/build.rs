@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
-use crate::room::Written;
+use crate::memory_limit::Written;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datetime;
 use crate::types::datum::Datum;

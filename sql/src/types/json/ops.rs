@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::error::{SqlError, SqlState};
-use crate::room;
+use crate::memory_limit;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;
@@ -534,7 +534,7 @@ fn elements(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let items = raw_items(&raw, "json_array_elements")?;
-    room::rows(items.iter().map(|v| vec![raw_json(v)]))
+    memory_limit::rows(items.iter().map(|v| vec![raw_json(v)]))
 }
 fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     if a.datum(0).is_null() {
@@ -542,7 +542,7 @@ fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let items = raw_items(&raw, "json_array_elements_text")?;
-    room::rows(items.iter().map(|v| vec![raw_text(v)]))
+    memory_limit::rows(items.iter().map(|v| vec![raw_text(v)]))
 }
 fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {
     if a.datum(0).is_null() {
@@ -550,7 +550,7 @@ fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let pairs = raw_pairs(&raw, function)?;
-    room::rows(
+    memory_limit::rows(
         pairs
             .iter()
             .map(|(k, v)| vec![Datum::text(k.as_str()), value(v)]),
@@ -574,7 +574,7 @@ fn keys_of(a: &[Datum], function: &str) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let pairs = raw_pairs(&raw, function)?;
-    room::rows(pairs.iter().map(|(k, _)| vec![Datum::text(k.as_str())]))
+    memory_limit::rows(pairs.iter().map(|(k, _)| vec![Datum::text(k.as_str())]))
 }
 fn keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "json_object_keys")

@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
-use crate::room::Growth;
+use crate::memory_limit::Growth;
 use crate::types::numeric::Numeric;
 
 use super::value::Json;

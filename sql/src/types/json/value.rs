@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::error::SqlError;
 use crate::interrupt::Steps;
-use crate::room::Written;
+use crate::memory_limit::Written;
 use crate::types::numeric::Numeric;
 use crate::types::sort_key::append_bytes;
 

@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::Steps;
-use crate::room::{Buffer, Growth, TEXT_BYTES_MAX};
+use crate::memory_limit::{Buffer, Growth, TEXT_BYTES_MAX};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::{SqlError, SqlState};
-use crate::room::{self, Buffer};
+use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
@@ -184,7 +184,7 @@ fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         cx.check_cancelled()?;
         let (name, after) = identifier(rest.trim_ascii_start()).ok_or_else(bad)?;
         let bytes = name.len();
-        room::push(&mut items, Datum::text(name), bytes)?;
+        memory_limit::push(&mut items, Datum::text(name), bytes)?;
         match after.trim_ascii_start().strip_prefix('.') {
             Some(more) => rest = more,
             None if is_strict && !after.trim_ascii().is_empty() => return Err(bad()),

@@ -1,7 +1,7 @@
 //! Trimming and padding.
 
 use crate::error::{SqlError, SqlState};
-use crate::room::Buffer;
+use crate::memory_limit::Buffer;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::regex::{Groups, Options, Regex};
 use crate::error::{SqlError, SqlState};
-use crate::room::Growth;
+use crate::memory_limit::Growth;
 
 /// Maximum number of compiled expressions cached per thread.
 const CACHED_MAX: usize = 32;

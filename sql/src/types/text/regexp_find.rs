@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::SqlError;
-use crate::room::{self, Buffer};
+use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
@@ -215,7 +215,7 @@ fn split_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, S
         return Ok(Vec::new());
     }
     let pieces = pieces(a, "regexp_split_to_table")?;
-    room::rows(pieces.into_iter().map(|p| vec![p]))
+    memory_limit::rows(pieces.into_iter().map(|p| vec![p]))
 }
 
 /// `substring(text from pattern)`: what the first group captures, or the whole match.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::error::SqlError;
 use crate::interrupt::Steps;
-use crate::room::{self, Buffer, Growth};
+use crate::memory_limit::{self, Buffer, Growth};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
@@ -79,7 +79,7 @@ fn string_to_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 fn string_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    room::rows(parts(a)?.unwrap_or_default().into_iter().map(|v| vec![v]))
+    memory_limit::rows(parts(a)?.unwrap_or_default().into_iter().map(|v| vec![v]))
 }
 
 fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
-use crate::{PATIENCE, retry};
+use crate::{WAIT_MAX, retry};
 
 const ACCOUNTS: u64 = 100;
 /// The pause between two transfers of a client: an hour of them fits on the small disks.
@@ -73,7 +73,7 @@ impl Clients {
         while acknowledged() < wanted {
             let errors = self.shared.answers.lock().unwrap().errors.clone();
             assert!(
-                since.elapsed() < PATIENCE,
+                since.elapsed() < WAIT_MAX,
                 "writes do not go on: {errors:?}"
             );
             thread::sleep(PAUSE);

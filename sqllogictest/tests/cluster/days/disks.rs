@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 
 use super::site::{Machine, Site};
-use crate::{PATIENCE, retry, wait_for};
+use crate::{WAIT_MAX, retry, wait_for};
 
 /// Batches that are inserted after a way out: 20 MB.
 const BATCHES_AFTER: u32 = 20;
@@ -53,7 +53,7 @@ fn insert_more(machine: &Machine, since: Instant) {
     let mut client = machine.client();
     for batch in 10_000..10_000 + BATCHES_AFTER {
         while let Some(refusal) = insert(&mut client, batch) {
-            assert!(since.elapsed() < PATIENCE, "batch {batch}: {refusal}");
+            assert!(since.elapsed() < WAIT_MAX, "batch {batch}: {refusal}");
             thread::sleep(Duration::from_millis(100));
         }
     }

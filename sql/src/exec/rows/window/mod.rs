@@ -9,8 +9,8 @@ use std::ops::Range;
 use crate::bind::tree::{Column, WindowCall};
 use crate::error::SqlError;
 use crate::interrupt;
+use crate::memory_limit;
 use crate::plan::node::Plan;
-use crate::room;
 use crate::types::Datum;
 use crate::types::registry::FunctionBody;
 
@@ -112,7 +112,7 @@ impl Executor {
             for column in &mut results {
                 row.push(column.get_mut(i).map(std::mem::take).unwrap_or_default());
             }
-            room::push_row(&mut out, row)?;
+            memory_limit::push_row(&mut out, row)?;
         }
         Ok(out)
     }
@@ -163,7 +163,7 @@ impl Executor {
                 );
                 first.get_or_insert(value);
             }
-            room::made(order.len())?;
+            memory_limit::made(order.len())?;
             let owned = order.capacity();
             let place = Keyed {
                 partition: self.key_of(&call.partition, &env)?,
@@ -171,7 +171,7 @@ impl Executor {
                 key: first.unwrap_or_default(),
                 row: i,
             };
-            room::push(&mut keyed, place, owned)?;
+            memory_limit::push(&mut keyed, place, owned)?;
         }
         Ok(keyed)
     }
@@ -286,7 +286,7 @@ impl Executor {
             }
             covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
-            room::made(value.shallow_memory())?;
+            memory_limit::made(value.shallow_memory())?;
             out.push(value.clone());
             last = Some((frame, value));
         }

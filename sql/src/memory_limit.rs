@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt;
-use crate::place;
+use crate::scheduling;
 
 /// Smaller allocations need no reservation.
 pub const LARGE: usize = 16 << 20;
@@ -103,7 +103,7 @@ fn take_large(bytes: usize) -> Result<Reservation, SqlError> {
         }
         drop(taken);
         // Waiting on a session thread would block its other sessions.
-        if place::is_on_session_thread() || since.elapsed() > TIMEOUT {
+        if scheduling::is_on_session_thread() || since.elapsed() > TIMEOUT {
             return Err(no_room(bytes, used, most));
         }
         interrupt::check()?;

@@ -1,4 +1,4 @@
-//! [`FlushRoom`]: blocks a write that would trigger a flush while the disk has no space for one.
+//! [`FlushSpace`]: blocks a write that would trigger a flush while the disk has no space for one.
 //!
 //! Another process may fill the disk while the ballast file still exists. A flush would then fail
 //! and poison the engine. The blocked write marks the next disk sample as starved, which releases
@@ -14,13 +14,13 @@ const RETRY: Duration = Duration::from_millis(20);
 type FreeBytes = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Whether the memtables fit on the disk, and the writes that wait for that.
-pub(crate) struct FlushRoom {
+pub(crate) struct FlushSpace {
     free_bytes: FreeBytes,
     was_lacking: AtomicBool,
     waiting: AtomicUsize,
 }
 
-impl FlushRoom {
+impl FlushSpace {
     pub(crate) fn new(free_bytes: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         Self {
             free_bytes: Box::new(free_bytes),
