@@ -5,12 +5,14 @@ Prints one line a check and, last, how many passed; ends with 1 when one failed.
 
 import datetime
 import decimal
+import ipaddress
 import sys
 import traceback
 import uuid
 
 import psycopg
 from psycopg import errors
+from psycopg.types.enum import EnumInfo, register_enum
 from psycopg.types.json import Jsonb
 
 CHECKS = []
@@ -36,6 +38,23 @@ def connects_and_names_its_version(connection):
     assert connection.info.server_version >= 150000
     assert connection.info.encoding == "utf-8"
     assert connection.execute("SELECT 1").fetchone() == (1,)
+
+
+@check
+def enums_and_addresses_travel_in_binary(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TYPE py_size AS ENUM ('small', 'large')")
+    info = EnumInfo.fetch(connection, "py_size")
+    register_enum(info, connection)
+    small, large = info.enum
+    values = (large, [small, None], ipaddress.ip_interface("::1/64"), ipaddress.ip_network("10.0.0.0/8"))
+    assert connection.execute("SELECT %b, %b, %b, %b", values, binary=True).fetchone() == values
+    # The label is newer than the prepared statement.
+    compare = "SELECT %t::py_size < 'large'"
+    assert connection.execute(compare, ["large"], prepare=True).fetchone() == (False,)
+    with psycopg.connect(connection.info.dsn, autocommit=True) as other:
+        other.execute("ALTER TYPE py_size ADD VALUE 'medium' AFTER 'small'")
+    assert connection.execute(compare, ["medium"], prepare=True).fetchone() == (True,)
+    connection.execute("DROP TYPE py_size")
 
 
 @check

@@ -213,6 +213,15 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
             }
         }
     }
+    let types = client.query("SELECT oid::regtype FROM pg_catalog.pg_type WHERE typtype = 'e'")?;
+    found.extend(
+        types
+            .rows
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|name| ("TYPE", name)),
+    );
     for row in schemas.map(|outcome| outcome.rows).unwrap_or_default() {
         if let [Some(schema)] = row.as_slice() {
             found.push(("SCHEMA", quoted(schema)));

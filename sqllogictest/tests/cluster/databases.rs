@@ -1,4 +1,4 @@
-//! Databases, temporary tables and foreign keys with sessions on different nodes.
+//! Databases, temporary tables, enums and foreign keys with sessions on different nodes.
 
 use std::thread;
 
@@ -99,4 +99,65 @@ fn parents_and_children_written_from_all_nodes_leave_no_orphan() {
         }
     });
     assert_eq!(answer(&mut admin, "SELECT count(p) FROM c"), "0");
+}
+
+#[test]
+fn an_enum_is_changed_on_one_node_and_used_on_the_others() {
+    let cluster = Cluster::start(3);
+    cluster.wait_for_replicas();
+    cluster.client(0).simple("CREATE DATABASE a").unwrap();
+    let mut clients = [0, 1, 2].map(|node| connect(&cluster, node, "a").unwrap());
+    let [admin, reader, _] = &mut clients;
+    let create = "CREATE TYPE size AS ENUM ('s', 'l'); CREATE TABLE t (id int PRIMARY KEY, v size); \
+        INSERT INTO t VALUES (0, 'l') RETURNING v";
+    assert_eq!(answer(admin, create), "l");
+    admin
+        .simple("INSERT INTO t SELECT generate_series(1, 30000), 's'")
+        .unwrap();
+    admin
+        .simple("ALTER TABLE t ADD later size DEFAULT 'l'")
+        .unwrap();
+    reader
+        .simple("BEGIN; SELECT v FROM t WHERE id = 0")
+        .unwrap();
+    admin
+        .simple("ALTER TYPE size ADD VALUE 'm' BEFORE 'l'; UPDATE t SET v = 'm' WHERE id = 1")
+        .unwrap();
+    assert_eq!(
+        answer(reader, "SELECT v FROM t WHERE id = 1 FOR UPDATE"),
+        "m"
+    );
+    reader.simple("COMMIT").unwrap();
+    let before = answer(admin, "SELECT clock_timestamp() FROM pg_sleep(0.01)");
+    admin
+        .simple("SELECT pg_sleep(0.01); ALTER TYPE size RENAME VALUE 'l' TO 'xl'")
+        .unwrap();
+    let past = format!("SELECT v FROM t AS OF SYSTEM TIME '{before}' WHERE id = 0");
+    assert_eq!(answer(reader, &past), "l");
+    let groups = "SELECT array_agg(v || ':' || n || ':' || later ORDER BY v) FROM (SELECT v, count(*) n, \
+        max(later) later FROM t WHERE v >= 's' AND v::text <> '???' GROUP BY v) g";
+    let expected = "{s:29999:xl,m:1:xl,xl:1:xl}";
+    for client in &mut clients {
+        assert_eq!(answer(client, groups), expected);
+        assert_eq!(
+            answer(client, &groups.replace("v::text <> '???'", "true")),
+            expected
+        );
+        assert_eq!(
+            answer(client, "SELECT json_agg(DISTINCT v) FROM t"),
+            r#"["s", "m", "xl"]"#
+        );
+    }
+    for sql in ["DROP TABLE t", "DROP TYPE size", "UNDROP TABLE t"] {
+        clients[1].simple(sql).unwrap();
+    }
+    drop(clients);
+    cluster
+        .client(0)
+        .simple("CREATE DATABASE b TEMPLATE a")
+        .unwrap();
+    assert_eq!(
+        answer(&mut connect(&cluster, 2, "b").unwrap(), groups),
+        expected
+    );
 }

@@ -38,3 +38,12 @@ COMMENT ON TABLE customer IS 'buyers';
 COMMENT ON COLUMN customer.name IS 'as on invoices';
 COMMENT ON INDEX newest IS 'for reports';
 COMMENT ON CONSTRAINT buyer ON "Back Office"."order" IS 'checked late';
+CREATE TYPE "Back Office"."Stage" AS ENUM ('new', 'it''s done');
+ALTER TYPE "Back Office"."Stage" ADD VALUE 'packed' AFTER 'new';
+COMMENT ON TYPE "Back Office"."Stage" IS 'of a parcel';
+CREATE TABLE parcel (
+    stage "Back Office"."Stage" PRIMARY KEY DEFAULT 'new' CHECK (stage <> 'it''s done'),
+    passed "Back Office"."Stage"[] DEFAULT '{new}'
+);
+INSERT INTO parcel VALUES ('new', NULL), ('packed', DEFAULT);
+CREATE VIEW packed AS SELECT stage FROM parcel WHERE stage >= 'packed';
