@@ -4,6 +4,9 @@
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, and [`health`]
 //! diagnoses the cluster. Every startup error tells the operator what to do.
 
+// Nested async state machines exceed the default recursion limit.
+#![recursion_limit = "256"]
+
 mod admin;
 mod allocator;
 mod certs;

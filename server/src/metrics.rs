@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use pontoon_kv::DiskStats;
 use pontoon_kv::counter::{Counter, Histogram};
-use pontoon_sql::disk_space::used_bytes;
+use pontoon_sql::memory_limit::used_bytes;
 
 /// Appends a histogram in Prometheus' text format.
 pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
@@ -80,80 +80,35 @@ impl Metrics {
 
     /// In Prometheus' text format.
     pub(crate) fn prometheus(&self, figures: Figures) -> String {
-        let disk_space = figures.disk_space;
+        let (disk, cache) = (figures.disk_space, figures.column_cache_bytes);
+        let floor = disk.free_bytes.map(|_| disk.floor_bytes);
+        let resident = used_bytes().map(|bytes| bytes as u64);
+        #[rustfmt::skip]
+        let metrics = [
+            ("uptime_seconds", "gauge", "Seconds since start.", Some(self.uptime_s())),
+            ("sessions", "gauge", "Open sessions.", Some(self.sessions())),
+            ("connections_total", "counter", "Connections accepted.", Some(self.connections.value())),
+            ("statements_total", "counter", "Statements run.", Some(self.statements.value())),
+            ("errors_total", "counter", "Errors sent to clients.", Some(self.errors.value())),
+            ("column_cache_bytes", "gauge", "Memory of the column cache.", Some(cache)),
+            ("disk_free_bytes", "gauge", "Free bytes on the disk of the data directory.", disk.free_bytes),
+            ("disk_floor_bytes", "gauge", "Free bytes below which writes are refused.", floor),
+            ("disk_full", "gauge", "1 while a full disk stops writes.", Some(disk.refuses.into())),
+            ("resident_memory_bytes", "gauge", "Memory of the process.", resident),
+        ];
         let mut text = String::new();
-        let mut metric = |name: &str, kind: &str, help: &str, value: u64| {
+        for (name, kind, help, value) in metrics {
+            let Some(value) = value else { continue };
             // Writing to a string cannot fail.
             let _ = write!(
                 text,
                 "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} {kind}\npontoon_{name} {value}\n"
             );
-        };
-        metric(
-            "uptime_seconds",
-            "gauge",
-            "Seconds since start.",
-            self.uptime_s(),
-        );
-        metric(
-            "sessions",
-            "gauge",
-            "Sessions that live now.",
-            self.sessions(),
-        );
-        metric(
-            "connections_total",
-            "counter",
-            "Connections accepted.",
-            self.connections.value(),
-        );
-        metric(
-            "statements_total",
-            "counter",
-            "Statements run.",
-            self.statements.value(),
-        );
-        metric(
-            "errors_total",
-            "counter",
-            "Errors sent to clients.",
-            self.errors.value(),
-        );
-        metric(
-            "column_cache_bytes",
-            "gauge",
-            "Memory of tables kept by columns.",
-            figures.column_cache_bytes,
-        );
-        if let Some(free) = disk_space.free_bytes {
-            metric(
-                "disk_free_bytes",
-                "gauge",
-                "Free bytes on the disk of the data directory.",
-                free,
-            );
-            metric(
-                "disk_floor_bytes",
-                "gauge",
-                "Free bytes below which writes are refused.",
-                disk_space.floor_bytes,
-            );
         }
-        metric(
-            "disk_full",
-            "gauge",
-            "1 while writes are refused for want of disk.",
-            u64::from(disk_space.refuses),
+        let (name, help) = (
+            "statement_duration_seconds",
+            "Duration of statements, up to their last row.",
         );
-        if let Some(bytes) = used_bytes() {
-            metric(
-                "resident_memory_bytes",
-                "gauge",
-                "Memory of the process.",
-                bytes as u64,
-            );
-        }
-        let (name, help) = ("statement_duration_seconds", "Time that statements take.");
         histogram(&self.statement_times, name, help, &mut text);
         text
     }

@@ -211,6 +211,7 @@ struct Interpreter<'a> {
 }
 
 impl Interpreter<'_> {
+    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn eval(&self, expr: &Expr) -> Result<Datum, SqlError> {
         match expr {
             Expr::Const(value, _) => Ok(value.clone()),

@@ -13,6 +13,7 @@ use crate::cluster::{
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
+use crate::placement::PlannerInput;
 use crate::placement::{self, Step};
 use crate::range::{Refusal, into_error};
 use crate::routing::unexpected_response;
@@ -123,7 +124,14 @@ impl Coordinator {
         let mut planner_input = self.planner_input(now);
         (planner_input.pinned_splits, planner_input.rules) = (splits, rules);
         self.apply_operator_requests(&mut planner_input, now);
-        for (node, range, replica) in self.node_reports.orphans(&planner_input, now) {
+        self.reconcile_replicas(&planner_input, now);
+        self.start_changes(&planner_input, now);
+        Ok(())
+    }
+
+    /// Closes replicas that are no members of their ranges, and opens members that have no replica.
+    fn reconcile_replicas(&self, planner_input: &PlannerInput, now: Duration) {
+        for (node, range, replica) in self.node_reports.orphans(planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
             let known = planner_input
                 .ranges
@@ -136,12 +144,16 @@ impl Coordinator {
             };
             self.spawn_call(node, call, None);
         }
-        for (node, opening) in self.node_reports.missing(&planner_input, now) {
+        for (node, opening) in self.node_reports.missing(planner_input, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
             tracing::debug!(%node, range, %replica, "opening a member that is not there");
             self.spawn_open(node, opening);
         }
-        let steps = placement::plan(&planner_input, &self.router.config.placement);
+    }
+
+    /// Plans, and starts the first steps.
+    fn start_changes(&self, planner_input: &PlannerInput, now: Duration) {
+        let steps = placement::plan(planner_input, &self.router.config.placement);
         for step in steps.into_iter().take(STARTED_CHANGES_MAX) {
             // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(taker) = step.repairs_on() {
@@ -167,13 +179,12 @@ impl Coordinator {
             self.node_reports.begin_change(begun, now);
             self.spawn_call(node, Call::Change(change), Some(range));
         }
-        Ok(())
     }
 
     /// The planner's input.
-    pub(super) fn planner_input(&self, now: Duration) -> placement::PlannerInput {
+    pub(super) fn planner_input(&self, now: Duration) -> PlannerInput {
         let notices = self.store.full_notices().into_iter();
-        placement::PlannerInput {
+        PlannerInput {
             were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
             ..self.node_reports.planner_input(now)
         }

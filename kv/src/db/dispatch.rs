@@ -60,7 +60,9 @@ impl Node {
                 self.store.close_member(range, replica, membership).await?;
                 Ok(Answer::Done)
             }
-            Call::Change(change) => self.store.change(change).await.map(|()| Answer::Done),
+            Call::Change(change) => Box::pin(self.store.change(change))
+                .await
+                .map(|()| Answer::Done),
             Call::Settle(frozen) => {
                 self.store.settle_frozen(&frozen.descriptor()).await?;
                 Ok(Answer::Done)

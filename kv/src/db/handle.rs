@@ -90,7 +90,7 @@ impl Db {
     /// version or is damaged; the message says what to do.
     pub async fn open(path: &Path, config: DbConfig) -> Result<Self, Error> {
         Ok(Self {
-            node: open::open(path, config, None).await?,
+            node: Box::pin(open::open(path, config, None)).await?,
             _runtime: None,
         })
     }
@@ -106,7 +106,7 @@ impl Db {
         cluster_options: ClusterOptions,
     ) -> Result<Self, Error> {
         Ok(Self {
-            node: open::open(path, config, Some(cluster_options)).await?,
+            node: Box::pin(open::open(path, config, Some(cluster_options))).await?,
             _runtime: None,
         })
     }

@@ -401,47 +401,7 @@ pub(super) async fn open(
         config,
         identity,
     } = opened.ok_or_else(stopping)??;
-    let joins = cluster_options
-        .as_ref()
-        .is_some_and(|with| !with.join.is_empty());
-    let mut identity = match identity {
-        Some(identity) => identity,
-        None if joins => Identity {
-            place: Place::default(),
-            cluster: 0,
-            birth: random_id(),
-            founder: false,
-        },
-        None if with_data(&cluster_options) => {
-            tracing::info!(
-                "this node founds a new cluster: its data directory is empty, and --join is not given"
-            );
-            Identity::bootstrap()
-        }
-        None => {
-            let message = "no node of it was named (--join HOST:PORT), and a node without the \
-                           role data cannot found a cluster of its own";
-            return Err(Error::NotAdmitted {
-                message: message.to_owned(),
-            });
-        }
-    };
-    if let Some(with) = &mut cluster_options {
-        if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
-            with.view_cache.recall(&stored)?;
-        }
-        renew_own_row(&*engine, with, identity.place)?;
-    }
-    // Persist `birth` before joining, so that a repeated request is recognized as the same node.
-    identity.keep(&*engine, None)?;
-    if let Some(with) = &cluster_options {
-        with.view_cache.note_seeds(with.join.clone());
-        if identity.place == Place::default() || with.rejoin {
-            join(&runtime, with, &mut identity).await?;
-            identity.keep(&*engine, Some(&*with.view_cache))?;
-        }
-        (with.identify)(identity.cluster, identity.place.node);
-    }
+    let identity = establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
     let place = identity.place;
     let log = {
         let engine = Arc::clone(&engine);
@@ -491,4 +451,55 @@ pub(super) async fn open(
         disk: Some((volume, reserve)),
     })
     .await
+}
+
+/// Returns the store's identity: the stored one, or a new one from founding or joining a cluster.
+async fn establish_identity(
+    runtime: &Runtime,
+    engine: &dyn Engine,
+    identity: Option<Identity>,
+    cluster_options: &mut Option<ClusterOptions>,
+) -> Result<Identity, Error> {
+    let joins = cluster_options
+        .as_ref()
+        .is_some_and(|with| !with.join.is_empty());
+    let mut identity = match identity {
+        Some(identity) => identity,
+        None if joins => Identity {
+            place: Place::default(),
+            cluster: 0,
+            birth: random_id(),
+            founder: false,
+        },
+        None if with_data(cluster_options) => {
+            tracing::info!(
+                "this node founds a new cluster: its data directory is empty, and --join is not given"
+            );
+            Identity::bootstrap()
+        }
+        None => {
+            let message = "no node of it was named (--join HOST:PORT), and a node without the \
+                           role data cannot found a cluster of its own";
+            return Err(Error::NotAdmitted {
+                message: message.to_owned(),
+            });
+        }
+    };
+    if let Some(with) = cluster_options {
+        if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
+            with.view_cache.recall(&stored)?;
+        }
+        renew_own_row(engine, with, identity.place)?;
+    }
+    // Persist `birth` before joining, so that a repeated request is recognized as the same node.
+    identity.keep(engine, None)?;
+    if let Some(with) = &cluster_options {
+        with.view_cache.note_seeds(with.join.clone());
+        if identity.place == Place::default() || with.rejoin {
+            join(runtime, with, &mut identity).await?;
+            identity.keep(engine, Some(&*with.view_cache))?;
+        }
+        (with.identify)(identity.cluster, identity.place.node);
+    }
+    Ok(identity)
 }

@@ -249,22 +249,8 @@ impl Command {
             _ => 8,
         };
         let mut to = Vec::with_capacity(30 + rows);
-        let kind = match &self.body {
-            Body::Commit(_) => COMMIT,
-            Body::Window(_) => WINDOW,
-            Body::Announced(_) => ANNOUNCED,
-            Body::SafePoint(_) => SAFE_POINT,
-            Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
-            Body::Prewrite(_) => MARKED_PREWRITE,
-            Body::Close(_) => CLOSE,
-            Body::Resolve(_) => RESOLVE,
-            Body::Split(_) => SPLIT,
-            Body::Freeze(_) => FREEZE,
-            Body::Thaw => THAW,
-            Body::Merge(_) => MERGE,
-            Body::AbortMerge(_) => ABORT_MERGE,
-        };
-        to.extend_from_slice(&[VERSION, kind]);
+
+        to.extend_from_slice(&[VERSION, self.kind()]);
         to.extend_from_slice(&self.term.to_be_bytes());
         to.extend_from_slice(&self.generation.to_be_bytes());
         to.extend_from_slice(&self.request.to_be_bytes());
@@ -301,6 +287,25 @@ impl Command {
             }
         }
         to.into()
+    }
+
+    /// The tag of its body.
+    fn kind(&self) -> u8 {
+        match &self.body {
+            Body::Commit(_) => COMMIT,
+            Body::Window(_) => WINDOW,
+            Body::Announced(_) => ANNOUNCED,
+            Body::SafePoint(_) => SAFE_POINT,
+            Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
+            Body::Prewrite(_) => MARKED_PREWRITE,
+            Body::Close(_) => CLOSE,
+            Body::Resolve(_) => RESOLVE,
+            Body::Split(_) => SPLIT,
+            Body::Freeze(_) => FREEZE,
+            Body::Thaw => THAW,
+            Body::Merge(_) => MERGE,
+            Body::AbortMerge(_) => ABORT_MERGE,
+        }
     }
 
     /// Reads what [`Self::encode`] wrote; keys and rows share the memory of `from`.

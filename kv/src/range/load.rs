@@ -74,6 +74,7 @@ struct SplitCandidate {
     above: u32,
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "rates are rounded down")]
 impl Load {
     /// Counts a request for a key, or for a span that starts at it.
     pub(crate) fn note(&self, key: &[u8]) {

@@ -51,7 +51,7 @@ struct Effects {
     descriptor: Option<Descriptor>,
     children: Vec<Descriptor>,
     /// The ranges merged into this one, in order.
-    merged_range: Vec<Descriptor>,
+    merged_ranges: Vec<Descriptor>,
     /// The membership after the staged entries.
     membership: Bytes,
 }
@@ -309,7 +309,7 @@ impl RangeMachine {
         self.state
             .bytes
             .fetch_add(merge_right.bytes, Ordering::Relaxed);
-        effects.merged_range.push(right.clone());
+        effects.merged_ranges.push(right.clone());
         Ok(Outcome::Applied)
     }
 
@@ -335,6 +335,36 @@ impl RangeMachine {
         state
             .safe_point
             .store(effects.safe_point, Ordering::Release);
+        self.publish_writes(&effects);
+        if let Some(descriptor) = effects.descriptor {
+            let reshaped = match effects.merged_ranges.last() {
+                Some(last) => state.widen(descriptor, last.span.end.clone()),
+                None => state.narrow(descriptor),
+            };
+            reshaped.map_err(storage_error)?;
+            for merged_range in effects.merged_ranges {
+                state.report_event(ReplicaEvent::Merged(merged_range.range));
+            }
+            // Highest first: each child takes the remaining locks from its start key on.
+            let mut children = effects.children;
+            children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
+            for child in children {
+                let locks = state.locks.split_off(&child.span.start);
+                state.report_event(ReplicaEvent::Child(child, locks));
+            }
+        }
+        state.changes.fetch_add(1, Ordering::AcqRel);
+        *state.applied.lock() = applied;
+        for (term, request) in effects.requests {
+            state.latches.complete(term, request);
+        }
+        state.latches.complete_before(term);
+        Ok(())
+    }
+
+    /// Updates the recent writes, the watches, the intent index and the count of records.
+    fn publish_writes(&self, effects: &Effects) {
+        let state = &self.state;
         let mut watched = true;
         for (commit, command) in &effects.noted {
             let (writes, start) = match &command.body {
@@ -373,30 +403,6 @@ impl RangeMachine {
                 }
             }
         }
-        if let Some(descriptor) = effects.descriptor {
-            let reshaped = match effects.merged_range.last() {
-                Some(last) => state.widen(descriptor, last.span.end.clone()),
-                None => state.narrow(descriptor),
-            };
-            reshaped.map_err(storage_error)?;
-            for merged_range in effects.merged_range {
-                state.report_event(ReplicaEvent::Merged(merged_range.range));
-            }
-            // Highest first: each child takes the remaining locks from its start key on.
-            let mut children = effects.children;
-            children.sort_by(|a, b| b.span.start.cmp(&a.span.start));
-            for child in children {
-                let locks = state.locks.split_off(&child.span.start);
-                state.report_event(ReplicaEvent::Child(child, locks));
-            }
-        }
-        state.changes.fetch_add(1, Ordering::AcqRel);
-        *state.applied.lock() = applied;
-        for (term, request) in effects.requests {
-            state.latches.complete(term, request);
-        }
-        state.latches.complete_before(term);
-        Ok(())
     }
 }
 
@@ -450,7 +456,7 @@ impl StateMachine for RangeMachine {
             requests: Vec::new(),
             descriptor: None,
             children: Vec::new(),
-            merged_range: Vec::new(),
+            merged_ranges: Vec::new(),
             membership: applied.membership.clone(),
         };
         let (window, safe_point) = (effects.window, effects.safe_point);

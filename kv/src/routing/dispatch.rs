@@ -10,6 +10,7 @@ use crate::cluster::{Answer, Call, PeerError, Recipient};
 use crate::error::Error;
 use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error};
 use crate::requests::{Leader, RangeRequest, Request, Response};
+use crate::routing::range_cache::RemoteRange;
 use crate::routing::{Deadline, Route, Router};
 
 /// Time without a known leader after which a range's address is looked up again.
@@ -36,6 +37,19 @@ pub(crate) fn unexpected_response() -> Refusal {
 /// Whether every later attempt would be rejected too.
 pub(super) fn is_permanent(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::Error(Error::Conflict { .. }))
+}
+
+/// Updates the presumed leader of a range from the response of `recipient`.
+fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<Answer, PeerError>) {
+    match answer {
+        Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::Announced)) => {
+            remote.answered(recipient);
+        }
+        Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
+            remote.try_other_node(leader.map(|peer| peer.place.node));
+        }
+        Err(_) => remote.try_other_node(None),
+    }
 }
 
 impl Router {
@@ -294,15 +308,7 @@ impl Router {
         };
         let answer = answer.unwrap_or(Err(PeerError::Lost));
         if let Route::Remote(remote) = route {
-            match &answer {
-                Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::Announced)) => {
-                    remote.answered(recipient);
-                }
-                Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
-                    remote.try_other_node(leader.map(|peer| peer.place.node));
-                }
-                Err(_) => remote.try_other_node(None),
-            }
+            note_response(remote, recipient, &answer);
         }
         match answer? {
             Answer::Range(response) => Ok(response),

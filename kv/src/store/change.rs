@@ -49,16 +49,15 @@ impl Store {
         let before = group.status().membership;
         let changed = match change.what {
             ChangeKind::Add(node) => {
-                {
-                    let peer = self.prepare_member(&replica, node).await?;
-                    group.change_members(MemberChange::AddLearner(peer), only_if)
-                }
-                .await
+                let peer = self.prepare_member(&replica, node).await?;
+                group
+                    .change_members(MemberChange::AddLearner(peer), only_if)
+                    .await
             }
             ChangeKind::Voters(voters) => {
                 let changed = group.change_members(MemberChange::Voters(voters), only_if);
                 self.runtime
-                    .timeout(CHANGE_TIMEOUT, changed)
+                    .timeout(CHANGE_TIMEOUT, Box::pin(changed))
                     .await
                     .unwrap_or(Err(MembershipError::Ambiguous))
             }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
 use pontoon_kv::db::Node;
-use pontoon_sql::disk_space::used_bytes;
 use pontoon_sql::engine::Engine;
+use pontoon_sql::memory_limit::used_bytes;
 
 use super::cluster;
 use crate::admin::Phase;

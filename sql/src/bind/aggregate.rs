@@ -168,47 +168,8 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<(AggCall, Vec<super::tree::ColId>), SqlError> {
         let position = parts.position;
-        let wrong =
-            |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(position);
+        self.check_call_form(parts, level)?;
         let ordered_set = is_ordered_set(&parts.name);
-        if ordered_set && parts.within.is_empty() {
-            return Err(wrong(format!(
-                "WITHIN GROUP is required for ordered-set aggregate {}",
-                parts.name
-            )));
-        }
-        if !parts.order.is_empty() && !parts.within.is_empty() {
-            let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
-        }
-        if parts.distinct && !parts.within.is_empty() {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "cannot use DISTINCT with WITHIN GROUP",
-            )
-            .at(position));
-        }
-        if !ordered_set && !parts.within.is_empty() {
-            let args = self.bind_all(&parts.args, level)?;
-            let keys = self.plain_order(parts.within, level)?;
-            let types: Vec<Oid> = args
-                .iter()
-                .chain(keys.iter().map(|k| &k.expr))
-                .map(|e| e.ty().oid)
-                .collect();
-            self.function(&parts.name, &types, false, position)?;
-            return Err(wrong(format!(
-                "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
-                parts.name
-            )));
-        }
-        if parts.args.is_empty() && !parts.star && !ordered_set {
-            self.function(&parts.name, &[], false, position)?;
-            return Err(wrong(format!(
-                "{}(*) must be used to call a parameterless aggregate function",
-                parts.name
-            )));
-        }
         let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
         let mut positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         // PostgreSQL's order of errors: arguments, WITHIN GROUP, FILTER, the function, ORDER BY.
@@ -273,6 +234,53 @@ impl Binder<'_> {
             used_columns(&mut k.expr, &mut columns);
         }
         Ok((call, columns))
+    }
+
+    /// Checks that WITHIN GROUP, ORDER BY, DISTINCT and `*` fit the kind of aggregate.
+    fn check_call_form(&mut self, parts: &Parts<'_>, level: &Level<'_>) -> Result<(), SqlError> {
+        let position = parts.position;
+        let wrong =
+            |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(position);
+        let ordered_set = is_ordered_set(&parts.name);
+        if ordered_set && parts.within.is_empty() {
+            return Err(wrong(format!(
+                "WITHIN GROUP is required for ordered-set aggregate {}",
+                parts.name
+            )));
+        }
+        if !parts.order.is_empty() && !parts.within.is_empty() {
+            let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
+        }
+        if parts.distinct && !parts.within.is_empty() {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "cannot use DISTINCT with WITHIN GROUP",
+            )
+            .at(position));
+        }
+        if !ordered_set && !parts.within.is_empty() {
+            let args = self.bind_all(&parts.args, level)?;
+            let keys = self.plain_order(parts.within, level)?;
+            let types: Vec<Oid> = args
+                .iter()
+                .chain(keys.iter().map(|k| &k.expr))
+                .map(|e| e.ty().oid)
+                .collect();
+            self.function(&parts.name, &types, false, position)?;
+            return Err(wrong(format!(
+                "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
+                parts.name
+            )));
+        }
+        if parts.args.is_empty() && !parts.star && !ordered_set {
+            self.function(&parts.name, &[], false, position)?;
+            return Err(wrong(format!(
+                "{}(*) must be used to call a parameterless aggregate function",
+                parts.name
+            )));
+        }
+        Ok(())
     }
 
     /// The condition of FILTER, if the call has one.

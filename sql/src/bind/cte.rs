@@ -29,6 +29,35 @@ pub(crate) struct CteEntry {
     materialized: bool,
 }
 
+/// The names and types of a WITH query's columns.
+fn named_columns(
+    alias: &TableAlias,
+    bound: &BoundSubquery,
+) -> Result<Vec<(Arc<str>, PgType)>, SqlError> {
+    let (name, names) = (&alias.name, &alias.columns);
+    if names.len() > bound.columns.len() {
+        return Err(SqlError::new(
+            SqlState::INVALID_COLUMN_REFERENCE,
+            format!(
+                "WITH query \"{}\" has {} columns available but {} columns specified",
+                name.value,
+                bound.columns.len(),
+                names.len()
+            ),
+        )
+        .at(char_position(name.span.start)));
+    }
+    Ok(bound
+        .columns
+        .iter()
+        .enumerate()
+        .map(|(i, c)| match names.get(i) {
+            Some(n) => (Arc::from(n.name.value.as_str()), c.ty),
+            None => (Arc::clone(&c.name), c.ty),
+        })
+        .collect())
+}
+
 impl Binder<'_> {
     /// Binds a reference to the named CTE, if one is in scope.
     pub(crate) fn cte_use(
@@ -122,7 +151,7 @@ impl Binder<'_> {
         let TableAlias {
             explicit: _,
             name,
-            columns: names,
+            columns: _,
             at: _,
         } = alias;
         let id = self.next_cte;
@@ -137,100 +166,16 @@ impl Binder<'_> {
             recursive: None,
             materialized: matches!(materialized, Some(CteAsMaterialized::Materialized)),
         };
-        let rename = |bound: &BoundSubquery| -> Result<Vec<(Arc<str>, PgType)>, SqlError> {
-            if names.len() > bound.columns.len() {
-                return Err(SqlError::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    format!(
-                        "WITH query \"{}\" has {} columns available but {} columns specified",
-                        name.value,
-                        bound.columns.len(),
-                        names.len()
-                    ),
-                )
-                .at(char_position(name.span.start)));
-            }
-            Ok(bound
-                .columns
-                .iter()
-                .enumerate()
-                .map(|(i, c)| match names.get(i) {
-                    Some(n) => (Arc::from(n.name.value.as_str()), c.ty),
-                    None => (Arc::clone(&c.name), c.ty),
-                })
-                .collect())
-        };
         if recursive && let Some((left, right, all)) = recursive_parts(query) {
             self.ctes.push(entry);
-            let first = self.set_arm(left, parent, true)?;
-            let columns = rename(&first)?;
-            let slot = self.ctes.len() - 1;
-            if let Some(e) = self.ctes.get_mut(slot) {
-                e.columns = Some(columns.clone());
-                e.uses = 0;
-            }
-            let mut second = self.set_arm(right, parent, false)?;
-            if second.columns.len() != first.columns.len() {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "each UNION query must have the same number of columns",
-                ));
-            }
-            let used = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
-            for (i, c) in first.columns.iter().enumerate() {
-                let Some(other) = second.columns.get(i).cloned() else {
-                    continue;
-                };
-                if other.ty.oid == c.ty.oid {
-                    continue;
-                }
-                let common = self.common_type(&[c.ty.oid, other.ty.oid], "UNION", 0)?;
-                if common != c.ty.oid && used {
-                    return Err(SqlError::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        format!(
-                            "recursive query \"{}\" column {} has type {} in non-recursive term \
-                             but type {} overall",
-                            name.value,
-                            i + 1,
-                            format_type(c.ty, self),
-                            format_type(PgType::new(common), self)
-                        ),
-                    )
-                    .with_hint("Cast the output of the non-recursive term to the correct type."));
-                }
-                self.coerce_output(&mut second, i, c.ty, 0)?;
-            }
-            let (query, query_columns) = (exact(first.rel, &first.columns), first.columns);
-            let second = exact(second.rel, &second.columns);
-            let fresh: Vec<Column> = columns
-                .iter()
-                .map(|(n, t)| self.new_column(Arc::clone(n), *t))
-                .collect();
-            if let Some(e) = self.ctes.get_mut(slot) {
-                e.uses = 0;
-                if used {
-                    e.recursive = Some((second, all));
-                    e.query = Some(query);
-                    e.query_columns = query_columns;
-                } else {
-                    e.query = Some(Rel::SetOp {
-                        op: super::tree::SetOp::Union,
-                        all,
-                        left: Box::new(query),
-                        right: Box::new(second),
-                        columns: fresh.clone(),
-                    });
-                    e.query_columns = fresh;
-                }
-            }
+            self.bind_union(alias, [left, right], all, parent)?;
             return Ok(());
         }
         if recursive {
             // A self-reference without UNION is an error, not a table of that name.
             self.ctes.push(entry);
             let bound = self.query_bound(query, parent, true)?;
-            let columns = rename(&bound)?;
+            let columns = named_columns(alias, &bound)?;
             if let Some(e) = self.ctes.last_mut() {
                 e.columns = Some(columns);
                 e.query_columns.clone_from(&bound.columns);
@@ -239,13 +184,87 @@ impl Binder<'_> {
             return Ok(());
         }
         let bound = self.query_bound(query, parent, true)?;
-        let columns = rename(&bound)?;
+        let columns = named_columns(alias, &bound)?;
         self.ctes.push(CteEntry {
             columns: Some(columns),
             query_columns: bound.columns.clone(),
             query: Some(exact(bound.rel, &bound.columns)),
             ..entry
         });
+        Ok(())
+    }
+
+    /// Binds the two terms of the last WITH query, of which the second may refer to it.
+    fn bind_union(
+        &mut self,
+        alias: &TableAlias,
+        [left, right]: [&SetExpr; 2],
+        all: bool,
+        parent: Option<&Level<'_>>,
+    ) -> Result<(), SqlError> {
+        let name = &alias.name;
+        let first = self.set_arm(left, parent, true)?;
+        let columns = named_columns(alias, &first)?;
+        let slot = self.ctes.len() - 1;
+        if let Some(e) = self.ctes.get_mut(slot) {
+            e.columns = Some(columns.clone());
+            e.uses = 0;
+        }
+        let mut second = self.set_arm(right, parent, false)?;
+        if second.columns.len() != first.columns.len() {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "each UNION query must have the same number of columns",
+            ));
+        }
+        let used = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
+        for (i, c) in first.columns.iter().enumerate() {
+            let Some(other) = second.columns.get(i).cloned() else {
+                continue;
+            };
+            if other.ty.oid == c.ty.oid {
+                continue;
+            }
+            let common = self.common_type(&[c.ty.oid, other.ty.oid], "UNION", 0)?;
+            if common != c.ty.oid && used {
+                return Err(SqlError::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!(
+                        "recursive query \"{}\" column {} has type {} in non-recursive term \
+                             but type {} overall",
+                        name.value,
+                        i + 1,
+                        format_type(c.ty, self),
+                        format_type(PgType::new(common), self)
+                    ),
+                )
+                .with_hint("Cast the output of the non-recursive term to the correct type."));
+            }
+            self.coerce_output(&mut second, i, c.ty, 0)?;
+        }
+        let (query, query_columns) = (exact(first.rel, &first.columns), first.columns);
+        let second = exact(second.rel, &second.columns);
+        let fresh: Vec<Column> = columns
+            .iter()
+            .map(|(n, t)| self.new_column(Arc::clone(n), *t))
+            .collect();
+        if let Some(e) = self.ctes.get_mut(slot) {
+            e.uses = 0;
+            if used {
+                e.recursive = Some((second, all));
+                e.query = Some(query);
+                e.query_columns = query_columns;
+            } else {
+                e.query = Some(Rel::SetOp {
+                    op: super::tree::SetOp::Union,
+                    all,
+                    left: Box::new(query),
+                    right: Box::new(second),
+                    columns: fresh.clone(),
+                });
+                e.query_columns = fresh;
+            }
+        }
         Ok(())
     }
 

@@ -72,6 +72,7 @@ impl Printer<'_> {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn print(&self, e: &Expr) -> Result<String, SqlError> {
         Ok(match e {
             Expr::Const(datum, ty) => self.constant(datum, *ty)?,

@@ -26,6 +26,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn expr_inner(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
         let position = || position_of(e);
         match e {

@@ -36,126 +36,78 @@ fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
         .join(", ")
 }
 
+/// Keeps the candidates with the highest score.
+fn keep_best<T, S: Ord>(candidates: &mut Vec<T>, score: impl Fn(&T) -> S) {
+    if candidates.len() > 1 {
+        let best = candidates.iter().map(&score).max();
+        candidates.retain(|candidate| Some(score(candidate)) == best);
+    }
+}
+
+/// The category for an unknown argument, and whether a candidate takes its preferred type. That is the string
+/// category if any candidate takes it, or else the one on which all agree.
+fn unknown_category(signatures: &[Vec<Oid>], at: usize) -> Option<(char, bool)> {
+    let types = || signatures.iter().filter_map(|types| types.get(at).copied());
+    let chosen = category(types().find(|ty| category(*ty) == 'S').or(types().next())?);
+    let has_preferred = types().any(|ty| category(ty) == chosen && preferred(ty));
+    (chosen == 'S' || types().all(|ty| category(ty) == chosen)).then_some((chosen, has_preferred))
+}
+
 impl Binder<'_> {
     /// Selects the best candidate as func_select_candidate does; `None` unless exactly one remains.
-    fn best_candidate<T: Clone>(
+    fn best_candidate<T>(
         &self,
         types: &[Oid],
         mut candidates: Vec<T>,
         declared: impl Fn(&T) -> Vec<Oid>,
     ) -> Option<T> {
-        if candidates.len() <= 1 {
-            return candidates.pop();
-        }
-        let keep_best = |candidates: Vec<T>, score: &dyn Fn(&T) -> usize| -> Vec<T> {
-            let best = candidates.iter().map(score).max().unwrap_or(0);
-            candidates
-                .into_iter()
-                .filter(|c| score(c) == best)
-                .collect()
+        let matches = |candidate: &T, fits: fn(Oid, Oid) -> bool| {
+            let pairs = types.iter().zip(declared(candidate));
+            pairs
+                .filter(|(actual, declared)| **actual != Oid::UNKNOWN && fits(**actual, *declared))
+                .count()
         };
-        // Most exact matches of known types.
-        candidates = keep_best(candidates, &|c| {
-            let d = declared(c);
-            types
-                .iter()
-                .zip(&d)
-                .filter(|(t, d)| **t != Oid::UNKNOWN && t == d)
-                .count()
-        });
-        if candidates.len() == 1 {
-            return candidates.pop();
-        }
-        // Most exact matches or preferred types where a conversion is needed.
-        candidates = keep_best(candidates, &|c| {
-            let d = declared(c);
-            types
-                .iter()
-                .zip(&d)
-                .filter(|(t, d)| {
-                    **t != Oid::UNKNOWN
-                        && (t == d || (category(**t) == category(**d) && preferred(**d)))
-                })
-                .count()
-        });
-        if candidates.len() == 1 {
-            return candidates.pop();
-        }
-        let unknowns = types.iter().filter(|t| **t == Oid::UNKNOWN).count();
-        if unknowns == 0 {
-            return None;
-        }
-        // A category for each unknown argument.
-        let mut slots: Vec<Option<(char, bool)>> = vec![None; types.len()];
-        let mut resolved = true;
-        for (i, t) in types.iter().enumerate() {
-            if *t != Oid::UNKNOWN {
-                continue;
-            }
-            let mut slot: Option<(char, bool)> = None;
-            let mut conflict = false;
-            for c in &candidates {
-                let d = declared(c);
-                let Some(d) = d.get(i) else { continue };
-                let (cat, pref) = (category(*d), preferred(*d));
-                match slot {
-                    None => slot = Some((cat, pref)),
-                    Some((s, p)) if s == cat => slot = Some((s, p || pref)),
-                    Some((_, _)) if cat == 'S' => {
-                        slot = Some((cat, pref));
-                        conflict = false;
-                    }
-                    Some(('S', _)) => {}
-                    Some(_) => conflict = true,
-                }
-            }
-            if conflict && slot.is_none_or(|s| s.0 != 'S') {
-                resolved = false;
-                break;
-            }
-            if let Some(s) = slots.get_mut(i) {
-                *s = slot;
-            }
-        }
-        if resolved {
-            let fitting: Vec<T> = candidates
-                .iter()
-                .filter(|c| {
-                    let d = declared(c);
-                    slots.iter().zip(&d).all(|(slot, d)| match slot {
-                        None => true,
-                        Some((cat, pref)) => category(*d) == *cat && (!*pref || preferred(*d)),
-                    })
-                })
-                .cloned()
+        let is_exact = |actual, declared| actual == declared;
+        let is_preferred = |actual, declared| {
+            actual == declared || category(actual) == category(declared) && preferred(declared)
+        };
+        keep_best(&mut candidates, |c| matches(c, is_exact));
+        keep_best(&mut candidates, |c| matches(c, is_preferred));
+        let has_unknown = types.contains(&Oid::UNKNOWN);
+        if candidates.len() > 1 && has_unknown {
+            let signatures: Vec<_> = candidates.iter().map(&declared).collect();
+            let unknown = (0..types.len()).filter(|at| types.get(*at) == Some(&Oid::UNKNOWN));
+            let wanted: Option<Vec<_>> = unknown
+                .map(|at| Some((at, unknown_category(&signatures, at)?)))
                 .collect();
-            if !fitting.is_empty() {
-                candidates = fitting;
-            }
-            if candidates.len() == 1 {
-                return candidates.pop();
-            }
-        }
-        // All known arguments of one type: assume that the unknown ones have it too.
-        if unknowns < types.len() {
-            let mut known = types.iter().filter(|t| **t != Oid::UNKNOWN);
-            let first = known.next().copied()?;
-            if known.all(|t| *t == first) {
-                let mut fitting: Vec<T> = candidates
-                    .into_iter()
-                    .filter(|c| {
-                        let d = declared(c);
-                        d.iter()
-                            .all(|d| self.can_coerce(first, *d, Context::Implicit))
-                            && self.consistent(&d, &vec![first; d.len()])
+            keep_best(&mut candidates, |c| {
+                let signature = declared(c);
+                wanted
+                    .iter()
+                    .flatten()
+                    .all(|(at, (wanted, has_preferred))| {
+                        signature.get(*at).is_none_or(|ty| {
+                            category(*ty) == *wanted && (!has_preferred || preferred(*ty))
+                        })
                     })
-                    .collect();
-                if fitting.len() == 1 {
-                    return fitting.pop();
-                }
-            }
+            });
         }
-        None
+        // If all known arguments have one type, assume that the unknown ones have it too.
+        let mut known = types.iter().filter(|ty| **ty != Oid::UNKNOWN);
+        if candidates.len() > 1
+            && has_unknown
+            && let Some(&first) = known.next()
+            && known.all(|ty| *ty == first)
+        {
+            candidates.retain(|c| {
+                let signature = declared(c);
+                signature
+                    .iter()
+                    .all(|ty| self.can_coerce(first, *ty, Context::Implicit))
+                    && self.consistent(&signature, &vec![first; signature.len()])
+            });
+        }
+        candidates.pop().filter(|_| candidates.is_empty())
     }
 
     /// The operator, `None` if there is none for these types.

@@ -18,6 +18,7 @@ pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
 }
 
 /// Whether both are the same kind of expression, operands aside.
+#[expect(clippy::too_many_lines, reason = "one arm for each expression")]
 fn same_kind(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Call { function: f, .. }, Expr::Call { function: g, .. }) => f == g,

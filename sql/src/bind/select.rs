@@ -87,6 +87,66 @@ fn is_computed_late(items: &[Item], order: &[(SortKey, usize)], sets: &[SetCall]
     items.iter().any(|item| is_late(&item.expr)) && !order.iter().any(|(key, _)| is_late(&key.expr))
 }
 
+const SET_FUNCTIONS: &str = "set-returning functions in the target list";
+
+/// Refuses a locking clause beside the first of these features that the query has.
+fn check_lockable(features: &[(bool, &'static str)]) -> Result<(), SqlError> {
+    let found = features.iter().find(|(is_used, _)| *is_used);
+    found.map_or(Ok(()), |(_, what)| Err(not_lockable(what)))
+}
+
+/// Refuses the clauses of other dialects, and INTO.
+fn check_clauses(s: &Select) -> Result<(), SqlError> {
+    let Select {
+        select_token: _,
+        optimizer_hints: _,
+        distinct: _,
+        select_modifiers,
+        top,
+        top_before_distinct: _,
+        projection: _,
+        exclude,
+        into,
+        from: _,
+        lateral_views,
+        prewhere,
+        selection: _,
+        connect_by,
+        group_by: _,
+        cluster_by,
+        distribute_by,
+        sort_by,
+        having: _,
+        named_window: _,
+        qualify,
+        window_before_qualify: _,
+        value_table_mode,
+        flavor,
+    } = s;
+    let foreign = select_modifiers.is_some()
+        || top.is_some()
+        || exclude.is_some()
+        || !lateral_views.is_empty()
+        || prewhere.is_some()
+        || !connect_by.is_empty()
+        || !cluster_by.is_empty()
+        || !distribute_by.is_empty()
+        || !sort_by.is_empty()
+        || qualify.is_some()
+        || value_table_mode.is_some()
+        || *flavor != SelectFlavor::Standard;
+    if foreign {
+        return Err(SqlError::unsupported("this clause of SELECT"));
+    }
+    if into.is_some() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "SELECT ... INTO is not allowed here",
+        ));
+    }
+    Ok(())
+}
+
 impl Binder<'_> {
     pub(crate) fn select(
         &mut self,
@@ -95,96 +155,48 @@ impl Binder<'_> {
         parent: Option<&Level<'_>>,
         settle: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        let Select {
-            select_token: _,
-            optimizer_hints: _,
-            distinct,
-            select_modifiers,
-            top,
-            top_before_distinct: _,
-            projection,
-            exclude,
-            into,
-            from,
-            lateral_views,
-            prewhere,
-            selection,
-            connect_by,
-            group_by,
-            cluster_by,
-            distribute_by,
-            sort_by,
-            having,
-            named_window,
-            qualify,
-            window_before_qualify: _,
-            value_table_mode,
-            flavor,
-        } = s;
-        let foreign = select_modifiers.is_some()
-            || top.is_some()
-            || exclude.is_some()
-            || !lateral_views.is_empty()
-            || prewhere.is_some()
-            || !connect_by.is_empty()
-            || !cluster_by.is_empty()
-            || !distribute_by.is_empty()
-            || !sort_by.is_empty()
-            || qualify.is_some()
-            || value_table_mode.is_some()
-            || *flavor != SelectFlavor::Standard;
-        if foreign {
-            return Err(SqlError::unsupported("this clause of SELECT"));
-        }
-        if into.is_some() {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "SELECT ... INTO is not allowed here",
-            ));
-        }
+        check_clauses(s)?;
         let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
-        let from = self.joined_items(from, parent);
+        let from = self.joined_items(&s.from, parent);
         self.locked = before;
         let (mut rel, ns) = from?;
         let mut level = Level::new(ns, parent);
-        level.windows = named_window;
+        level.windows = &s.named_window;
         let level = level;
         // The clauses are bound in the order in which PostgreSQL reports errors.
-        let mut items = self.targets(projection, &level, settle)?;
-        if let Some(w) = selection {
+        let mut items = self.targets(&s.projection, &level, settle)?;
+        if let Some(w) = &s.selection {
             let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
             let predicate = self.coerce_to_bool(bound, "WHERE", position_of(w))?;
-            rel = Rel::Filter {
-                input: Box::new(rel),
-                predicate,
-            };
+            let input = Box::new(rel);
+            rel = Rel::Filter { input, predicate };
         }
-        let having_bound = match having {
+        let mut having_bound = match &s.having {
             Some(h) => {
                 let bound = level.within(Clause::Grouped("HAVING"), || self.expr(h, &level))?;
                 Some(self.coerce_to_bool(bound, "HAVING", position_of(h))?)
             }
             None => None,
         };
-        let order = self.order_by(tail.order, &mut items, &level)?;
-        let mut grouping = match group_by {
+        let mut order = self.order_by(tail.order, &mut items, &level)?;
+        let mut grouping = match &s.group_by {
             GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
                 self.group_by(exprs, &mut items, &level)?
             }
             _ => return Err(SqlError::unsupported("this form of GROUP BY")),
         };
-        let on = match distinct {
+        let mut on = match &s.distinct {
             Some(Distinct::On(exprs)) => self.distinct_on(exprs, &mut items, &level)?,
             Some(Distinct::Distinct | Distinct::All) | None => Vec::new(),
         };
-        let is_distinct = matches!(distinct, Some(Distinct::Distinct));
+        let is_distinct = matches!(s.distinct, Some(Distinct::Distinct));
         if is_distinct {
             for item in &mut items {
                 item.settle(self)?;
             }
         }
         check_order(&items, &order, is_distinct, &on)?;
-        let counts = self.counts(tail, Some(&level), parent)?;
+        let mut counts = self.counts(tail, Some(&level), parent)?;
         if let Some(fault) = level.in_window.take() {
             return Err(fault);
         }
@@ -194,28 +206,14 @@ impl Binder<'_> {
             || having_bound.is_some()
             || !collected.groupings.is_empty();
         if tail.has_locks() {
-            let what = if grouped {
-                Some(if grouping.is_empty() {
-                    "aggregate functions"
-                } else {
-                    "GROUP BY clause"
-                })
-            } else if is_distinct || !on.is_empty() {
-                Some("DISTINCT clause")
-            } else if !collected.windows.is_empty() {
-                Some("window functions")
-            } else if !collected.sets.is_empty() {
-                Some("set-returning functions in the target list")
-            } else {
-                None
-            };
-            if let Some(what) = what {
-                return Err(not_lockable(what));
-            }
+            check_lockable(&[
+                (!grouping.is_empty(), "GROUP BY clause"),
+                (grouped, "aggregate functions"),
+                (is_distinct || !on.is_empty(), "DISTINCT clause"),
+                (!collected.windows.is_empty(), "window functions"),
+                (!collected.sets.is_empty(), SET_FUNCTIONS),
+            ])?;
         }
-        let mut order = order;
-        let mut on = on;
-        let mut having_bound = having_bound;
         if grouped {
             self.regroup(
                 &level,
@@ -228,10 +226,8 @@ impl Binder<'_> {
             )?;
             rel = Self::aggregate(rel, grouping, &mut collected)?;
             if let Some(predicate) = having_bound {
-                rel = Rel::Filter {
-                    input: Box::new(rel),
-                    predicate,
-                };
+                let input = Box::new(rel);
+                rel = Rel::Filter { input, predicate };
             }
         }
         if !collected.windows.is_empty() {
@@ -242,7 +238,6 @@ impl Binder<'_> {
         }
         let sets = std::mem::take(&mut collected.sets);
         let is_plain = !is_distinct && on.is_empty() && !tail.ties && !tail.has_locks();
-        let mut counts = counts;
         if is_plain && is_computed_late(&items, &order, &sets) {
             if !order.is_empty() {
                 let keys = order.drain(..).map(|(key, _)| key).collect();

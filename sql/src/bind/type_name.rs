@@ -19,6 +19,11 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
+/// A checked number as a typmod.
+fn small(number: i64) -> i32 {
+    i32::try_from(number).unwrap_or(-1)
+}
+
 /// Resolves a parsed type name. `42704` if the type does not exist.
 pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     match ty {
@@ -125,44 +130,9 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
             })
             .collect()
     };
-    let small = |n: i64| i32::try_from(n).unwrap_or(-1);
     match oid {
-        Oid::VARCHAR | Oid::BPCHAR => {
-            let name = if oid == Oid::VARCHAR {
-                "varchar"
-            } else {
-                "char"
-            };
-            match numbers()?.as_slice() {
-                [n] if *n < 1 => Err(invalid(format!(
-                    "length for type {name} must be at least 1"
-                ))),
-                [n] if *n > LENGTH_MAX => Err(invalid(format!(
-                    "length for type {name} cannot exceed {LENGTH_MAX}"
-                ))),
-                [n] => Ok(small(*n + 4)),
-                _ => Err(invalid("invalid type modifier".into())),
-            }
-        }
-        Oid::NUMERIC => {
-            let n = numbers()?;
-            let (precision, scale) = match n.as_slice() {
-                [p] => (*p, 0),
-                [p, s] => (*p, *s),
-                _ => return Err(invalid("invalid NUMERIC type modifier".into())),
-            };
-            if !(1..=PRECISION_MAX).contains(&precision) {
-                return Err(invalid(format!(
-                    "NUMERIC precision {precision} must be between 1 and {PRECISION_MAX}"
-                )));
-            }
-            if !(-PRECISION_MAX..=PRECISION_MAX).contains(&scale) {
-                return Err(invalid(format!(
-                    "NUMERIC scale {scale} must be between -{PRECISION_MAX} and {PRECISION_MAX}"
-                )));
-            }
-            Ok(small(((precision << 16) | (scale & 0x7ff)) + 4))
-        }
+        Oid::VARCHAR | Oid::BPCHAR => length_modifier(oid, &numbers()?),
+        Oid::NUMERIC => numeric_modifier(&numbers()?),
         Oid::TIME | Oid::TIMESTAMP | Oid::TIMESTAMPTZ | Oid::TIMETZ => {
             match numbers()?.as_slice() {
                 [n] if *n < 0 => Err(invalid(format!(
@@ -189,6 +159,43 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
             ),
         )),
     }
+}
+
+fn length_modifier(oid: Oid, numbers: &[i64]) -> Result<i32, SqlError> {
+    let name = if oid == Oid::VARCHAR {
+        "varchar"
+    } else {
+        "char"
+    };
+    match numbers {
+        [n] if *n < 1 => Err(invalid(format!(
+            "length for type {name} must be at least 1"
+        ))),
+        [n] if *n > LENGTH_MAX => Err(invalid(format!(
+            "length for type {name} cannot exceed {LENGTH_MAX}"
+        ))),
+        [n] => Ok(small(*n + 4)),
+        _ => Err(invalid("invalid type modifier".into())),
+    }
+}
+
+fn numeric_modifier(numbers: &[i64]) -> Result<i32, SqlError> {
+    let (precision, scale) = match numbers {
+        [p] => (*p, 0),
+        [p, s] => (*p, *s),
+        _ => return Err(invalid("invalid NUMERIC type modifier".into())),
+    };
+    if !(1..=PRECISION_MAX).contains(&precision) {
+        return Err(invalid(format!(
+            "NUMERIC precision {precision} must be between 1 and {PRECISION_MAX}"
+        )));
+    }
+    if !(-PRECISION_MAX..=PRECISION_MAX).contains(&scale) {
+        return Err(invalid(format!(
+            "NUMERIC scale {scale} must be between -{PRECISION_MAX} and {PRECISION_MAX}"
+        )));
+    }
+    Ok(small(((precision << 16) | (scale & 0x7ff)) + 4))
 }
 
 /// `(p)` or fields: precision in the low half (0xFFFF for none), a mask of fields above it.

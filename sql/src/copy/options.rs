@@ -100,15 +100,23 @@ fn one_byte(what: &str, text: &str) -> Result<u8, SqlError> {
     }
 }
 
-impl CopyOptions {
-    /// Parses the options of a statement.
-    pub(crate) fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
-        let mut format = None;
-        let mut seen: Vec<&str> = Vec::new();
-        let (mut delimiter, mut null, mut header) = (None, None, None);
-        let (mut quote, mut escape) = (None, None);
-        let (mut force_quote, mut force_not_null, mut force_null) =
-            (Columns::None, Columns::None, Columns::None);
+/// The options as written, without defaults.
+#[derive(Default)]
+struct GivenOptions {
+    format: Option<CopyFormat>,
+    delimiter: Option<String>,
+    null: Option<String>,
+    header: Option<Header>,
+    quote: Option<String>,
+    escape: Option<String>,
+    force_quote: Columns,
+    force_not_null: Columns,
+    force_null: Columns,
+}
+
+impl GivenOptions {
+    fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
+        let (mut options, mut seen) = (Self::default(), Vec::<&str>::new());
         for (name, value) in given {
             if seen.contains(&name.as_str()) {
                 return Err(SqlError::new(
@@ -120,7 +128,7 @@ impl CopyOptions {
             match name.as_str() {
                 "format" => {
                     let word = text(name, value)?;
-                    format = Some(match word.as_str() {
+                    options.format = Some(match word.as_str() {
                         "text" => CopyFormat::Text,
                         "csv" => CopyFormat::Csv,
                         "binary" => CopyFormat::Binary,
@@ -129,15 +137,15 @@ impl CopyOptions {
                         }
                     });
                 }
-                "csv" => format = Some(CopyFormat::Csv),
-                "binary" => format = Some(CopyFormat::Binary),
+                "csv" => options.format = Some(CopyFormat::Csv),
+                "binary" => options.format = Some(CopyFormat::Binary),
                 "freeze" => {
                     flag(name, value)?;
                 }
-                "delimiter" => delimiter = Some(text(name, value)?),
-                "null" => null = Some(text(name, value)?),
+                "delimiter" => options.delimiter = Some(text(name, value)?),
+                "null" => options.null = Some(text(name, value)?),
                 "header" => {
-                    header = Some(match value {
+                    options.header = Some(match value {
                         CopyOption::Text(word) if word.eq_ignore_ascii_case("match") => {
                             if !from {
                                 return Err(refused("cannot use \"match\" with HEADER in COPY TO"));
@@ -148,11 +156,11 @@ impl CopyOptions {
                         _ => Header::No,
                     });
                 }
-                "quote" => quote = Some(text(name, value)?),
-                "escape" => escape = Some(text(name, value)?),
-                "force_quote" => force_quote = columns(name, value)?,
-                "force_not_null" => force_not_null = columns(name, value)?,
-                "force_null" => force_null = columns(name, value)?,
+                "quote" => options.quote = Some(text(name, value)?),
+                "escape" => options.escape = Some(text(name, value)?),
+                "force_quote" => options.force_quote = columns(name, value)?,
+                "force_not_null" => options.force_not_null = columns(name, value)?,
+                "force_null" => options.force_null = columns(name, value)?,
                 "encoding" => {
                     let word = text(name, value)?;
                     let folded: String = word.chars().filter(char::is_ascii_alphanumeric).collect();
@@ -168,13 +176,17 @@ impl CopyOptions {
                 }
             }
         }
-        let format = format.unwrap_or(CopyFormat::Text);
-        let csv = format == CopyFormat::Csv;
-        if format == CopyFormat::Binary {
+        Ok(options)
+    }
+
+    /// Refuses options that the format or the direction does not have.
+    fn check_combination(&self, from: bool) -> Result<(), SqlError> {
+        let csv = self.format == Some(CopyFormat::Csv);
+        if self.format == Some(CopyFormat::Binary) {
             for (name, is_given) in [
-                ("DELIMITER", delimiter.is_some()),
-                ("NULL", null.is_some()),
-                ("HEADER", header.is_some()),
+                ("DELIMITER", self.delimiter.is_some()),
+                ("NULL", self.null.is_some()),
+                ("HEADER", self.header.is_some()),
             ] {
                 if is_given {
                     return Err(SqlError::new(
@@ -185,31 +197,42 @@ impl CopyOptions {
             }
         }
         for (name, is_given) in [
-            ("quote", quote.is_some()),
-            ("escape", escape.is_some()),
-            ("force quote", force_quote != Columns::None),
-            ("force not null", force_not_null != Columns::None),
-            ("force null", force_null != Columns::None),
+            ("quote", self.quote.is_some()),
+            ("escape", self.escape.is_some()),
+            ("force quote", self.force_quote != Columns::None),
+            ("force not null", self.force_not_null != Columns::None),
+            ("force null", self.force_null != Columns::None),
         ] {
             if is_given && !csv {
                 return Err(refused(format!("COPY {name} available only in CSV mode")));
             }
         }
-        if from && force_quote != Columns::None {
+        if from && self.force_quote != Columns::None {
             return Err(refused("COPY force quote only available using COPY TO"));
         }
-        if !from && force_not_null != Columns::None {
+        if !from && self.force_not_null != Columns::None {
             return Err(refused(
                 "COPY force not null only available using COPY FROM",
             ));
         }
-        if !from && force_null != Columns::None {
+        if !from && self.force_null != Columns::None {
             return Err(refused("COPY force null only available using COPY FROM"));
         }
+        Ok(())
+    }
+}
+
+impl CopyOptions {
+    /// Parses the options of a statement.
+    pub(crate) fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
+        let given = GivenOptions::read(given, from)?;
+        given.check_combination(from)?;
+        let format = given.format.unwrap_or(CopyFormat::Text);
+        let csv = format == CopyFormat::Csv;
         let default_delimiter = if csv { "," } else { "\t" };
         let delimiter = one_byte(
             "delimiter",
-            delimiter.as_deref().unwrap_or(default_delimiter),
+            given.delimiter.as_deref().unwrap_or(default_delimiter),
         )?;
         if matches!(delimiter, b'\r' | b'\n') {
             return Err(invalid(
@@ -222,17 +245,19 @@ impl CopyOptions {
                 char::from(delimiter)
             )));
         }
-        let null = null.unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() });
+        let null = given
+            .null
+            .unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() });
         if null.contains(['\r', '\n']) {
             return Err(invalid(
                 "COPY null representation cannot use newline or carriage return",
             ));
         }
-        let quote = one_byte("quote", quote.as_deref().unwrap_or("\""))?;
+        let quote = one_byte("quote", given.quote.as_deref().unwrap_or("\""))?;
         if csv && delimiter == quote {
             return Err(invalid("COPY delimiter and quote must be different"));
         }
-        let escape = match escape {
+        let escape = match given.escape {
             Some(text) => one_byte("escape", &text)?,
             None => quote,
         };
@@ -250,12 +275,12 @@ impl CopyOptions {
             format,
             delimiter,
             null,
-            header: header.unwrap_or(Header::No),
+            header: given.header.unwrap_or(Header::No),
             quote,
             escape,
-            force_quote,
-            force_not_null,
-            force_null,
+            force_quote: given.force_quote,
+            force_not_null: given.force_not_null,
+            force_null: given.force_null,
         })
     }
 }

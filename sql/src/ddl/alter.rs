@@ -7,12 +7,11 @@ use sqlparser::ast::Ident;
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use crate::bind::check_collation;
-use crate::catalog::desc::{Relation, TableDesc};
+use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
-use crate::types::Datum;
 use crate::types::reference;
 
 /// Position of a live column, `42703` if there is none.
@@ -222,21 +221,10 @@ impl Ddl {
         for want in &mut wanted {
             want.column = place;
         }
-        let volatile;
-        if let Some(expr) = &def.default {
-            let (_, bound) = self.bind_default(expr, &column.name, column.ty)?;
-            volatile = is_volatile(&bound);
-            if !volatile {
-                let catalog = self.change.published();
-                let eval = self.runner.eval(&catalog);
-                let value = eval::eval(&bound, &eval::NoRow, eval.as_ref(), &[])?;
-                if !matches!(value, Datum::Null) {
-                    column.missing = Some(reference::value_text(&value, column.ty, eval.as_ref()));
-                }
-            }
-        } else {
-            volatile = !wanted.is_empty() || def.generated.is_some();
-        }
+        let volatile = match &def.default {
+            Some(expr) => !self.set_missing(&mut column, expr)?,
+            None => !wanted.is_empty() || def.generated.is_some(),
+        };
         let filled = column.missing.is_some() || volatile;
         let mut new = TableDesc::clone(table);
         let not_null = std::mem::replace(&mut column.not_null, false);
@@ -254,23 +242,7 @@ impl Ddl {
         }
         self.add_sequences(&mut new, wanted).await?;
         if not_null && !filled {
-            let sql = format!(
-                "SELECT 1 FROM {} LIMIT 1",
-                names::quoted(&table.schema_name, &table.name)
-            );
-            if self.any_row(&sql).await? {
-                let mut error = SqlError::new(
-                    SqlState::NOT_NULL_VIOLATION,
-                    format!(
-                        "column \"{}\" of relation \"{}\" contains null values",
-                        def.name.value, table.name
-                    ),
-                );
-                error.0.schema = Some(table.schema_name.clone());
-                error.0.table = Some(table.name.clone());
-                error.0.column = Some(def.name.value.clone());
-                return Err(error);
-            }
+            self.check_no_rows(table, def).await?;
         }
         if let Some(column) = new.columns.get_mut(place) {
             column.not_null = not_null;
@@ -284,6 +256,44 @@ impl Ddl {
         for constraint in &def.constraints {
             let now = self.table_now(table.oid)?;
             self.add_constraint(&now, constraint).await?;
+        }
+        Ok(())
+    }
+
+    /// Evaluates a new column's default once, for the existing rows. Returns false if it is volatile.
+    fn set_missing(
+        &mut self,
+        column: &mut ColumnDesc,
+        default: &sqlparser::ast::Expr,
+    ) -> Result<bool, SqlError> {
+        let (_, bound) = self.bind_default(default, &column.name, column.ty)?;
+        if is_volatile(&bound) {
+            return Ok(false);
+        }
+        let cx = self.runner.eval(&self.change.published());
+        let value = eval::eval(&bound, &eval::NoRow, &*cx, &[])?;
+        column.missing = (!value.is_null()).then(|| reference::value_text(&value, column.ty, &*cx));
+        Ok(true)
+    }
+
+    /// Fails if a new NOT NULL column without a default would hold a NULL.
+    async fn check_no_rows(&mut self, table: &TableDesc, def: &ColumnDef) -> Result<(), SqlError> {
+        let sql = format!(
+            "SELECT 1 FROM {} LIMIT 1",
+            names::quoted(&table.schema_name, &table.name)
+        );
+        if self.any_row(&sql).await? {
+            let mut error = SqlError::new(
+                SqlState::NOT_NULL_VIOLATION,
+                format!(
+                    "column \"{}\" of relation \"{}\" contains null values",
+                    def.name.value, table.name
+                ),
+            );
+            error.0.schema = Some(table.schema_name.clone());
+            error.0.table = Some(table.name.clone());
+            error.0.column = Some(def.name.value.clone());
+            return Err(error);
         }
         Ok(())
     }
@@ -328,25 +338,7 @@ impl Ddl {
         self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
         self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
         let table = &self.table_now(table.oid)?;
-        for (_, other) in table.live_columns() {
-            if let Some(text) = other.generated.clone()
-                && self.columns_used(&text, table)?.contains(&position)
-                && other.name != name.value
-            {
-                return Err(SqlError::new(
-                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!(
-                        "cannot drop column {} of table {} because other objects depend on it",
-                        name.value, table.name
-                    ),
-                )
-                .with_detail(format!(
-                    "column {} of table {} depends on column {} of table {}",
-                    other.name, table.name, name.value, table.name
-                ))
-                .with_hint("Drop the dependent column first."));
-            }
-        }
+        self.check_no_generated_use(table, position, name)?;
         let mut new = TableDesc::clone(table);
         let mut checks = Vec::new();
         for check in &table.checks {
@@ -368,15 +360,11 @@ impl Ddl {
         let Some(column) = new.columns.get_mut(position) else {
             return Err(SqlError::internal("a column vanished"));
         };
-        column.dropped = true;
-        column.name = format!("........pg.dropped.{}........", column.attnum);
-        column.not_null = false;
-        column.default = None;
-        column.generated = None;
-        column.identity = None;
-        column.sequence = None;
-        column.missing = None;
-        column.comment = None;
+        let name = format!("........pg.dropped.{}........", column.attnum);
+        *column = ColumnDesc {
+            dropped: true,
+            ..ColumnDesc::plain(column.attnum, name, column.ty)
+        };
         if table.storage_key.contains(&position) {
             new.storage_key = vec![new.columns.len()];
             new.columns.push(super::create_table::row_id_column());
@@ -385,6 +373,35 @@ impl Ddl {
         self.change.put_table(new)?;
         for index in gone {
             self.change.drop_index_storage(table.storage, index.id)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a generated column is computed from the column at `position`.
+    fn check_no_generated_use(
+        &mut self,
+        table: &TableDesc,
+        position: usize,
+        name: &Ident,
+    ) -> Result<(), SqlError> {
+        for (_, other) in table.live_columns() {
+            if let Some(text) = other.generated.clone()
+                && self.columns_used(&text, table)?.contains(&position)
+                && other.name != name.value
+            {
+                return Err(SqlError::new(
+                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!(
+                        "cannot drop column {} of table {} because other objects depend on it",
+                        name.value, table.name
+                    ),
+                )
+                .with_detail(format!(
+                    "column {} of table {} depends on column {} of table {}",
+                    other.name, table.name, name.value, table.name
+                ))
+                .with_hint("Drop the dependent column first."));
+            }
         }
         Ok(())
     }
@@ -426,9 +443,7 @@ impl Ddl {
         let mut using = Vec::new();
         for view in views {
             let text = view.view.as_deref().unwrap_or_default();
-            if super::expression::rename_in_text(text, &name.value, "\u{1}")?.contains('\u{1}')
-                || text.contains('*')
-            {
+            if super::expression::may_name_column(text, &name.value)? || text.contains('*') {
                 using.push(view);
             }
         }

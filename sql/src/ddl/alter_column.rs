@@ -208,25 +208,7 @@ impl Ddl {
             ));
         }
         let mut new = TableDesc::clone(table);
-        let shown = format_type(ty, self);
-        if let Some(text) = &old.default {
-            // The default is cast to the new type, like the rows.
-            let is_user_defined = old
-                .ty
-                .oid
-                .user_element()
-                .or(ty.oid.user_element())
-                .is_some();
-            if !is_assignable(old.ty.oid, ty.oid) && (is_user_defined || !text.starts_with('\'')) {
-                return Err(SqlError::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    format!(
-                        "default for column \"{}\" cannot be cast automatically to type {shown}",
-                        name.value
-                    ),
-                ));
-            }
-        }
+        self.check_default_cast(old, ty)?;
         let (from, source) = match using {
             Some(expr) => {
                 let (bound, text) = self.bind_transform(expr, ty, table)?;
@@ -257,6 +239,29 @@ impl Ddl {
         );
         self.rewrite(table, new, &[(position, cast)]).await?;
         self.recheck_foreign_keys(table.oid, position).await
+    }
+
+    fn check_default_cast(&self, old: &ColumnDesc, ty: PgType) -> Result<(), SqlError> {
+        let shown = format_type(ty, self);
+        if let Some(text) = &old.default {
+            // The default is cast to the new type, like the rows.
+            let is_user_defined = old
+                .ty
+                .oid
+                .user_element()
+                .or(ty.oid.user_element())
+                .is_some();
+            if !is_assignable(old.ty.oid, ty.oid) && (is_user_defined || !text.starts_with('\'')) {
+                return Err(SqlError::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!(
+                        "default for column \"{}\" cannot be cast automatically to type {shown}",
+                        old.name
+                    ),
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn add_identity(

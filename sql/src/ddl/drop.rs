@@ -422,6 +422,17 @@ impl Ddl {
                 format!("cannot drop schema {shown} because it is required by the database system"),
             ));
         }
+        self.drop_contents(schema, &shown, cascade).await?;
+        self.change.remove_schema(schema)
+    }
+
+    /// Drops the objects of a schema, or fails without `cascade` if it has any.
+    async fn drop_contents(
+        &mut self,
+        schema: Oid,
+        shown: &str,
+        cascade: bool,
+    ) -> Result<(), SqlError> {
         let catalog = self.catalog();
         let tables = catalog
             .tables
@@ -458,6 +469,6 @@ impl Ddl {
             self.remove_relation(oid)?;
         }
         self.remove_types(&types).await?;
-        self.change.remove_schema(schema)
+        Ok(())
     }
 }

@@ -58,6 +58,55 @@ fn position_of(table: &TableDesc, name: &str) -> Result<usize, SqlError> {
         .ok_or_else(|| no_column(name))
 }
 
+/// The key columns of a new index. Refuses the kinds of index that are not supported.
+fn key_columns(table: &TableDesc, create: &CreateIndex) -> Result<Vec<IndexColumn>, SqlError> {
+    match create.method.as_deref() {
+        None | Some("btree") => {}
+        Some(method @ ("hash" | "gin" | "gist" | "brin" | "spgist")) => {
+            return Err(SqlError::unsupported(format!(
+                "index access method \"{method}\""
+            )));
+        }
+        Some(method) => {
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("access method \"{method}\" does not exist"),
+            ));
+        }
+    }
+    if create.filter.is_some() {
+        return Err(SqlError::unsupported("a partial index"));
+    }
+    let mut columns = Vec::with_capacity(create.columns.len());
+    for element in &create.columns {
+        let Expr::Identifier(ident) = &element.expr else {
+            return Err(SqlError::unsupported("an index on an expression"));
+        };
+        let position = position_of(table, &ident.value)?;
+        if let Some(column) = table.columns.get(position) {
+            check_indexable(column)?;
+        }
+        if let Some(class) = &element.class {
+            let class = names::parts(class).pop().unwrap_or_default();
+            if !class.ends_with("_ops") {
+                return Err(SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!(
+                        "operator class \"{class}\" does not exist for access method \
+                             \"btree\""
+                    ),
+                ));
+            }
+        }
+        columns.push(IndexColumn {
+            column: position,
+            descending: element.descending,
+            nulls_first: element.nulls_first.unwrap_or(element.descending),
+        });
+    }
+    Ok(columns)
+}
+
 impl Ddl {
     pub(crate) async fn create_index(
         &mut self,
@@ -67,50 +116,7 @@ impl Ddl {
         let table = self.table(&create.table)?;
         self.check_nothing_deferred(&table, TAG)?;
         options::check_index(&create.options)?;
-        match create.method.as_deref() {
-            None | Some("btree") => {}
-            Some(method @ ("hash" | "gin" | "gist" | "brin" | "spgist")) => {
-                return Err(SqlError::unsupported(format!(
-                    "index access method \"{method}\""
-                )));
-            }
-            Some(method) => {
-                return Err(SqlError::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("access method \"{method}\" does not exist"),
-                ));
-            }
-        }
-        if create.filter.is_some() {
-            return Err(SqlError::unsupported("a partial index"));
-        }
-        let mut columns = Vec::with_capacity(create.columns.len());
-        for element in &create.columns {
-            let Expr::Identifier(ident) = &element.expr else {
-                return Err(SqlError::unsupported("an index on an expression"));
-            };
-            let position = position_of(&table, &ident.value)?;
-            if let Some(column) = table.columns.get(position) {
-                check_indexable(column)?;
-            }
-            if let Some(class) = &element.class {
-                let class = names::parts(class).pop().unwrap_or_default();
-                if !class.ends_with("_ops") {
-                    return Err(SqlError::new(
-                        SqlState::UNDEFINED_OBJECT,
-                        format!(
-                            "operator class \"{class}\" does not exist for access method \
-                             \"btree\""
-                        ),
-                    ));
-                }
-            }
-            columns.push(IndexColumn {
-                column: position,
-                descending: element.descending,
-                nulls_first: element.nulls_first.unwrap_or(element.descending),
-            });
-        }
+        let columns = key_columns(&table, create)?;
         let mut include = Vec::with_capacity(create.include.len());
         for ident in &create.include {
             include.push(position_of(&table, &ident.value)?);
@@ -129,24 +135,7 @@ impl Ddl {
                 self.change.check_free(table.schema, &name.value)?;
                 name.value.clone()
             }
-            None => {
-                let used: Vec<&str> = columns
-                    .iter()
-                    .map(|c| c.column)
-                    .chain(include.iter().copied())
-                    .filter_map(|p| table.columns.get(p))
-                    .map(|c| c.name.as_str())
-                    .collect();
-                let joined = names::index_columns(&used);
-                choose_relation(
-                    &self.change,
-                    table.schema,
-                    &table.name,
-                    Some(&joined),
-                    "idx",
-                    &[],
-                )
-            }
+            None => self.default_index_name(&table, &columns, &include),
         };
         let mut new = TableDesc::clone(&table);
         let index = IndexDesc {
@@ -168,6 +157,30 @@ impl Ddl {
         new.next_index += 1;
         self.publish_index(&table, new, index).await?;
         Ok(TAG)
+    }
+
+    fn default_index_name(
+        &self,
+        table: &TableDesc,
+        columns: &[IndexColumn],
+        include: &[usize],
+    ) -> String {
+        let used: Vec<&str> = columns
+            .iter()
+            .map(|c| c.column)
+            .chain(include.iter().copied())
+            .filter_map(|p| table.columns.get(p))
+            .map(|c| c.name.as_str())
+            .collect();
+        let joined = names::index_columns(&used);
+        choose_relation(
+            &self.change,
+            table.schema,
+            &table.name,
+            Some(&joined),
+            "idx",
+            &[],
+        )
     }
 
     /// DROP INDEX of one index.

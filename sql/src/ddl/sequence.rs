@@ -35,6 +35,53 @@ fn apply(
     fresh: bool,
     scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
+    apply_bounds(sequence, options, fresh, scope)?;
+    let up = sequence.increment > 0;
+    match options.start {
+        Some(start) => sequence.start = start,
+        None if fresh => sequence.start = if up { sequence.min } else { sequence.max },
+        None => {}
+    }
+    let inside = |value: i64, word: &str| {
+        if value < sequence.min {
+            return Err(invalid(format!(
+                "{word} value ({value}) cannot be less than MINVALUE ({})",
+                sequence.min
+            )));
+        }
+        if value > sequence.max {
+            return Err(invalid(format!(
+                "{word} value ({value}) cannot be greater than MAXVALUE ({})",
+                sequence.max
+            )));
+        }
+        Ok(())
+    };
+    inside(sequence.start, "START")?;
+    if let Some(Some(restart)) = options.restart {
+        inside(restart, "RESTART")?;
+    }
+    if let Some(cache) = options.cache {
+        if cache <= 0 {
+            return Err(invalid(format!(
+                "CACHE ({cache}) must be greater than zero"
+            )));
+        }
+        sequence.cache = cache;
+    }
+    if let Some(cycle) = options.cycle {
+        sequence.cycle = cycle;
+    }
+    Ok(())
+}
+
+/// The part of [`apply`] for the type, the increment and the bounds.
+fn apply_bounds(
+    sequence: &mut SequenceDesc,
+    options: &SequenceOptions,
+    fresh: bool,
+    scope: &dyn UserTypes,
+) -> Result<(), SqlError> {
     let old_limits = limits(sequence.ty)?;
     let mut new_type = false;
     if let Some(ty) = &options.ty {
@@ -79,41 +126,6 @@ fn apply(
             "MINVALUE ({}) must be less than MAXVALUE ({})",
             sequence.min, sequence.max
         )));
-    }
-    match options.start {
-        Some(start) => sequence.start = start,
-        None if fresh => sequence.start = if up { sequence.min } else { sequence.max },
-        None => {}
-    }
-    let inside = |value: i64, word: &str| {
-        if value < sequence.min {
-            return Err(invalid(format!(
-                "{word} value ({value}) cannot be less than MINVALUE ({})",
-                sequence.min
-            )));
-        }
-        if value > sequence.max {
-            return Err(invalid(format!(
-                "{word} value ({value}) cannot be greater than MAXVALUE ({})",
-                sequence.max
-            )));
-        }
-        Ok(())
-    };
-    inside(sequence.start, "START")?;
-    if let Some(Some(restart)) = options.restart {
-        inside(restart, "RESTART")?;
-    }
-    if let Some(cache) = options.cache {
-        if cache <= 0 {
-            return Err(invalid(format!(
-                "CACHE ({cache}) must be greater than zero"
-            )));
-        }
-        sequence.cache = cache;
-    }
-    if let Some(cycle) = options.cycle {
-        sequence.cycle = cycle;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use crate::engine::run::output_of;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::CreateView;
+use crate::types::Oid;
 use crate::types::UserTypes;
 use crate::types::format_type;
 
@@ -22,21 +23,7 @@ impl Ddl {
         const TAG: &str = "CREATE VIEW";
         let mut depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
         let (schema, schema_name, name) = self.place_of_view(&create.name, &depends)?;
-        let existing = self.change.relation_in(schema, &name);
-        let replaced = match existing {
-            None => None,
-            Some(Relation::View(view)) if create.replace => Some(view),
-            Some(other) if create.replace => {
-                return Err(SqlError::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("\"{}\" is not a view", other.name()),
-                ));
-            }
-            Some(_) => {
-                self.change.check_free(schema, &name)?;
-                None
-            }
-        };
+        let replaced = self.replaced_view(create, schema, &name)?;
         let catalog = self.change.published();
         let query = Statement::Query(create.query.clone());
         let bound = self.runner.bind(&catalog, &query, &[])?.statement;
@@ -80,6 +67,31 @@ impl Ddl {
             ..TableDesc::default()
         })?;
         Ok(TAG)
+    }
+
+    /// The view that OR REPLACE replaces. Fails if the name is taken otherwise.
+    fn replaced_view(
+        &self,
+        create: &CreateView,
+        schema: Oid,
+        name: &str,
+    ) -> Result<Option<Arc<TableDesc>>, SqlError> {
+        let existing = self.change.relation_in(schema, name);
+        let replaced = match existing {
+            None => None,
+            Some(Relation::View(view)) if create.replace => Some(view),
+            Some(other) if create.replace => {
+                return Err(SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a view", other.name()),
+                ));
+            }
+            Some(_) => {
+                self.change.check_free(schema, name)?;
+                None
+            }
+        };
+        Ok(replaced)
     }
 }
 

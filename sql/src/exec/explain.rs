@@ -247,6 +247,7 @@ impl Printer<'_> {
         self.note(depth, format!("Index Cond: {text}"));
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
     fn plan(&mut self, plan: &Plan, depth: usize) {
         let rows = Some(plan.rows);
         match &plan.op {
@@ -416,6 +417,7 @@ impl Printer<'_> {
     }
 
     /// An expression, roughly as PostgreSQL writes it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn expr(&self, expr: &Expr) -> String {
         match expr {
             Expr::Const(value, ty) => self.constant(value, *ty),

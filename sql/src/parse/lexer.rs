@@ -172,6 +172,7 @@ impl Lexer<'_> {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of token")]
     fn next(&mut self) -> Result<Option<Lexed>, SqlError> {
         self.skip()?;
         let start = self.at;

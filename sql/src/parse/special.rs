@@ -37,6 +37,7 @@ fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
 }
 
 /// Parses the expression that this word starts, if any; otherwise consumes nothing.
+#[expect(clippy::too_many_lines, reason = "one arm for each keyword")]
 pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
     let value = |value: Value| Some(Expr::Value(ValueWithSpan { value, span }));
     let paren = matches!(p.ahead(1), Token::LParen);

@@ -406,6 +406,7 @@ fn cascade(p: &mut Parser<'_>) -> bool {
     cascade
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each action")]
 fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     match p.word() {
         Some("add") => {

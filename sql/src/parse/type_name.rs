@@ -88,6 +88,7 @@ pub(super) fn interval_fields(p: &mut Parser<'_>) -> Parse<Option<String>> {
 }
 
 /// A type without its array bounds.
+#[expect(clippy::too_many_lines, reason = "one arm for each keyword")]
 pub(super) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
     let token = p.peek().clone();
     let Token::Word(w) = &token.token else {

@@ -176,6 +176,7 @@ pub(super) fn nothing(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     if let Some(plan) = nothing(rel, &conditions) {
         return plan;

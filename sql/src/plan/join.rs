@@ -35,21 +35,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
         return build(leaf, pending.into_iter().map(|(c, _)| c).collect(), sizes);
     }
     // Volatile conditions and those with subqueries over several leaves stay on top.
-    let mut own: Vec<Vec<Expr>> = vec![Vec::new(); leaves.len()];
-    pending.retain(|(c, used)| {
-        if used.is_empty() || free::is_volatile(c) {
-            return true;
-        }
-        match outputs.iter().position(|o| used.is_subset(o)) {
-            Some(i) => {
-                if let Some(list) = own.get_mut(i) {
-                    list.push(c.clone());
-                }
-                false
-            }
-            None => true,
-        }
-    });
+    let own = take_leaf_conditions(&mut pending, &outputs);
     let mut left: Vec<Option<(&Rel, Vec<Expr>, Plan)>> = leaves
         .iter()
         .zip(own)
@@ -127,6 +113,29 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
         pending.into_iter().map(|(c, _)| c).collect(),
         sizes,
     )
+}
+
+/// Removes the conditions that need only one leaf, and returns them by leaf.
+fn take_leaf_conditions(
+    pending: &mut Vec<(Expr, BTreeSet<ColId>)>,
+    outputs: &[BTreeSet<ColId>],
+) -> Vec<Vec<Expr>> {
+    let mut own: Vec<Vec<Expr>> = vec![Vec::new(); outputs.len()];
+    pending.retain(|(c, used)| {
+        if used.is_empty() || free::is_volatile(c) {
+            return true;
+        }
+        match outputs.iter().position(|o| used.is_subset(o)) {
+            Some(i) => {
+                if let Some(list) = own.get_mut(i) {
+                    list.push(c.clone());
+                }
+                false
+            }
+            None => true,
+        }
+    });
+    own
 }
 
 /// Adds the per-leaf conditions implied by an OR over several leaves.

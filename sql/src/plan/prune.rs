@@ -155,6 +155,7 @@ pub fn prune(plan: &mut Plan, needed: &Needed) {
     with_stack(|| pruned(plan, needed));
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn pruned(plan: &mut Plan, needed: &Needed) {
     let mut below = needed.clone();
     for_each_expr(plan, &mut |e| below.append(&mut free::of_expr(e)));

@@ -3,6 +3,7 @@
 use crate::types::datetime::Zone;
 
 /// Parses a time zone: hours east of UTC, or a name that [`Zone::full_name`] accepts.
+#[expect(clippy::cast_possible_truncation, reason = "the hours are bounded")]
 pub(crate) fn parse(text: &str) -> Option<Zone> {
     let text = text.trim();
     if let Ok(hours) = text.parse::<f64>() {

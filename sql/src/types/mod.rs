@@ -6,6 +6,11 @@
 //! joined with the bodies by the name of the implementing routine (`prosrc`); a row without a body is
 //! omitted.
 
+#![expect(
+    clippy::cast_possible_truncation,
+    reason = "PostgreSQL's arithmetic narrows after range checks, and wraps where it does"
+)]
+
 pub mod advisory;
 pub mod aggregate;
 pub mod array;

@@ -162,6 +162,7 @@ impl Type {
     }
 
     /// Values as text, in the form that COPY and a quoted literal take.
+    #[expect(clippy::too_many_lines, reason = "one arm for each type")]
     pub(super) fn values(self) -> &'static [&'static str] {
         match self {
             Self::Int2 => &["0", "1", "2", "3", "-1", "7", "100", "32767", "-32768"],

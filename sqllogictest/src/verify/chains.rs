@@ -76,7 +76,9 @@ impl Checker for Chains {
         }
         let chains = locked(&self.begun).len() as u64;
         let chain = worker.draw(chains);
-        let begun = locked(&self.begun).get(chain as usize).copied();
+        let begun = locked(&self.begun)
+            .get(usize::try_from(chain).unwrap_or(usize::MAX))
+            .copied();
         let Some(begun) = begun.filter(|begun| *begun > 2) else {
             return;
         };

@@ -80,6 +80,7 @@ impl Checker for Registers {
     }
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "there are few registers")]
 fn judge(uses: &mut [Use], judged: Level) -> Vec<String> {
     let mut wrong = Vec::new();
     if judged < Level::RepeatableRead {

@@ -148,6 +148,7 @@ impl Executor {
         Ok(())
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
     async fn run_op<'a>(
         &'a self,
         plan: &'a Plan,

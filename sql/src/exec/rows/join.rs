@@ -43,31 +43,13 @@ impl Executor {
         };
         let left_rows = self.run(left, outer, None).await?;
         self.hold(left_rows.len(), left.columns.len())?;
+        if *lateral {
+            return Box::pin(self.lateral_join(plan, left_rows, outer)).await;
+        }
         let (left_slots, right_slots) = (Slots::new(&left.columns), Slots::new(&right.columns));
         let width = right.columns.len();
         let residual_subqueries = Subqueries::of(residual.iter());
         let mut out = Vec::new();
-        if *lateral {
-            for row in left_rows {
-                self.pause().await?;
-                let env = Env::new(&left_slots, &row, outer);
-                let right_rows = self.run(right, Some(&env), None).await?;
-                let (mut matched, before) = (false, out.len());
-                for other in right_rows {
-                    let env = Env::new(&right_slots, &other, Some(&env));
-                    let results = residual_subqueries.run(self, &env).await?;
-                    if self.all_true(residual, &env.with(&results))? {
-                        matched = true;
-                        if emit(*kind, &row, &other, &mut out)? {
-                            break;
-                        }
-                    }
-                }
-                unmatched_left(*kind, matched, row, width, &mut out)?;
-                self.hold(out.len() - before, plan.columns.len())?;
-            }
-            return Ok(out);
-        }
         let right_rows =
             if left_rows.is_empty() && !matches!(kind, JoinType::Right | JoinType::Full) {
                 Vec::new()
@@ -78,17 +60,7 @@ impl Executor {
         let by_key = if keys.is_empty() {
             None
         } else {
-            let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
-            for (i, row) in right_rows.iter().enumerate() {
-                self.look(i)?;
-                let env = Env::new(&right_slots, row, outer);
-                if let Some(key) = self.join_key(keys, false, &env)? {
-                    by_key
-                        .entry(key)
-                        .or_default()
-                        .push(u32::try_from(i).unwrap_or(u32::MAX));
-                }
-            }
+            let by_key = self.hash_rows(keys, &right_rows, &right_slots, outer)?;
             Some(by_key)
         };
         let partners = BuildSide {
@@ -154,6 +126,69 @@ impl Executor {
             }
         }
         Ok(out)
+    }
+
+    /// Runs the right side once for each left row.
+    async fn lateral_join(
+        &self,
+        plan: &Plan,
+        left_rows: Vec<Values>,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let Op::Join {
+            kind,
+            left,
+            right,
+            residual,
+            ..
+        } = &plan.op
+        else {
+            return Err(SqlError::internal("not a join"));
+        };
+        let [left_slots, right_slots] = [left, right].map(|side| Slots::new(&side.columns));
+        let residual_subqueries = Subqueries::of(residual.iter());
+        let (mut out, width) = (Vec::new(), right.columns.len());
+        for row in left_rows {
+            self.pause().await?;
+            let env = Env::new(&left_slots, &row, outer);
+            let right_rows = self.run(right, Some(&env), None).await?;
+            let (mut matched, before) = (false, out.len());
+            for other in right_rows {
+                let env = Env::new(&right_slots, &other, Some(&env));
+                let results = residual_subqueries.run(self, &env).await?;
+                if self.all_true(residual, &env.with(&results))? {
+                    matched = true;
+                    if emit(*kind, &row, &other, &mut out)? {
+                        break;
+                    }
+                }
+            }
+            unmatched_left(*kind, matched, row, width, &mut out)?;
+            self.hold(out.len() - before, plan.columns.len())?;
+        }
+        Ok(out)
+    }
+
+    /// The positions of the build side's rows by join key.
+    fn hash_rows(
+        &self,
+        keys: &[JoinKey],
+        right_rows: &[Values],
+        right_slots: &Slots,
+        outer: Option<&Env<'_>>,
+    ) -> Result<HashMap<Vec<u8>, Vec<u32>>, SqlError> {
+        let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
+        for (i, row) in right_rows.iter().enumerate() {
+            self.look(i)?;
+            let env = Env::new(&right_slots, row, outer);
+            if let Some(key) = self.join_key(keys, false, &env)? {
+                by_key
+                    .entry(key)
+                    .or_default()
+                    .push(u32::try_from(i).unwrap_or(u32::MAX));
+            }
+        }
+        Ok(by_key)
     }
 
     /// The hash key of one side, `None` if a part is NULL.

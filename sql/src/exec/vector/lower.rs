@@ -71,6 +71,7 @@ pub fn lower<'a>(
     .boxed()
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn operator<'a>(
     executor: &'a Arc<Executor>,
     plan: &'a Plan,
@@ -91,21 +92,7 @@ fn operator<'a>(
                     columns: plan.columns.clone(),
                 })
             }
-            Op::Filter { input, conditions } => {
-                let below = lower(executor, input).await?;
-                let all = Expr::And(conditions.clone());
-                match ready(executor, vec![all], &below.columns).await? {
-                    Some((evaluator, conditions)) => {
-                        let predicate =
-                            VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
-                        Ok(Lowered {
-                            exec: filter(below.exec, predicate),
-                            columns: below.columns,
-                        })
-                    }
-                    None => bridge_one(executor, plan, below, true),
-                }
-            }
+            Op::Filter { input, conditions } => filtered(executor, plan, input, conditions).await,
             Op::Project { input, exprs } => project(executor, plan, input, exprs).await,
             Op::ProjectSet { input, .. } => {
                 let below = lower(executor, input).await?;
@@ -115,25 +102,7 @@ fn operator<'a>(
                 lateral: true,
                 left,
                 ..
-            } => {
-                let below = lower(executor, left).await?;
-                let mut copy = plan.clone();
-                let Op::Join { left, .. } = &mut copy.op else {
-                    return Err(unexpected());
-                };
-                left.columns.clone_from(&below.columns);
-                let cte = detach(left);
-                let right = copy
-                    .columns
-                    .split_off(below.columns.len().min(copy.columns.len()));
-                copy.columns = below.columns.iter().cloned().chain(right).collect();
-                let input = Input {
-                    cte,
-                    exec: below.exec,
-                    columns: below.columns,
-                };
-                Ok(by_rows(executor, copy, vec![input], true))
-            }
+            } => lateral_join(executor, plan, left).await,
             Op::Join { .. } => {
                 match remote::distribution(executor, plan, RequestedResult::Joined).await? {
                     Some(distribution) => Ok(Lowered {
@@ -172,39 +141,7 @@ fn operator<'a>(
                 let (limit, offset) = executor
                     .bounds(limit.as_ref(), offset.as_ref(), None)
                     .await?;
-                if limit == Some(0) {
-                    // DataFusion's top-N sort rejects a limit of 0, and no input should be read.
-                    let none = Plan {
-                        op: Op::Empty,
-                        columns: plan.columns.clone(),
-                        rows: 0.0,
-                    };
-                    return Ok(by_rows(executor, none, Vec::new(), false));
-                }
-                let wanted = limit.map(|l| l.saturating_add(offset));
-                let below = match &input.op {
-                    Op::Sort {
-                        input: sorted,
-                        keys,
-                    } => match first_in_parts(executor, sorted, keys, wanted).await? {
-                        Some(below) => sort_of(executor, input, below, keys, wanted).await?,
-                        None => sort(executor, input, sorted, keys, wanted).await?,
-                    },
-                    Op::Scan(s) if s.filter.is_empty() => Lowered {
-                        exec: scan(&executor.cx, s, &input.columns, wanted)?,
-                        columns: input.columns.clone(),
-                    },
-                    _ => match first_in_parts(executor, input, &[], wanted).await? {
-                        Some(below) => below,
-                        None => lower(executor, input).await?,
-                    },
-                };
-                let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-                let exec = GlobalLimitExec::new(below.exec, size(offset), limit.map(size));
-                Ok(Lowered {
-                    exec: Arc::new(exec),
-                    columns: below.columns,
-                })
+                limited(executor, plan, input, limit, offset).await
             }
             Op::SetOp {
                 op,
@@ -234,16 +171,7 @@ fn operator<'a>(
                     }
                     Some(_) => {
                         // Running it with a trivial body materializes the CTE.
-                        let mut only = plan.clone();
-                        only.columns.clear();
-                        if let Op::With { body, .. } = &mut only.op {
-                            **body = Plan {
-                                op: Op::Unit,
-                                columns: Vec::new(),
-                                rows: 1.0,
-                            };
-                        }
-                        executor.run(&only, None, None).await?;
+                        run_recursive_cte(executor, plan).await?;
                     }
                 }
                 lower(executor, body).await
@@ -262,6 +190,109 @@ fn operator<'a>(
         }
     }
     .boxed()
+}
+
+/// Computes the rows of a recursive WITH, without its body.
+async fn run_recursive_cte(executor: &Arc<Executor>, plan: &Plan) -> Result<(), SqlError> {
+    let mut only = plan.clone();
+    only.columns.clear();
+    if let Op::With { body, .. } = &mut only.op {
+        **body = Plan {
+            op: Op::Unit,
+            columns: Vec::new(),
+            rows: 1.0,
+        };
+    }
+    executor.run(&only, None, None).await?;
+    Ok(())
+}
+
+/// LIMIT and OFFSET; a sort, a scan or plan fragments below produce only the rows that are needed.
+async fn limited(
+    executor: &Arc<Executor>,
+    plan: &Plan,
+    input: &Plan,
+    limit: Option<u64>,
+    offset: u64,
+) -> Result<Lowered, SqlError> {
+    if limit == Some(0) {
+        // DataFusion's top-N sort rejects a limit of 0, and no input should be read.
+        let none = Plan {
+            op: Op::Empty,
+            columns: plan.columns.clone(),
+            rows: 0.0,
+        };
+        return Ok(by_rows(executor, none, Vec::new(), false));
+    }
+    let wanted = limit.map(|l| l.saturating_add(offset));
+    let below = match &input.op {
+        Op::Sort {
+            input: sorted,
+            keys,
+        } => match first_in_parts(executor, sorted, keys, wanted).await? {
+            Some(below) => sort_of(executor, input, below, keys, wanted).await?,
+            None => sort(executor, input, sorted, keys, wanted).await?,
+        },
+        Op::Scan(s) if s.filter.is_empty() => Lowered {
+            exec: scan(&executor.cx, s, &input.columns, wanted)?,
+            columns: input.columns.clone(),
+        },
+        _ => match first_in_parts(executor, input, &[], wanted).await? {
+            Some(below) => below,
+            None => lower(executor, input).await?,
+        },
+    };
+    let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
+    let exec = GlobalLimitExec::new(below.exec, size(offset), limit.map(size));
+    Ok(Lowered {
+        exec: Arc::new(exec),
+        columns: below.columns,
+    })
+}
+
+/// Runs the right side by rows, for each batch of the left side.
+async fn lateral_join(
+    executor: &Arc<Executor>,
+    plan: &Plan,
+    left: &Plan,
+) -> Result<Lowered, SqlError> {
+    let below = lower(executor, left).await?;
+    let mut copy = plan.clone();
+    let Op::Join { left, .. } = &mut copy.op else {
+        return Err(unexpected());
+    };
+    left.columns.clone_from(&below.columns);
+    let cte = detach(left);
+    let right = copy
+        .columns
+        .split_off(below.columns.len().min(copy.columns.len()));
+    copy.columns = below.columns.iter().cloned().chain(right).collect();
+    let input = Input {
+        cte,
+        exec: below.exec,
+        columns: below.columns,
+    };
+    Ok(by_rows(executor, copy, vec![input], true))
+}
+
+async fn filtered(
+    executor: &Arc<Executor>,
+    plan: &Plan,
+    input: &Plan,
+    conditions: &[Expr],
+) -> Result<Lowered, SqlError> {
+    let below = lower(executor, input).await?;
+    let all = Expr::And(conditions.to_vec());
+    match ready(executor, vec![all], &below.columns).await? {
+        Some((evaluator, conditions)) => {
+            let predicate = VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
+            Ok(Lowered {
+                exec: filter(below.exec, predicate),
+                columns: below.columns,
+            })
+        }
+        None => bridge_one(executor, plan, below, true),
+    }
 }
 
 /// Pushes a limit, or a top-N if there are `keys`, down to the fragments of a distributed plan. Their

@@ -123,24 +123,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             return Err(few());
         }
         let value = a.datum(at);
-        let text = io::to_text(value, Oid::INVALID, cx);
-        let shown = match (kind, value.is_null()) {
-            ('s', true) => String::new(),
-            ('s', false) => text,
-            ('L', true) => "NULL".to_owned(),
-            ('L', false) => literal(&text),
-            (_, true) => {
-                return Err(SqlError::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "null values cannot be formatted as an SQL identifier",
-                ));
-            }
-            (_, false) => {
-                let mut quoted = String::new();
-                io::quote_identifier(&text, cx, &mut quoted);
-                quoted
-            }
-        };
+        let shown = formatted(kind, value, cx)?;
         let fill = (width as usize).saturating_sub(char_count(&shown));
         if !left {
             out.repeat(" ", fill)?;
@@ -151,6 +134,29 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         }
     }
     out.finish().map(Datum::Text)
+}
+
+/// An argument as `%s`, `%L` or `%I` shows it.
+fn formatted(kind: char, value: &Datum, cx: &dyn EvalContext) -> Result<String, SqlError> {
+    let text = io::to_text(value, Oid::INVALID, cx);
+    let shown = match (kind, value.is_null()) {
+        ('s', true) => String::new(),
+        ('s', false) => text,
+        ('L', true) => "NULL".to_owned(),
+        ('L', false) => literal(&text),
+        (_, true) => {
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "null values cannot be formatted as an SQL identifier",
+            ));
+        }
+        (_, false) => {
+            let mut quoted = String::new();
+            io::quote_identifier(&text, cx, &mut quoted);
+            quoted
+        }
+    };
+    Ok(shown)
 }
 
 /// The identifier at the start of a text, folded or unquoted, and the rest.
