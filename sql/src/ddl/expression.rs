@@ -15,6 +15,7 @@ use crate::catalog::named_relations::to_store;
 use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::{Lexed, lex};
 use crate::types::UserTypes;
 use crate::types::registry::{EvalContext, Volatility};
 use crate::types::{Oid, PgType, format_type};
@@ -245,25 +246,46 @@ fn default_mismatch(error: SqlError, column: &str, ty: PgType, scope: &dyn UserT
     .with_hint("You will need to rewrite or cast the expression.")
 }
 
-/// Replaces a column's name in a stored expression.
+/// Whether the word at that position can be a column: no function and no qualifier.
+fn may_be_column(tokens: &[Lexed], at: usize, name: &str) -> bool {
+    let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
+    matches!(token(at), Some(Token::Word(word)) if word.value == name)
+        && !matches!(token(at + 1), Some(Token::LParen | Token::Period))
+}
+
+/// Whether a query may use a column of that name.
+pub(crate) fn may_name_column(query: &str, name: &str) -> Result<bool, SqlError> {
+    let tokens = lex(query)?;
+    Ok((0..tokens.len()).any(|at| may_be_column(&tokens, at, name)))
+}
+
+/// Renames a column in the canonical text of an expression.
 pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String, SqlError> {
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, text)
-        .tokenize()
-        .map_err(|e| SqlError::internal(e.message))?;
-    let quoted = crate::settings::variables::quote_name(new);
-    let mut out = String::with_capacity(text.len() + new.len());
-    for (i, token) in tokens.iter().enumerate() {
-        let call = tokens
-            .iter()
-            .skip(i + 1)
-            .find(|t| !matches!(t, Token::Whitespace(_)))
-            .is_some_and(|t| matches!(t, Token::LParen | Token::Period));
-        match token {
-            Token::Word(w) if w.value == old && !call => out.push_str(&quoted),
-            token => out.push_str(&token.to_string()),
+    let tokens = lex(text)?;
+    let (mut found, mut is_in_type) = (Vec::new(), false);
+    for (at, lexed) in tokens.iter().enumerate() {
+        let written = text.get(lexed.start..lexed.end).unwrap_or_default();
+        match &lexed.token.token {
+            Token::DoubleColon => is_in_type = true,
+            // The canonical text has its keywords in upper case, but not those of type names.
+            Token::Word(word) if word.quote_style.is_none() && word.value != written => {
+                is_in_type = false
+            }
+            Token::Word(_) if matches!(written, "with" | "without") && old != written => {
+                is_in_type = true
+            }
+            _ if !is_in_type && may_be_column(&tokens, at, old) => {
+                found.push(lexed.start..lexed.end)
+            }
+            Token::Word(_) | Token::Period => {}
+            _ => is_in_type = false,
         }
     }
-    Ok(out)
+    let (mut renamed, new) = (text.to_owned(), crate::settings::variables::quote_name(new));
+    for bytes in found.into_iter().rev() {
+        renamed.replace_range(bytes, &new);
+    }
+    Ok(renamed)
 }
 
 /// The relations that a query text names after FROM, JOIN and the like. May name too many (a
