@@ -55,7 +55,7 @@ impl Waits {
     }
 
     /// Registers a wait for the holders of a session lock.
-    pub fn begin_behind(&self, owner: Owner, holders: Vec<Owner>) -> WaitGuard<'_> {
+    pub fn begin_for_holders(&self, owner: Owner, holders: Vec<Owner>) -> WaitGuard<'_> {
         self.begin_for(owner, WaitsFor::Holders(holders))
     }
 

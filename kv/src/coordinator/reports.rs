@@ -30,7 +30,7 @@ struct Transfer {
 /// The node reports and range changes of one term of range 1.
 #[derive(Debug, Default)]
 pub(crate) struct NodeReports {
-    heard: Mutex<ReportState>,
+    inner: Mutex<ReportState>,
 }
 
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ struct ReportState {
     /// Each range's descriptor generation, and when it was first seen.
     bounds: BTreeMap<u64, (u64, Duration)>,
     /// The load of each range.
-    used: LoadHistory,
+    load: LoadHistory,
     /// Operator requests for ranges.
     operator_requests: OperatorRequests,
 }
@@ -68,9 +68,9 @@ struct ReportState {
 impl NodeReports {
     /// Resets the state if `term` has changed.
     pub(super) fn begin(&self, term: u64, now: Duration) {
-        let mut heard = self.heard.lock();
-        if heard.term != term {
-            *heard = ReportState {
+        let mut inner = self.inner.lock();
+        if inner.term != term {
+            *inner = ReportState {
                 term,
                 since: now,
                 ..ReportState::default()
@@ -80,60 +80,60 @@ impl NodeReports {
 
     /// Records a heartbeat.
     pub(super) fn note(&self, report: Report, now: Duration) {
-        let mut heard = self.heard.lock();
-        heard.changes += 1;
+        let mut inner = self.inner.lock();
+        inner.changes += 1;
         let node = report.row.place.node;
-        let known = heard.reports.get(&node);
+        let known = inner.reports.get(&node);
         let holds = known.is_some_and(|(known, _)| known.still_holds(&report));
-        heard.report_changes += u64::from(!holds);
-        heard.reports.insert(node, (report, now));
+        inner.report_changes += u64::from(!holds);
+        inner.reports.insert(node, (report, now));
     }
 
     /// Whether the node rows have been loaded in this term.
     pub(super) fn knows_nodes(&self) -> bool {
-        !self.heard.lock().rows.is_empty()
+        !self.inner.lock().rows.is_empty()
     }
 
     /// Whether a node has sent a heartbeat in this term.
     pub(super) fn has_report_of(&self, node: NodeId) -> bool {
-        self.heard.lock().reports.contains_key(&node)
+        self.inner.lock().reports.contains_key(&node)
     }
 
     /// The time since a node's last heartbeat or, without one, since this term's state was created.
     pub(super) fn time_since_report(&self, node: NodeId, now: Duration) -> Duration {
-        let heard = self.heard.lock();
-        let report = heard.reports.get(&node);
-        now.saturating_sub(report.map_or(heard.since, |(_, at)| *at))
+        let inner = self.inner.lock();
+        let report = inner.reports.get(&node);
+        now.saturating_sub(report.map_or(inner.since, |(_, at)| *at))
     }
 
     /// A counter that increases when planner input changes: node reports, range changes or lost
     /// members. Elapsed time and disk usage do not affect it.
     pub(super) fn report_changes(&self) -> u64 {
-        self.heard.lock().report_changes
+        self.inner.lock().report_changes
     }
 
     /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
     pub(super) fn take_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
-        let mut heard = self.heard.lock();
-        heard.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
-        heard.changes += 1;
+        let mut inner = self.inner.lock();
+        inner.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
+        inner.changes += 1;
         let differs = |(node, row): (&NodeId, &NodeRow)| {
-            let (report, _) = heard.reports.get(node)?;
+            let (report, _) = inner.reports.get(node)?;
             let now = NodeRow {
                 state: row.state,
                 ..report.row.clone()
             };
             (now != *row && row.state != NodeState::Gone).then_some(now)
         };
-        heard.rows.iter().filter_map(differs).collect()
+        inner.rows.iter().filter_map(differs).collect()
     }
 
     /// Builds the cluster view.
     pub(super) fn view(&self, me: NodeId, system: Vec<Peer>, now: Duration) -> View {
-        let heard = self.heard.lock();
-        let statuses = heard.statuses(now).into_iter().map(|(status, _)| status);
+        let inner = self.inner.lock();
+        let statuses = inner.statuses(now).into_iter().map(|(status, _)| status);
         // Include decommissioned nodes, so that every node can reject them.
-        let gone = heard.rows.values();
+        let gone = inner.rows.values();
         let gone = gone.filter(|row| row.state == NodeState::Gone);
         let gone = gone.map(|row| NodeStatus {
             row: row.clone(),
@@ -147,7 +147,7 @@ impl NodeReports {
         nodes.sort_by_key(|status| status.row.place.node);
         View {
             coordinator: me,
-            revision: (heard.term, heard.changes),
+            revision: (inner.term, inner.changes),
             nodes,
             system,
             system_position: None,
@@ -156,13 +156,13 @@ impl NodeReports {
 
     /// Builds the planner's input.
     pub(super) fn planner_input(&self, now: Duration) -> placement::PlannerInput {
-        let mut heard = self.heard.lock();
-        heard
+        let mut inner = self.inner.lock();
+        inner
             .changing
             .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_MAX);
         // A deposed leader may still report a range; the highest term wins.
         let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
-        for (report, at) in heard.reports.values() {
+        for (report, at) in inner.reports.values() {
             if now.saturating_sub(*at) > HEARTBEAT_TIMEOUT {
                 continue;
             }
@@ -178,8 +178,8 @@ impl NodeReports {
                     .or_insert_with(|| range.clone());
             }
         }
-        heard.used.note(&mut ranges, now);
-        let known = &mut heard.bounds;
+        inner.load.note(&mut ranges, now);
+        let known = &mut inner.bounds;
         known.retain(|range, _| ranges.contains_key(range));
         let mut steady = BTreeMap::new();
         for report in ranges.values() {
@@ -193,33 +193,33 @@ impl NodeReports {
             steady.insert(report.descriptor.range, now.saturating_sub(since.1));
         }
         placement::PlannerInput {
-            next_leaders: heard.next_leaders(&ranges, now),
+            next_leaders: inner.next_leaders(&ranges, now),
             steady,
-            nodes: heard.statuses(now),
+            nodes: inner.statuses(now),
             ranges: ranges.into_values().collect(),
-            changing: heard.changing.keys().copied().collect(),
-            lost: heard.lost.clone(),
+            changing: inner.changing.keys().copied().collect(),
+            lost: inner.lost.clone(),
             ..placement::PlannerInput::default()
         }
     }
 
     /// Runs `of` on the operator requests, under the lock.
     pub(super) fn operator_requests<T>(&self, of: impl FnOnce(&mut OperatorRequests) -> T) -> T {
-        of(&mut self.heard.lock().operator_requests)
+        of(&mut self.inner.lock().operator_requests)
     }
 
     /// Records that a member's node has removed it permanently.
-    pub(super) fn lose(&self, member: (u64, ReplicaId)) {
-        let mut heard = self.heard.lock();
-        heard.report_changes += 1;
-        heard.lost.insert(member);
+    pub(super) fn note_lost_member(&self, member: (u64, ReplicaId)) {
+        let mut inner = self.inner.lock();
+        inner.report_changes += 1;
+        inner.lost.insert(member);
     }
 
     /// Records the start of a range change.
     pub(super) fn begin_change(&self, change: Move, now: Duration) {
-        let mut heard = self.heard.lock();
-        heard.report_changes += 1;
-        heard.changing.insert(change.range, (change, now));
+        let mut inner = self.inner.lock();
+        inner.report_changes += 1;
+        inner.changing.insert(change.range, (change, now));
     }
 
     /// Records the start of a leadership transfer, which reports show only a heartbeat after its end.
@@ -230,22 +230,22 @@ impl NodeReports {
                 term: range.term,
                 began: now,
             };
-            let transfers = &mut self.heard.lock().transfers;
+            let transfers = &mut self.inner.lock().transfers;
             transfers.insert(range.descriptor.range, transfer);
         }
     }
 
     /// The changes in progress, and the moves that operators have requested.
     pub(super) fn moves(&self) -> Vec<Move> {
-        let heard = self.heard.lock();
-        let begun = heard.changing.values().map(|(of, _)| of.clone());
-        let wanted = heard.operator_requests.moves();
+        let inner = self.inner.lock();
+        let begun = inner.changing.values().map(|(of, _)| of.clone());
+        let wanted = inner.operator_requests.moves();
         begun.chain(wanted).collect()
     }
 
     /// Notes whether a change of a range has succeeded; returns for how long it has been failing.
     pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
-        let failures = &mut self.heard.lock().failures;
+        let failures = &mut self.inner.lock().failures;
         let first = match failures.remove(&range) {
             _ if is_done => return Duration::ZERO,
             Some((first, last)) if now <= last + FAILURE_INTERVAL => first,
@@ -257,9 +257,9 @@ impl NodeReports {
 
     /// Records the end of a range change.
     pub(super) fn end_change(&self, range: u64) {
-        let mut heard = self.heard.lock();
-        heard.report_changes += 1;
-        heard.changing.remove(&range);
+        let mut inner = self.inner.lock();
+        inner.report_changes += 1;
+        inner.changing.remove(&range);
     }
 
     /// Orphaned replicas: held by a node, but absent from their range's membership for a grace period.
@@ -277,9 +277,9 @@ impl NodeReports {
                 (range.descriptor.range, members)
             })
             .collect();
-        let mut heard = self.heard.lock();
+        let mut inner = self.inner.lock();
         // An unresponsive node is not asked to close anything; it reports its replicas when it returns.
-        let reports = heard.reports.iter();
+        let reports = inner.reports.iter();
         let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= HEARTBEAT_TIMEOUT);
         let held = recent.flat_map(|(node, (report, _))| {
             let held = report.replicas.iter();
@@ -293,15 +293,19 @@ impl NodeReports {
                 && !planner_input.changing.contains(range)
         };
         let now_strays: BTreeMap<OrphanId, bool> = held.filter(unknown).collect();
-        heard
+        inner
             .orphans
             .retain(|orphan, _| now_strays.contains_key(orphan));
         for orphan in now_strays.keys() {
-            heard.orphans.entry(*orphan).or_insert(now);
+            inner.orphans.entry(*orphan).or_insert(now);
         }
         let old = |(orphan, placed): &(&OrphanId, &bool)| {
-            let since = heard.orphans.get(*orphan).copied().unwrap_or(now);
-            let time_limit = if **placed { LEFT } else { EMPTY_ORPHAN_GRACE };
+            let since = inner.orphans.get(*orphan).copied().unwrap_or(now);
+            let time_limit = if **placed {
+                ORPHAN_GRACE
+            } else {
+                EMPTY_ORPHAN_GRACE
+            };
             now.saturating_sub(since) >= time_limit
         };
         let orphans = now_strays.iter().filter(old);
@@ -317,12 +321,12 @@ impl NodeReports {
         planner_input: &placement::PlannerInput,
         now: Duration,
     ) -> Vec<(NodeId, OpenReplica)> {
-        let mut heard = self.heard.lock();
+        let mut inner = self.inner.lock();
         let mut missing = BTreeMap::new();
         for range in planner_input.ranges.iter().filter(|range| range.settled) {
             let number = range.descriptor.range;
             for (replica, place) in &range.membership.members {
-                let Some((report, at)) = heard.reports.get(&place.node) else {
+                let Some((report, at)) = inner.reports.get(&place.node) else {
                     continue;
                 };
                 let silent = now.saturating_sub(*at) > HEARTBEAT_TIMEOUT;
@@ -335,15 +339,15 @@ impl NodeReports {
                 }
             }
         }
-        heard
+        inner
             .missing
             .retain(|missed, _| missing.contains_key(missed));
         for missed in missing.keys() {
-            heard.missing.entry(*missed).or_insert(now);
+            inner.missing.entry(*missed).or_insert(now);
         }
         let old = |missed: &OrphanId| {
-            let since = heard.missing.get(missed);
-            since.is_some_and(|since| now.saturating_sub(*since) >= MISSING)
+            let since = inner.missing.get(missed);
+            since.is_some_and(|since| now.saturating_sub(*since) >= MISSING_GRACE)
         };
         let found = missing.into_iter().filter(|(missed, _)| old(missed));
         found.map(|((node, ..), opening)| (node, opening)).collect()
@@ -359,11 +363,11 @@ pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4_000);
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 /// The grace period of an initialized orphaned replica. Its node makes the final check before
 /// closing it.
-const LEFT: Duration = Duration::from_secs(5);
+const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 /// The grace period of an empty orphaned replica; by then the change that was to add it has failed.
 const EMPTY_ORPHAN_GRACE: Duration = Duration::from_secs(70);
 /// A member that is missing from its node for this long is created there.
-const MISSING: Duration = Duration::from_secs(3);
+const MISSING_GRACE: Duration = Duration::from_secs(3);
 
 impl ReportState {
     /// Drops the transfers that are over, and returns the targets of the others.
@@ -434,14 +438,14 @@ mod tests {
                     term,
                     ..report(leader, 0)
                 }];
-                let heard = Report {
+                let inner = Report {
                     row,
                     leads,
                     usage: Default::default(),
                     replicas: Vec::new(),
                     stopping: false,
                 };
-                node_reports.note(heard, now);
+                node_reports.note(inner, now);
             }
             let planner_input = node_reports.planner_input(now);
             let leaders: Vec<u64> = planner_input

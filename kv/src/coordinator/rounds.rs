@@ -284,7 +284,7 @@ impl Coordinator {
         self.runtime.spawn(async move {
             let member = (opening.descriptor.range, opening.replica);
             match strong.router.call_node(node, Call::Open(opening)).await {
-                Ok(Answer::Closed) => strong.node_reports.lose(member),
+                Ok(Answer::Closed) => strong.node_reports.note_lost_member(member),
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = into_error(refusal);

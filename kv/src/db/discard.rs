@@ -32,7 +32,7 @@ impl Db {
     /// safe point of the neighbour.
     pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
         let node = self.node();
-        let answers = node.router.ask_all(Call::SettledBefore(at)).await;
+        let answers = node.router.call_all_nodes(Call::SettledBefore(at)).await;
         let settled = answers.into_iter().flat_map(|answer| match answer {
             Some(Answer::Settled(spans)) => spans,
             _ => Vec::new(),
@@ -43,13 +43,13 @@ impl Db {
         self.pin_split(&span.start).await?;
         self.pin_split(&span.end).await?;
         let span = span.clone();
-        let answers = node.router.ask_all(Call::Discard { span, at }).await;
+        let answers = node.router.call_all_nodes(Call::Discard { span, at }).await;
         let is_done = |answer: &Option<Answer>| matches!(answer, Some(Answer::Discarded(true)));
         Ok(answers.iter().all(is_done))
     }
 
     /// How long replaced versions are kept where no rule says otherwise.
-    pub fn usual_retention(&self) -> Duration {
+    pub fn default_retention(&self) -> Duration {
         Duration::from_millis(self.node().router.config.retention_ms)
     }
 }

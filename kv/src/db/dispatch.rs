@@ -29,11 +29,11 @@ impl Node {
                 .await
                 .map(Answer::Range),
             Call::Now { count } => {
-                self.router.coordinates()?;
+                self.router.check_coordinator()?;
                 Ok(Answer::Now(self.store.oracle.next_block(count).await?))
             }
             Call::Announce => {
-                self.router.coordinates()?;
+                self.router.check_coordinator()?;
                 let announced = self.store.oracle.announced().await?;
                 Ok(Answer::Now(Moment::alone(announced)))
             }

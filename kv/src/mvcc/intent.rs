@@ -59,7 +59,7 @@ pub enum Mark {
 
 impl Mark {
     /// The mark for the transaction's secondary intents.
-    pub(crate) fn elsewhere(&self) -> Self {
+    pub(crate) fn for_secondary(&self) -> Self {
         match self {
             Self::None | Self::Open => Self::None,
             Self::Async { from, .. } => Self::Async {

@@ -47,7 +47,7 @@ pub(crate) struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the last `look`.
     of_others: Mutex<BTreeMap<NodeId, u64>>,
-    looked: Mutex<LastSample>,
+    last_sample: Mutex<LastSample>,
     samples: Mutex<Samples>,
 }
 
@@ -99,39 +99,39 @@ impl Load {
         let others = std::mem::take(&mut *self.of_others.lock());
         let requests = self.requests.load(Ordering::Relaxed);
         let passed = passed.as_secs_f64();
-        let mut looked = self.looked.lock();
-        let new = requests.saturating_sub(looked.requests);
-        looked.requests = requests;
-        looked.rate = (looked.rate + new as f64 / passed.max(0.001)) / 2.0;
+        let mut last_sample = self.last_sample.lock();
+        let new = requests.saturating_sub(last_sample.requests);
+        last_sample.requests = requests;
+        last_sample.rate = (last_sample.rate + new as f64 / passed.max(0.001)) / 2.0;
         let kept = 0.5_f64.powf(passed / HALVED_AFTER.as_secs_f64());
-        looked.recent_requests.retain(|_, requests| {
+        last_sample.recent_requests.retain(|_, requests| {
             *requests *= kept;
             *requests >= 1.0
         });
         let here = new.saturating_sub(others.values().sum());
         for (node, new) in others.into_iter().chain([(own, here)]) {
-            *looked.recent_requests.entry(node).or_default() += new as f64;
+            *last_sample.recent_requests.entry(node).or_default() += new as f64;
         }
-        looked.rate as u64
+        last_sample.rate as u64
     }
 
     /// Requests per second, as of the last `look`.
     pub(crate) fn per_second(&self) -> u64 {
         // The rate is non-negative and far below `u64::MAX`.
-        self.looked.lock().rate as u64
+        self.last_sample.lock().rate as u64
     }
 
     /// The node with the most requests as of the last `look`; `None` if the range is idle.
     pub(crate) fn user(&self) -> Option<RequestSource> {
-        let looked = self.looked.lock();
-        let most = looked
+        let last_sample = self.last_sample.lock();
+        let most = last_sample
             .recent_requests
             .iter()
             .max_by(|(_, a), (_, b)| a.total_cmp(b));
         let user = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
-            of: looked.recent_requests.values().sum::<f64>() as u64,
+            of: last_sample.recent_requests.values().sum::<f64>() as u64,
         });
         user.filter(|user| user.requests > 0)
     }

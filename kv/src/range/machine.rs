@@ -144,7 +144,7 @@ impl RangeMachine {
             }
             Body::Prewrite(prewrite) => {
                 let (start, primary) = (prewrite.start, &prewrite.primary);
-                let elsewhere = prewrite.mark.elsewhere();
+                let elsewhere = prewrite.mark.for_secondary();
                 for (key, value) in &prewrite.intents {
                     let mark = match key == primary {
                         true => &prewrite.mark,

@@ -50,7 +50,7 @@ struct Written {
 }
 
 impl Written {
-    fn lose(&mut self) {
+    fn note_lost_member(&mut self) {
         self.keys.clear();
         self.bytes = 0;
         self.lost = true;
@@ -60,7 +60,7 @@ impl Written {
         if let Some(first) = self.keys.get(key) {
             debug_assert!(*first <= commit, "versions of a key are applied in order");
         } else if self.lost || self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX {
-            self.lose();
+            self.note_lost_member();
         } else {
             self.bytes += key.len();
             // Copy the key: a slice would pin its whole command in memory.
@@ -101,11 +101,11 @@ impl Watches {
         for start in in_the_way {
             let ended = by_start.remove(&start);
             if let Some(ended) = ended.and_then(|entry| entry.written.upgrade()) {
-                ended.lock().lose();
+                ended.lock().note_lost_member();
             }
         }
         if by_start.len() >= WATCHES_MAX || span.start >= span.end {
-            written.lock().lose();
+            written.lock().note_lost_member();
         } else {
             let entry = Entry {
                 end: span.end.clone(),
@@ -143,7 +143,7 @@ impl Watches {
     pub(crate) fn forget(&self) {
         for (_, entry) in std::mem::take(&mut *self.by_start.write()) {
             if let Some(written) = entry.written.upgrade() {
-                written.lock().lose();
+                written.lock().note_lost_member();
             }
         }
     }

@@ -68,13 +68,13 @@ impl Router {
         }
     }
 
-    pub(crate) async fn ask_node(&self, node: NodeId, call: Call) -> Option<Answer> {
+    pub(crate) async fn try_call_node(&self, node: NodeId, call: Call) -> Option<Answer> {
         let called = self.peers.as_ref()?.call(Recipient::Node(node), call);
         self.runtime.timeout(RPC_TIMEOUT, called).await?.ok()
     }
 
     /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
-    pub(crate) async fn ask_all(&self, call: Call) -> Vec<Option<Answer>> {
+    pub(crate) async fn call_all_nodes(&self, call: Call) -> Vec<Option<Answer>> {
         let view = self.view();
         let rows = view.nodes.iter().map(|node| &node.row);
         let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
@@ -95,7 +95,7 @@ impl Router {
     }
 
     /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
-    pub(crate) fn coordinates(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_coordinator(&self) -> Result<(), Refusal> {
         let Some(system) = self.system() else {
             return Err(Refusal::NotLeader(None));
         };

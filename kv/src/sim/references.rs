@@ -27,7 +27,7 @@ const WORK: Duration = Duration::from_secs(6);
 /// Timeout for a client operation.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of attempts at the final check of the healed cluster.
-const LAST_LOOKS: usize = 100;
+const FINAL_CHECKS_MAX: usize = 100;
 const WAIT: LockWait = LockWait::Wait(Some(300));
 const LEVELS: [IsolationLevel; 3] = [
     IsolationLevel::Serializable,
@@ -164,8 +164,8 @@ impl Referrer {
         txn.commit().await.map(drop)
     }
 
-    async fn last_look(&mut self) -> Result<(), String> {
-        for _ in 0..LAST_LOOKS {
+    async fn final_check(&mut self) -> Result<(), String> {
+        for _ in 0..FINAL_CHECKS_MAX {
             let look = async {
                 let txn = self.begin().await?;
                 for parent in 0..PARENTS {
@@ -195,7 +195,7 @@ async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
         total.removals += counts.removals;
     }
     heal(&cluster).await;
-    Referrer::new(&cluster, seed, 0).last_look().await?;
+    Referrer::new(&cluster, seed, 0).final_check().await?;
     let failure = cluster.failures().into_iter().next();
     for node in 0..cluster.nodes() {
         cluster.crash(node).await;

@@ -144,7 +144,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     tinker.await.map_err(panicked)?;
     heal(&cluster).await;
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
-    let watched = watcher.last_look(deadline).await;
+    let watched = watcher.final_check(deadline).await;
     let last = final_reads(&cluster, &history, seed).await;
     let agreed = if last.is_ok() {
         agree(&cluster).await

@@ -75,7 +75,7 @@ impl Watcher {
 
     /// Polls the healed cluster until every node's metadata matches the watcher's. Returns the
     /// total number of changes received.
-    pub(super) async fn last_look(mut self, deadline: Instant) -> Result<usize, String> {
+    pub(super) async fn final_check(mut self, deadline: Instant) -> Result<usize, String> {
         while !(self.look(Duration::ZERO).await && self.all_know()) {
             if Instant::now() > deadline {
                 return Err("the healed cluster cannot be watched, or does not itself".into());

@@ -112,7 +112,7 @@ impl Store {
         let others = others.map(|node| node.row.place.node);
         let asked = others
             .filter(|node| *node != self.router.id())
-            .map(|node| self.router.ask_node(node, Call::OldestRead));
+            .map(|node| self.router.try_call_node(node, Call::OldestRead));
         let mut oldest = Timestamp::MAX;
         for answer in futures::future::join_all(asked).await {
             if let Some(Answer::OldestRead(Some(there))) = answer {

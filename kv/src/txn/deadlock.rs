@@ -101,7 +101,7 @@ impl Gateway {
         }
         match self
             .router
-            .ask_node(owner.node, Call::BlockersOf(*owner))
+            .try_call_node(owner.node, Call::BlockersOf(*owner))
             .await
         {
             Some(Answer::Blocked(blocked)) => blocked,
@@ -159,7 +159,7 @@ impl Gateway {
             }
             let call = Call::OpenTxns(txns.iter().copied().collect());
             if node != self.router.id()
-                && let Some(Answer::OpenTxns(open)) = self.router.ask_node(node, call).await
+                && let Some(Answer::OpenTxns(open)) = self.router.try_call_node(node, call).await
             {
                 for txn in open {
                     txns.remove(&txn);
@@ -200,7 +200,7 @@ impl Gateway {
         let others = view.nodes.iter().filter(|node| node.alive);
         let others = others.map(|node| node.row.place.node);
         for node in others.filter(|node| *node != self.router.id()) {
-            match self.router.ask_node(node, Call::Locks).await {
+            match self.router.try_call_node(node, Call::Locks).await {
                 Some(Answer::Locks(there)) => locks.extend(there),
                 _ => tracing::warn!(
                     "pg_locks leaves out the row locks on {node}: it does not answer"

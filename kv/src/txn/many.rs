@@ -46,7 +46,7 @@ impl Txn {
                 }
                 .boxed()
             };
-            for (number, value) in self.ask_many(keys, left, read, ask).await? {
+            for (number, value) in self.request_many(keys, left, read, ask).await? {
                 if let Some(slot) = values.get_mut(number) {
                     *slot = Some(value);
                 }
@@ -91,7 +91,7 @@ impl Txn {
             }
             .boxed()
         };
-        for (number, written) in self.ask_many(keys, left, Timestamp::MAX, ask).await? {
+        for (number, written) in self.request_many(keys, left, Timestamp::MAX, ask).await? {
             if let Some(slot) = found.get_mut(number) {
                 *slot = written;
             }
@@ -101,7 +101,7 @@ impl Txn {
 
     /// Requests the `keys` at the indexes in `left` from their ranges, for commits up to `upto`, until all
     /// have a result.
-    async fn ask_many<'a, T: Send>(
+    async fn request_many<'a, T: Send>(
         &'a self,
         keys: &'a [Key],
         mut left: Vec<usize>,
@@ -131,7 +131,7 @@ impl Txn {
         }
         let asked = batches
             .into_iter()
-            .map(|(_, batch)| self.ask_batch(keys, batch, upto, ask).boxed());
+            .map(|(_, batch)| self.request_batch(keys, batch, upto, ask).boxed());
         let answers: Vec<Vec<(usize, T)>> = stream::iter(asked)
             .buffer_unordered(REQUESTS_MAX)
             .try_collect()
@@ -141,7 +141,7 @@ impl Txn {
 
     /// Requests sorted keys until all have a result: each response covers a prefix, and the range may change
     /// between requests.
-    async fn ask_batch<'a, T: Send>(
+    async fn request_batch<'a, T: Send>(
         &'a self,
         keys: &'a [Key],
         batch: Vec<usize>,

@@ -109,7 +109,7 @@ impl Gateway {
             }
             match self
                 .router
-                .ask_node(node, Call::OpenTxns(txns.clone()))
+                .try_call_node(node, Call::OpenTxns(txns.clone()))
                 .await
             {
                 Some(Answer::OpenTxns(open)) => all.extend(open),

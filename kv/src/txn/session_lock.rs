@@ -149,7 +149,7 @@ impl SessionLock {
                 }
                 LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
             }
-            let _waiting = gateway.waits.begin_behind(me.owner, others);
+            let _waiting = gateway.waits.begin_for_holders(me.owner, others);
             gateway.detect_deadlock(me.owner).boxed().await?;
             self.txn.note_waiting(&mut timer).await;
             gateway.runtime.sleep(POLL_INTERVAL).await;

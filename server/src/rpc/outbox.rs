@@ -51,7 +51,7 @@ struct State<T> {
     /// Wakes the stream when there is something to send.
     stream: Option<Waker>,
     /// Wakes the task that waits for queue capacity.
-    room: Option<Waker>,
+    capacity_waker: Option<Waker>,
 }
 
 impl<T> Outbox<T> {
@@ -65,7 +65,7 @@ impl<T> Outbox<T> {
                 ended: false,
                 status: None,
                 stream: None,
-                room: None,
+                capacity_waker: None,
             }),
         })
     }
@@ -82,7 +82,7 @@ impl<T> Outbox<T> {
     }
 
     /// Queues a message regardless of the limits; the caller must apply backpressure.
-    pub(super) fn push_anyway(&self, tag: T, message: Bytes) -> Result<(), Refused> {
+    pub(super) fn push_unbounded(&self, tag: T, message: Bytes) -> Result<(), Refused> {
         self.add(self.state.lock(), tag, message)
     }
 
@@ -104,13 +104,13 @@ impl<T> Outbox<T> {
     }
 
     /// Waits until the queue is below its byte limit or has ended. One task at a time may wait.
-    pub(super) async fn room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         poll_fn(|cx| {
             let mut state = self.state.lock();
             if state.bytes < QUEUE_BYTES_MAX || state.ended {
                 return Poll::Ready(());
             }
-            state.room = Some(cx.waker().clone());
+            state.capacity_waker = Some(cx.waker().clone());
             Poll::Pending
         })
         .await;
@@ -134,12 +134,12 @@ impl<T> Outbox<T> {
         }
         state.bytes = 0;
         let (queue, stream) = (std::mem::take(&mut state.queue), state.stream.take());
-        let room = state.room.take();
+        let capacity_waker = state.capacity_waker.take();
         // Unlock first: a tag's destructor may re-enter the outbox.
         drop(state);
         drop(queue);
         wake(stream);
-        wake(room);
+        wake(capacity_waker);
     }
 
     fn poll_batch(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Vec<Tagged<T>>, Status>>> {
@@ -163,9 +163,9 @@ impl<T> Outbox<T> {
             batch.extend(state.queue.pop_front());
         }
         state.bytes = state.bytes.saturating_sub(bytes);
-        let room = state.room.take();
+        let capacity_waker = state.capacity_waker.take();
         drop(state);
-        wake(room);
+        wake(capacity_waker);
         Poll::Ready(Some(Ok(batch)))
     }
 }

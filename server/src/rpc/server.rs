@@ -288,7 +288,7 @@ impl AcceptedStream {
                         "the caller shows no certificate of this cluster",
                     ));
                 }
-                self.outbox.room().await;
+                self.outbox.wait_for_capacity().await;
                 let bytes = before.saturating_sub(frame.len());
                 self.answer(id, rpc_request, self.begin(bytes).await?);
             }
@@ -358,7 +358,7 @@ impl ResponseGuard {
         });
         // The push fails only if the stream has ended, which fails the call at the peer.
         if let (Ok(message), Some(in_flight)) = (message, self.in_flight.take()) {
-            let _: Result<(), Refused> = self.outbox.push_anyway(in_flight, message);
+            let _: Result<(), Refused> = self.outbox.push_unbounded(in_flight, message);
         }
     }
 }

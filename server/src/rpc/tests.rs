@@ -842,10 +842,10 @@ fn an_outbox_keeps_its_limits() {
         .push(0, Bytes::from(vec![0; QUEUE_BYTES_MAX + 1]))
         .unwrap();
     assert_eq!(outbox.push(1, Bytes::from_static(b"x")), Err(Refused::Full));
-    assert!(outbox.room().now_or_never().is_none());
+    assert!(outbox.wait_for_capacity().now_or_never().is_none());
     let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
     assert_eq!(batch.len(), 1);
-    assert!(outbox.room().now_or_never().is_some());
+    assert!(outbox.wait_for_capacity().now_or_never().is_some());
 
     let half = Bytes::from(vec![0; FRAME_BYTES / 2]);
     for i in 0..3 {

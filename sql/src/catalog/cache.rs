@@ -25,7 +25,7 @@ use crate::types::Oid;
 /// The bootstrap role.
 pub const POSTGRES_ROLE: Oid = Oid(10);
 /// Lowest version of a snapshot that contains uncommitted changes.
-pub const OWN_VERSIONS: u64 = 1 << 63;
+pub const UNCOMMITTED_VERSIONS: u64 = 1 << 63;
 
 /// Number of caches at which those that no session uses are evicted.
 const CACHES_MAX: usize = 64;
@@ -57,7 +57,7 @@ impl Catalogs {
                 database,
                 self.latest_databases(),
             ))),
-            remembered: CatalogCacheEntry::default(),
+            valid_snapshot: CatalogCacheEntry::default(),
         });
         caches.insert(database, Arc::clone(&cache));
         cache
@@ -82,17 +82,17 @@ pub struct CatalogCache {
     pub database: Oid,
     databases: Arc<NewestDatabases>,
     current: RwLock<Arc<CatalogSnapshot>>,
-    remembered: CatalogCacheEntry<CatalogSnapshot>,
+    valid_snapshot: CatalogCacheEntry<CatalogSnapshot>,
 }
 
 impl CatalogCache {
     /// The snapshot that the transaction sees.
     pub async fn load(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        if let Some(snapshot) = self.remembered.recall(txn) {
+        if let Some(snapshot) = self.valid_snapshot.recall(txn) {
             return Ok(snapshot);
         }
         let snapshot = self.read(txn).await?;
-        self.remembered.note(txn, Arc::clone(&snapshot));
+        self.valid_snapshot.note(txn, Arc::clone(&snapshot));
         Ok(snapshot)
     }
 
@@ -141,7 +141,7 @@ impl CatalogCache {
             CatalogSnapshot::empty(self.database, self.scan_databases(txn, version).await?);
         snapshot.version = version;
         if self.database != POSTGRES_DATABASE {
-            snapshot.schemas = first_schemas().map(|s| (s.oid, Arc::new(s))).into();
+            snapshot.schemas = initial_schemas().map(|s| (s.oid, Arc::new(s))).into();
         }
         load_all(&mut snapshot, txn).await?;
         snapshot.index_names();
@@ -170,7 +170,7 @@ impl CatalogCache {
 }
 
 /// The schemas of a new database. They are initially stored as rows only in `postgres`.
-pub(crate) fn first_schemas() -> [SchemaDesc; 3] {
+pub(crate) fn initial_schemas() -> [SchemaDesc; 3] {
     let schemas = [
         (PG_CATALOG, "pg_catalog", Some("system catalog schema")),
         (PUBLIC, "public", Some("standard public schema")),
@@ -207,7 +207,7 @@ pub(crate) async fn bootstrap(db: &Db) -> Result<(), SqlError> {
         if txn.get(&rows::version_key()).await?.is_some() {
             return Ok(());
         }
-        for schema in first_schemas() {
+        for schema in initial_schemas() {
             let key = RowKind::Schema.key(POSTGRES_DATABASE, schema.oid);
             txn.put(key, rows::encode(&schema)?)?;
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use pontoon_kv::{Key, LockStrength, LockWait, PRIVATE_TABLES, Txn, keys};
 
-use crate::catalog::cache::OWN_VERSIONS;
+use crate::catalog::cache::UNCOMMITTED_VERSIONS;
 use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use crate::catalog::desc::{
     CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation, RelationKind,
@@ -26,7 +26,7 @@ use crate::parse::{TEMPORARY_NAME, is_temporary};
 use crate::types::Oid;
 
 /// Versions of snapshots with uncommitted changes, different on each change.
-static OWN_VERSION: AtomicU64 = AtomicU64::new(OWN_VERSIONS);
+static NEXT_UNCOMMITTED_VERSION: AtomicU64 = AtomicU64::new(UNCOMMITTED_VERSIONS);
 
 /// The catalog while a statement changes it.
 pub(crate) struct CatalogChange {
@@ -45,7 +45,7 @@ impl CatalogChange {
         base: &CatalogSnapshot,
         wait: LockWait,
     ) -> Result<bool, SqlError> {
-        if base.version >= OWN_VERSIONS {
+        if base.version >= UNCOMMITTED_VERSIONS {
             return Ok(false);
         }
         let before = txn.read_timestamp();
@@ -66,7 +66,7 @@ impl CatalogChange {
             Some(bytes) => rows::decode_u64(&bytes)?,
             None => return Err(rows::damaged("there is no version row")),
         };
-        if base.version < OWN_VERSIONS && stored != base.version {
+        if base.version < UNCOMMITTED_VERSIONS && stored != base.version {
             // At REPEATABLE READ the catalog stays as the transaction has first seen it.
             let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
             return Err(pontoon_kv::Error::Conflict { reason }.into());
@@ -74,7 +74,7 @@ impl CatalogChange {
         Ok(Self {
             txn: txn.clone(),
             snapshot: base.clone(),
-            next_version: (base.version < OWN_VERSIONS).then_some(stored + 1),
+            next_version: (base.version < UNCOMMITTED_VERSIONS).then_some(stored + 1),
             dirty: false,
         })
     }
@@ -84,7 +84,7 @@ impl CatalogChange {
         Self {
             txn: txn.clone(),
             snapshot: base.clone(),
-            next_version: (base.version < OWN_VERSIONS).then(|| base.version + 1),
+            next_version: (base.version < UNCOMMITTED_VERSIONS).then(|| base.version + 1),
             dirty: false,
         }
     }
@@ -111,7 +111,9 @@ impl CatalogChange {
             self.touch()?;
             return Ok(self.key(kind, oid));
         }
-        let version = OWN_VERSION.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        let version = NEXT_UNCOMMITTED_VERSION
+            .fetch_add(1, Ordering::Relaxed)
+            .to_be_bytes();
         self.txn
             .put(temporary::version_key(), version.to_vec().into())?;
         temporary::add_schema(&mut self.snapshot);
@@ -194,7 +196,7 @@ impl CatalogChange {
 
     /// Returns the catalog as changed so far under a unique version, for running statements on it.
     pub(crate) fn published(&mut self) -> Arc<CatalogSnapshot> {
-        self.snapshot.version = OWN_VERSION.fetch_add(1, Ordering::Relaxed);
+        self.snapshot.version = NEXT_UNCOMMITTED_VERSION.fetch_add(1, Ordering::Relaxed);
         Arc::new(self.snapshot.clone())
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::alter::check_owner;
 use super::execute::Ddl;
-use crate::catalog::cache::first_schemas;
+use crate::catalog::cache::initial_schemas;
 use crate::catalog::database::{DatabaseDesc, LOCALE};
 use crate::catalog::desc::{
     CatalogSnapshot, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
@@ -243,7 +243,7 @@ impl Ddl {
             copy.remove_schema(PUBLIC)?;
         }
         for schema in from.schemas.values() {
-            if schema.oid != PONTOON_INTERNAL && !first_schemas().contains(schema) {
+            if schema.oid != PONTOON_INTERNAL && !initial_schemas().contains(schema) {
                 copy.put_schema(schema.as_ref().clone())?;
             }
         }

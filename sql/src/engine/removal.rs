@@ -244,7 +244,7 @@ impl Engine {
     async fn forget_history(&self) -> Result<(), SqlError> {
         let now = self.db.now().await?.millis();
         let is_expired = |at: Timestamp| {
-            Duration::from_millis(now.saturating_sub(at.millis())) > self.db.usual_retention()
+            Duration::from_millis(now.saturating_sub(at.millis())) > self.db.default_retention()
         };
         let (mut expired, mut bounds, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for (mark, at) in self.histories().await? {

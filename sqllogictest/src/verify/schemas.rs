@@ -9,7 +9,7 @@ use super::{Checker, Fate, Level, locked};
 use crate::wire::{Client, WireError};
 
 /// By the index on `n`, where there is one, and without it.
-const LOOKS: [&str; 2] = [
+const CHECK_QUERIES: [&str; 2] = [
     "SELECT count(*) FROM changing WHERE n > 0",
     "SELECT count(*) FROM changing WHERE n + 0 > 0",
 ];
@@ -61,7 +61,7 @@ impl Checker for Schemas {
             _ => {
                 let mut counts = [0; 2];
                 let ended = worker.transaction(|client| {
-                    for (look, count) in LOOKS.iter().zip(&mut counts) {
+                    for (look, count) in CHECK_QUERIES.iter().zip(&mut counts) {
                         *count = number(client, look)?;
                     }
                     Ok(())
@@ -78,7 +78,7 @@ impl Checker for Schemas {
         let mut wrong = locked(&self.wrong).clone();
         wrong.retain(|_| judged >= Level::RepeatableRead);
         client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
-        let [by_index, without] = LOOKS.map(|look| number(client, look));
+        let [by_index, without] = CHECK_QUERIES.map(|look| number(client, look));
         let (by_index, without) = (by_index?, without?);
         if by_index != without {
             wrong.push(format!(

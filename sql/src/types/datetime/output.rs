@@ -4,7 +4,7 @@ use super::civil::{Civil, civil_from_days};
 use super::zone::write_offset;
 use super::{DATE_INFINITY, DATE_NEG_INFINITY, HOUR, INFINITY, MINUTE, NEG_INFINITY, SECOND, Zone};
 
-fn two(v: i64, out: &mut String) {
+fn two_digits(v: i64, out: &mut String) {
     let v = v.unsigned_abs() % 100;
     out.push(char::from(b'0' + (v / 10) as u8));
     out.push(char::from(b'0' + (v % 10) as u8));
@@ -22,9 +22,9 @@ fn ymd(year: i64, month: i64, day: i64, out: &mut String) {
     }
     out.push_str(itoa::Buffer::new().format(shown));
     out.push('-');
-    two(month, out);
+    two_digits(month, out);
     out.push('-');
-    two(day, out);
+    two_digits(day, out);
 }
 
 /// Writes a date.
@@ -44,11 +44,11 @@ pub fn write_date(days: i32, out: &mut String) {
 
 /// Writes a time of day.
 pub fn write_time(micros: i64, out: &mut String) {
-    two(micros / HOUR, out);
+    two_digits(micros / HOUR, out);
     out.push(':');
-    two(micros % HOUR / MINUTE, out);
+    two_digits(micros % HOUR / MINUTE, out);
     out.push(':');
-    two(micros % MINUTE / SECOND, out);
+    two_digits(micros % MINUTE / SECOND, out);
     fraction(micros % SECOND, out);
 }
 
@@ -74,7 +74,7 @@ pub fn write_timetz(micros: i64, offset: i32, out: &mut String) {
     write_offset(offset, out);
 }
 
-fn endless(micros: i64, out: &mut String) -> bool {
+fn write_infinity(micros: i64, out: &mut String) -> bool {
     match micros {
         INFINITY => out.push_str("infinity"),
         NEG_INFINITY => out.push_str("-infinity"),
@@ -85,7 +85,7 @@ fn endless(micros: i64, out: &mut String) -> bool {
 
 /// Writes a timestamp.
 pub fn write_timestamp(micros: i64, out: &mut String) {
-    if endless(micros, out) {
+    if write_infinity(micros, out) {
         return;
     }
     let civil = Civil::from_micros(micros);
@@ -99,7 +99,7 @@ pub fn write_timestamp(micros: i64, out: &mut String) {
 
 /// Writes a timestamptz as the wall-clock time of a zone.
 pub fn write_timestamptz(micros: i64, zone: Zone, out: &mut String) {
-    if endless(micros, out) {
+    if write_infinity(micros, out) {
         return;
     }
     let offset = zone.offset_at(micros);
