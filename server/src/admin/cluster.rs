@@ -150,7 +150,7 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
         (
             "replicas_without_quorum",
             "gauge",
-            "Replicas on this node that neither lead a majority nor have heard a leader lately.",
+            "Replicas on this node that neither lead a majority nor have recent contact with a leader.",
             count(now.without_quorum),
         ),
         (
@@ -187,13 +187,13 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
         (
             "raft_snapshots_sent_total",
             "counter",
-            "Snapshots that other nodes have taken from this one.",
+            "Snapshots sent to other nodes.",
             ever.snapshots_sent,
         ),
         (
             "raft_snapshots_received_total",
             "counter",
-            "Snapshots that this node was given.",
+            "Snapshots received from other nodes.",
             ever.snapshots_received,
         ),
     ]
@@ -205,12 +205,12 @@ fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64)
     [
         (
             "disk_row_bytes",
-            "Files of rows and indexes on this node.",
+            "Bytes of the files of rows and indexes on this node.",
             rows,
         ),
         (
             "disk_history_bytes",
-            "Files of replaced and deleted rows on this node.",
+            "Bytes of the files of replaced and deleted rows on this node.",
             history,
         ),
     ]
@@ -254,7 +254,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     }
     let (name, help) = (
         "commit_duration_seconds",
-        "Time that commits of writes take.",
+        "Duration of commits that write, including the node's own.",
     );
     histogram(node.gateway.commit_times(), name, help, to);
     let Some(network) = network else { return };
@@ -266,9 +266,13 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     );
     let stats = network.stats();
     let values: [(&str, &str, Figure); 5] = [
-        ("sent", "Messages sent to other nodes.", |of| of.sent),
+        ("sent", "Messages sent to other nodes, by class.", |of| {
+            of.sent
+        }),
         ("answered", "Messages that were answered.", |of| of.received),
-        ("sent_bytes", "Bytes of them.", |of| of.sent_bytes),
+        ("sent_bytes", "Bytes of the messages sent.", |of| {
+            of.sent_bytes
+        }),
         ("answered_bytes", "Bytes of the answers.", |of| {
             of.received_bytes
         }),
