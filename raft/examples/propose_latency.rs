@@ -78,6 +78,7 @@ impl HostEvents for Silent {
 
 fn report(what: &str, mut times: Vec<Duration>, elapsed: Duration) {
     times.sort();
+    #[expect(clippy::cast_possible_truncation, reason = "the rank is rounded down")]
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize].as_micros();
     let rate = times.len() as f64 / elapsed.as_secs_f64();
     println!(

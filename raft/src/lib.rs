@@ -15,6 +15,11 @@
 //! Time, randomness, network and disk are reached through [`Clock`], a seed, [`Transport`] and
 //! [`LogEngine`]; [`shell`] holds the real ones.
 
+#![cfg_attr(
+    test,
+    allow(clippy::cast_possible_truncation, reason = "tests cast small numbers")
+)]
+
 // The simulated cluster of the integration tests is used by tests in here, too.
 #[cfg(test)]
 extern crate self as pontoon_raft;

@@ -8,6 +8,14 @@
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]
+#![cfg_attr(
+    test,
+    allow(
+        clippy::cast_possible_truncation,
+        clippy::too_many_lines,
+        reason = "tests cast small numbers and list many cases"
+    )
+)]
 
 pub mod bind;
 pub mod catalog;

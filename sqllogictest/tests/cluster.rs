@@ -1,6 +1,7 @@
 //! Several nodes on one machine: they join by themselves, any of them answers, and none matters.
 
 #![cfg(test)]
+#![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]
 
 #[path = "cluster/advisory.rs"]
 mod advisory;

@@ -8,6 +8,7 @@
 //! failure interrupted.
 
 #![cfg(test)]
+#![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};

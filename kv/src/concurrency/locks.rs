@@ -3,7 +3,7 @@
 //! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
 //! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
-//! ([`crate::db::Node::detect_deadlock`]).
+//! ([`crate::txn::Gateway::detect_deadlock`]).
 //!
 //! A remote transaction sends requests that may be lost, so it keeps its queue position between requests
 //! ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or when its

@@ -281,7 +281,7 @@ proptest! {
         let expected = a.cmp(&b).then(y.cmp(&x));
         let (left, right) = (history_key(&a, Timestamp(x)), history_key(&b, Timestamp(y)));
         prop_assert_eq!(left.cmp(&right), expected);
-        prop_assert_eq!(version::decode_history_key(&left).unwrap(), (a.clone(), Timestamp(x)));
+        prop_assert_eq!(decode_history_key(&left).unwrap(), (a.clone(), Timestamp(x)));
         prop_assert_eq!(history_bound(&a) <= right, a <= b);
         let (from, to) = gc::history_span(&a);
         prop_assert_eq!(from <= right && right < to, a == b);
@@ -297,5 +297,5 @@ fn rows(engine: &dyn Engine, space: Space) -> Vec<(Bytes, Bytes)> {
 fn damaged_versions_are_refused() {
     assert!(Header::decode(&[0; 16]).is_err());
     assert!(Header::decode(&[9; 17]).is_err());
-    assert!(version::decode_history_key(b"abc").is_err());
+    assert!(decode_history_key(b"abc").is_err());
 }

@@ -255,7 +255,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     batch.remove(Space::Kv, b"n".to_vec());
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
-    assert_eq!(left_behind.told(), ["Merged(3)", "Placed(2)"]);
+    assert_eq!(left_behind.told(), ["Merged(3)", "SnapshotInstalled(2)"]);
     assert_eq!(left_behind.get("n"), None);
     assert_eq!(left_behind.get("b").unwrap(), "left");
     assert!(left_behind.state.intents.has(b"q", Timestamp(20)).unwrap());

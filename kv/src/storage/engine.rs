@@ -143,7 +143,7 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Whether flushes and compactions are falling behind. If that continues, every write stalls
-    /// for seconds, so large transactions are throttled first ([`crate::txn::Txn::make_room`]).
+    /// for seconds, so large transactions are throttled first ([`crate::txn::Txn::spill_if_full`]).
     fn is_behind(&self) -> bool {
         false
     }

@@ -293,8 +293,12 @@ mod tests {
             expr: "(a > 0)".to_owned(),
             not_valid: false,
         };
-        assert_eq!(check_constraint(&check, false), "CHECK ((a > 0))");
+        let cx = &crate::types::testing::Fixed::UTC;
+        assert_eq!(check_constraint(&check, false, cx), "CHECK ((a > 0))");
         check.not_valid = true;
-        assert_eq!(check_constraint(&check, true), "CHECK (a > 0) NOT VALID");
+        assert_eq!(
+            check_constraint(&check, true, cx),
+            "CHECK (a > 0) NOT VALID"
+        );
     }
 }

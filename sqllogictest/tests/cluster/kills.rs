@@ -192,6 +192,7 @@ fn write(load: &Load, writer: usize) {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one scenario, in order")]
 fn kill_9_of_any_node_loses_nothing() {
     let kills: usize = std::env::var("PONTOON_KILLS")
         .ok()

@@ -180,7 +180,7 @@ impl Executor {
         let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
         for (i, row) in right_rows.iter().enumerate() {
             self.look(i)?;
-            let env = Env::new(&right_slots, row, outer);
+            let env = Env::new(right_slots, row, outer);
             if let Some(key) = self.join_key(keys, false, &env)? {
                 by_key
                     .entry(key)
