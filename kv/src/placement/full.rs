@@ -94,9 +94,8 @@ impl FullDisks {
         self.view.nodes.iter().any(|status| {
             let (row, node) = (&status.row, status.row.place.node);
             let works = status.alive && row.state == NodeState::Active && row.roles.data;
-            let is_within_limit =
-                status.usage.free_bytes / 2 > left && !self.notices.contains_key(&node);
-            works && is_within_limit && !old.contains(&node)
+            let has_space = status.usage.free_bytes / 2 > left && !self.notices.contains_key(&node);
+            works && has_space && !old.contains(&node)
         })
     }
 }

@@ -300,10 +300,9 @@ impl<'a> Plan<'a> {
             }
             self.shift(node, to);
             let leaves = self.leaves_for(range, node, calm);
-            let is_within_limit =
-                leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
+            let has_slot = leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
             self.shift(to, node);
-            if is_within_limit {
+            if has_slot {
                 return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
             }
         }

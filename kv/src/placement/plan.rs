@@ -287,11 +287,11 @@ impl<'a> Plan<'a> {
             let was_full = planner_input.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
-            let (is_full, is_within_limit) = (was_full(FULL_FOR), works && !full);
+            let (is_full, has_space) = (was_full(FULL_FOR), works && !full);
             let node_state = PlannedNode {
                 status,
-                takes: is_within_limit && !was_full(SPARED_FOR),
-                is_spared: is_within_limit && was_full(SPARED_FOR) && !is_full,
+                takes: has_space && !was_full(SPARED_FOR),
+                is_spared: has_space && was_full(SPARED_FOR) && !is_full,
                 is_full,
                 bad: dead || !active || !status.row.roles.data || is_full,
                 leads: works && !is_full,

@@ -19,14 +19,14 @@ const STEADY_BYTES_MAX: u64 = 1 << 20;
 impl Store {
     /// Frees the memtables and the caches of the engine and the replicas, for a node that has become idle.
     pub async fn release_memory(&self) {
-        let (engine, is_within_limit) = (Arc::clone(&self.engine), !self.disk_budget.is_low());
+        let (engine, has_space) = (Arc::clone(&self.engine), !self.disk_budget.is_low());
         let replicas = self.router.ranges.all();
         let release = move || {
             for replica in replicas {
                 replica.state().recent.lock().clear();
             }
             engine.clear_caches();
-            if is_within_limit {
+            if has_space {
                 engine.release_memtables()?;
             }
             engine.release_stale()
