@@ -49,9 +49,9 @@ pub(crate) struct VerifyCommand {
 }
 
 fn address(host: &str) -> Result<Address, Failure> {
-    let unexpected_response = || Failure::Usage(format!("{host:?} is no address; write HOST:PORT"));
-    let (name, port) = host.rsplit_once(':').ok_or_else(unexpected_response)?;
-    let port = port.parse().map_err(|_| unexpected_response())?;
+    let invalid = || Failure::Usage(format!("{host:?} is no address; write HOST:PORT"));
+    let (name, port) = host.rsplit_once(':').ok_or_else(invalid)?;
+    let port = port.parse().map_err(|_| invalid())?;
     Ok(Address {
         host: name.trim_matches(['[', ']']).to_owned(),
         ..Address::local(port)
