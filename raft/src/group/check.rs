@@ -33,10 +33,7 @@ impl Group {
             "only applied entries are purged",
         )?;
         match &running {
-            Running::Core(core) => ensure(
-                !core.is_quiescent() || self.leader_hint().is_some(),
-                "a quiescent replica knows a leader",
-            ),
+            Running::Core(_) => Ok(()),
             Running::SingleReplica(single) => single.check(),
         }
     }

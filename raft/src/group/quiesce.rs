@@ -16,7 +16,8 @@
 //! Safety does not depend on this module. A quiescent leader's lease expires as usual, after which it serves
 //! nothing without a quorum round trip. Timers affect only liveness.
 //!
-//! Invariant: a replica whose timers are off knows a leader and has applied its whole log.
+//! Invariant: a replica stops its timers only if it knows a leader and has applied its whole log. An election
+//! that is already in flight can still depose that leader; the next supervisor round then restarts the timers.
 //! Invariant: while a leader's timers run, so do its members', after at most one heartbeat.
 
 use std::sync::Arc;
@@ -208,7 +209,9 @@ impl GroupInner {
             quiescence.rounds.fetch_add(1, Ordering::Relaxed) + 1
         };
         let passed_ms = u64::from(rounds) * config.supervise_ms.max(1);
-        if core.is_quiescent() {
+        if core.is_quiescent() && core.leader_hint().is_none() {
+            core.resume_timers();
+        } else if core.is_quiescent() {
             let spread_ms = self.id.0 % PROBE_SPREAD * config.supervise_ms;
             if self.cell.led_term() == 0 && passed_ms >= PROBE_MS + spread_ms {
                 quiescence.rounds.store(0, Ordering::Relaxed);
