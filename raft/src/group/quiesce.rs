@@ -16,8 +16,8 @@
 //! Safety does not depend on this module. A quiescent leader's lease expires as usual, after which it serves
 //! nothing without a quorum round trip. Timers affect only liveness.
 //!
-//! Invariant: a replica stops its timers only if it knows a leader and has applied its whole log. An election
-//! that is already in flight can still depose that leader; the next supervisor round then restarts the timers.
+//! Invariant: a replica stops its timers only if it knows a leader and has applied its whole log. If it loses
+//! that leader afterwards, the next supervisor round restarts the timers.
 //! Invariant: while a leader's timers run, so do its members', after at most one heartbeat.
 
 use std::sync::Arc;

@@ -631,7 +631,7 @@ fn a_full_disk_that_gets_room_again_holds_the_log_and_loses_nothing() {
         };
         logs[0].append(vec![entry], Box::new(done));
         log.pump();
-        assert!(!log.stats().waits_for_space, "it goes on by itself");
+        assert!(!log.stats().waits_for_space, "the log resumes");
     }
     assert_eq!(durable.load(Ordering::SeqCst), 200);
     disk.crash();

@@ -11,9 +11,8 @@ use crate::engine::run::output_of;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::CreateView;
-use crate::types::Oid;
-use crate::types::UserTypes;
 use crate::types::format_type;
+use crate::types::{Oid, UserTypes};
 
 impl Ddl {
     pub(crate) async fn create_view(
@@ -76,8 +75,7 @@ impl Ddl {
         schema: Oid,
         name: &str,
     ) -> Result<Option<Arc<TableDesc>>, SqlError> {
-        let existing = self.change.relation_in(schema, name);
-        let replaced = match existing {
+        Ok(match self.change.relation_in(schema, name) {
             None => None,
             Some(Relation::View(view)) if create.replace => Some(view),
             Some(other) if create.replace => {
@@ -90,8 +88,7 @@ impl Ddl {
                 self.change.check_free(schema, name)?;
                 None
             }
-        };
-        Ok(replaced)
+        })
     }
 }
 
