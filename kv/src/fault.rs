@@ -15,19 +15,19 @@ pub(crate) enum Fault {
     /// A push rolls a transaction back without writing a record.
     ForgetsRollbacks,
     /// A push reports an expired transaction as rolled back without replicating the rollback.
-    GivesUpAlone,
+    UnreplicatedRollback,
     /// An ambiguous commit is retried without checking whether it succeeded.
     CommitsAgain,
     /// A transaction refreshes its read timestamp without validating its reads.
-    MovesBlindly,
+    UnvalidatedRefresh,
     /// Garbage collection removes versions that are still readable.
     CollectsEarly,
     /// The locks of an unresponsive node are taken over immediately.
-    TakesHastily,
+    EarlyLockTakeover,
     /// A late intent is written despite a rollback record.
-    AdmitsLate,
+    IntentAfterRollback,
     /// A spilled transaction takes its commit timestamp without clearing its open mark.
-    StaysOpen,
+    KeepsOpenMark,
     /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
     /// Async commit recovery checks only the primary intent.
@@ -45,11 +45,11 @@ pub(crate) enum Fault {
     /// Changes of the catalog are not announced.
     SkipAnnouncing,
     /// Ranges are merged before they are frozen on all nodes.
-    SkipSettling,
+    SkipFreezeWait,
     /// Commits over several ranges take their timestamps before their intents are in place.
     EarlyTimestamps,
     /// Span watches are notified of only the first commit in an apply batch.
-    SkipNotes,
+    SkipWatchEvents,
     /// Splits do not wait for requests in progress, and entries are applied without a bounds check.
     SkipBounds,
     /// Entries are applied without checking the term in which they were evaluated.
@@ -63,9 +63,9 @@ pub(crate) enum Fault {
     /// Readers do not see intents.
     SkipIntents,
     /// Metadata watches do not wait for commits in progress.
-    HastyWatches,
+    WatchSkipsCommitWait,
     /// Announcements of catalog changes are not replicated, so only the current coordinator has them.
-    HastyAnnouncing,
+    UnreplicatedAnnouncement,
     /// A metadata watch subscribes to changes only after its read.
     SubscribesLate,
 }
@@ -107,6 +107,6 @@ impl Planted {
 impl Planted {
     /// Whether the enabled bug breaks two-phase commits but rarely async commits.
     pub(crate) fn needs_txn_record(&self) -> bool {
-        self.has(Fault::ForgetsRollbacks) || self.has(Fault::GivesUpAlone)
+        self.has(Fault::ForgetsRollbacks) || self.has(Fault::UnreplicatedRollback)
     }
 }

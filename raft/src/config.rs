@@ -53,12 +53,12 @@ impl Timing {
     }
 
     /// How long a peer's reply may be outstanding before the leader probes it instead of appending.
-    pub(crate) fn silence(&self) -> Duration {
+    pub(crate) fn reply_timeout(&self) -> Duration {
         Duration::from_millis(self.election_min_ms)
     }
 
     /// How long a follower refuses to vote after a leader's message.
-    pub(crate) fn promise(&self) -> Duration {
+    pub(crate) fn vote_guard_duration(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }
 }

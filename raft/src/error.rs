@@ -87,7 +87,7 @@ pub enum MembershipError {
 }
 
 impl MembershipError {
-    pub(crate) fn founded() -> Self {
+    pub(crate) fn already_initialized() -> Self {
         Self::Refused {
             reason: "the group has members already".to_owned(),
         }

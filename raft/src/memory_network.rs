@@ -134,7 +134,7 @@ impl MemoryNetwork {
         self.state.lock().links.clear();
     }
 
-    fn fate(&self, envelope: &Envelope) -> Delivery {
+    fn plan_delivery(&self, envelope: &Envelope) -> Delivery {
         let mut state = self.state.lock();
         state.sent += 1;
         let (from, to) = (envelope.from.place.node, envelope.to.place.node);
@@ -205,7 +205,7 @@ impl Transport for MemoryNetwork {
         envelope: Envelope,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Reply, TransportError>> {
-        let fate = self.fate(&envelope);
+        let fate = self.plan_delivery(&envelope);
         Box::pin(async move {
             let Some(host) = fate.host else {
                 return Err(TransportError::Unreachable {

@@ -304,7 +304,7 @@ pub(crate) mod tests {
 
     #[test]
     fn an_exchange_of_voters_needs_both_majorities() {
-        let said = sentence(&[4, 5], &[&[1, 2, 4], &[1, 4, 5]]);
-        assert!(said.contains("1 range has no majority"), "{said}");
+        let text = sentence(&[4, 5], &[&[1, 2, 4], &[1, 4, 5]]);
+        assert!(text.contains("1 range has no majority"), "{text}");
     }
 }

@@ -13,10 +13,10 @@ use smallvec::SmallVec;
 
 use crate::bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::{Steps, caught};
+use crate::interrupt::{Steps, catch_interrupt};
 use crate::memory_limit;
 use crate::types::array::check_items;
-use crate::types::elements::{ElementSet, Elements, are_alike, are_many};
+use crate::types::elements::{ElementSet, Elements, are_hash_compatible, is_worth_hashing};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
 use crate::types::wire::with_blanks;
 use crate::types::{
@@ -96,10 +96,10 @@ pub fn cast(
                 Datum::Text(s) if !is_array(from.oid) && from.oid != Oid::BPCHAR => {
                     return io::input(s, ty, cx);
                 }
-                _ => caught(|| io::output(&value, from, cx, &mut text))?,
+                _ => catch_interrupt(|| io::output(&value, from, cx, &mut text))?,
             }
             let _copy = memory_limit::take(text.len())?;
-            memory_limit::made(text.len())?;
+            memory_limit::track_allocation(text.len())?;
             io::input(&text, ty, cx)
         }
         CastKind::Typmod => typmod::apply(value, ty, explicit),
@@ -421,17 +421,19 @@ impl Interpreter<'_> {
         elements: &Elements,
     ) -> Result<Option<Arc<ElementSet>>, SqlError> {
         let element = registry().type_info(array.ty().oid).map(|t| t.element);
-        if !element.is_some_and(|element| are_alike(element, ty)) {
+        if !element.is_some_and(|element| are_hash_compatible(element, ty)) {
             return Ok(None);
         }
         match array {
-            Expr::Array { items, .. } if are_many(items.len()) => elements.of_constants(ty, || {
-                let constants = items.iter().map(|item| match item {
-                    Expr::Const(value, _) => Some(value),
-                    _ => None,
-                });
-                constants.collect()
-            }),
+            Expr::Array { items, .. } if is_worth_hashing(items.len()) => {
+                elements.of_constants(ty, || {
+                    let constants = items.iter().map(|item| match item {
+                        Expr::Const(value, _) => Some(value),
+                        _ => None,
+                    });
+                    constants.collect()
+                })
+            }
             Expr::Const(..) | Expr::Param(..) => match self.eval(array)? {
                 Datum::Array(array) => elements.of_array(ty, &array),
                 _ => Ok(None),

@@ -17,7 +17,7 @@
 //!   one, and at least every 10 ms.
 //! * [`Steps::step`] costs a nanosecond: it counts, and checks every few thousand steps.
 //! * [`sort_by`] is an interruptible sort.
-//! * [`caught`] makes infallible code, such as value output, interruptible.
+//! * [`catch_interrupt`] makes infallible code, such as value output, interruptible.
 //! * None of them takes a session: they use the thread-local that [`Bounds::watch`] or `Bounds::run` sets.
 //!   Without it, as in unit tests, they always succeed.
 //!
@@ -44,7 +44,7 @@ const CLIENT_EVERY_MS: u64 = 100;
 
 thread_local! {
     static CURRENT: RefCell<Option<Bounds>> = const { RefCell::new(None) };
-    /// Whether this thread is inside [`caught`].
+    /// Whether this thread is inside [`catch_interrupt`].
     static CATCHES: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -60,10 +60,12 @@ pub fn check() -> Result<(), SqlError> {
 }
 
 /// Adds to the bytes allocated by this thread's statement; returns the previous total.
-pub(crate) fn count_made(bytes: usize) -> usize {
+pub(crate) fn count_allocated(bytes: usize) -> usize {
     CURRENT.with_borrow(|current| {
         let flag = current.as_ref().map(|bounds| &bounds.cancel.0);
-        flag.map_or(0, |flag| flag.made.fetch_add(bytes, Atomic::Relaxed))
+        flag.map_or(0, |flag| {
+            flag.allocated_bytes.fetch_add(bytes, Atomic::Relaxed)
+        })
     })
 }
 
@@ -97,40 +99,40 @@ impl Steps {
         check()
     }
 
-    /// Counts one step and, on an interrupt, unwinds to [`caught`]. Has no effect outside it.
+    /// Counts one step and, on an interrupt, unwinds to [`catch_interrupt`]. Has no effect outside it.
     #[inline]
-    pub fn look(&mut self) {
+    pub fn checkpoint(&mut self) {
         if let Err(error) = self.step() {
-            leave(error);
+            unwind(error);
         }
     }
 }
 
-/// [`check`] for code that [`caught`] runs.
-pub(crate) fn look() {
+/// [`check`] for code that [`catch_interrupt`] runs.
+pub(crate) fn checkpoint() {
     if let Err(error) = check() {
-        leave(error);
+        unwind(error);
     }
 }
 
-/// Unwinds to [`caught`] with `error`. Has no effect outside it.
-pub(crate) fn leave(error: SqlError) {
+/// Unwinds to [`catch_interrupt`] with `error`. Has no effect outside it.
+pub(crate) fn unwind(error: SqlError) {
     if CATCHES.get() {
         resume_unwind(Box::new(error));
     }
 }
 
-/// Iterates over the characters of `text`; interruptible inside [`caught`].
-pub(crate) fn letters(text: &str) -> impl Iterator<Item = char> {
+/// Iterates over the characters of `text`; interruptible inside [`catch_interrupt`].
+pub(crate) fn interruptible_chars(text: &str) -> impl Iterator<Item = char> {
     let mut steps = Steps::default();
-    text.chars().inspect(move |_| steps.look())
+    text.chars().inspect(move |_| steps.checkpoint())
 }
 
-/// Appends `text`, prefixing each character with its `escape`, if any; interruptible inside [`caught`].
+/// Appends `text`, prefixing each character with its `escape`, if any; interruptible inside [`catch_interrupt`].
 pub(crate) fn push_escaped(text: &str, escape: impl Fn(char) -> Option<char>, out: &mut String) {
     let (mut steps, mut rest) = (Steps::default(), text);
     while let Some(at) = rest.find(|c| escape(c).is_some()) {
-        steps.look();
+        steps.checkpoint();
         let (plain, special) = rest.split_at(at);
         out.push_str(plain);
         let mut behind = special.chars();
@@ -153,19 +155,19 @@ pub fn sort_by<T>(
 ) -> Result<(), SqlError> {
     let mut steps = Steps::default();
     // Unwinding out of the sort loses no items.
-    caught(|| {
+    catch_interrupt(|| {
         items.sort_by(|a, b| {
-            steps.look();
+            steps.checkpoint();
             compare(a, b)
         });
     })
 }
 
-/// Runs code that cannot return an error but calls [`Steps::look`], and catches its interrupt.
+/// Runs code that cannot return an error but calls [`Steps::checkpoint`], and catches its interrupt.
 ///
 /// # Errors
 /// Those of [`check`]; the work of `body` is then incomplete.
-pub fn caught<T>(body: impl FnOnce() -> T) -> Result<T, SqlError> {
+pub fn catch_interrupt<T>(body: impl FnOnce() -> T) -> Result<T, SqlError> {
     let outer = CATCHES.replace(true);
     let done = catch_unwind(AssertUnwindSafe(body));
     CATCHES.set(outer);
@@ -190,8 +192,8 @@ struct Flag {
     hung_up: OnceLock<HungUp>,
     /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
     next_check_ms: AtomicU64,
-    /// See [`count_made`].
-    made: AtomicUsize,
+    /// See [`count_allocated`].
+    allocated_bytes: AtomicUsize,
 }
 
 impl CancelHandle {
@@ -215,7 +217,7 @@ impl CancelHandle {
     /// Discards earlier cancel requests and resets the allocation count at the start of a statement.
     pub(crate) fn clear(&self) {
         self.0.raised.store(false, Atomic::Release);
-        self.0.made.store(0, Atomic::Relaxed);
+        self.0.allocated_bytes.store(0, Atomic::Relaxed);
     }
 
     /// Waits for a cancel request.
@@ -377,9 +379,9 @@ mod tests {
         statement.cancel.cancel();
         let count = || {
             let mut steps = Steps::default();
-            (0..100_000).inspect(|_| steps.look()).count()
+            (0..100_000).inspect(|_| steps.checkpoint()).count()
         };
-        let ended = statement.watch(|| caught(count));
+        let ended = statement.watch(|| catch_interrupt(count));
         assert_eq!(ended.unwrap_err().state, SqlState::QUERY_CANCELED);
         assert_eq!(statement.watch(count), 100_000, "nobody catches it");
     }

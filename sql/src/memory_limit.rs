@@ -5,7 +5,7 @@
 //! limit that the node sets with [`limit`]:
 //!
 //! * [`take`] reserves a known size until the value is built;
-//! * [`made`] accounts for values, keys and columns built for many rows;
+//! * [`track_allocation`] accounts for values, keys and columns built for many rows;
 //! * [`push`], [`push_row`] and [`rows`] account for lists of small items;
 //! * [`Growth`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`Written`] value output.
 //!
@@ -86,8 +86,8 @@ pub fn take(bytes: usize) -> Result<Reservation, SqlError> {
 fn take_large(bytes: usize) -> Result<Reservation, SqlError> {
     // Building a value of this size is slow.
     interrupt::check()?;
-    let most = BYTES_MAX.load(Ordering::Relaxed);
-    if most == usize::MAX {
+    let limit = BYTES_MAX.load(Ordering::Relaxed);
+    if limit == usize::MAX {
         return Ok(Reservation(0));
     }
     let since = Instant::now();
@@ -97,24 +97,24 @@ fn take_large(bytes: usize) -> Result<Reservation, SqlError> {
             return Ok(Reservation(0));
         };
         let used = used.saturating_add(*taken);
-        if used.saturating_add(bytes) <= most {
+        if used.saturating_add(bytes) <= limit {
             *taken += bytes;
             return Ok(Reservation(bytes));
         }
         drop(taken);
         // Waiting on a session thread would block its other sessions.
         if scheduling::is_on_session_thread() || since.elapsed() > TIMEOUT {
-            return Err(no_room(bytes, used, most));
+            return Err(out_of_memory(bytes, used, limit));
         }
         interrupt::check()?;
         thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn no_room(bytes: usize, used: usize, most: usize) -> SqlError {
+fn out_of_memory(bytes: usize, used: usize, limit: usize) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
         .with_detail(format!(
-            "Failed on request of size {bytes}: the node uses {used} of {most} bytes."
+            "Failed on request of size {bytes}: the node uses {used} of {limit} bytes."
         ))
         .with_hint("Make smaller values, or start the node with more --memory-bytes.")
 }
@@ -125,16 +125,16 @@ fn no_room(bytes: usize, used: usize, most: usize) -> SqlError {
 /// # Errors
 /// Those of [`take`].
 #[inline]
-pub(crate) fn made(bytes: usize) -> Result<(), SqlError> {
+pub(crate) fn track_allocation(bytes: usize) -> Result<(), SqlError> {
     if bytes < COUNTED_MIN {
         return Ok(());
     }
-    kept(bytes)
+    track_retained(bytes)
 }
 
-/// [`made`] without the minimum size, for values that no row limit bounds: inputs retained by aggregates.
-pub(crate) fn kept(bytes: usize) -> Result<(), SqlError> {
-    let before = interrupt::count_made(bytes);
+/// [`track_allocation`] without the minimum size, for values that no row limit bounds: inputs retained by aggregates.
+pub(crate) fn track_retained(bytes: usize) -> Result<(), SqlError> {
+    let before = interrupt::count_allocated(bytes);
     counted(before, before + bytes)
 }
 
@@ -204,7 +204,7 @@ impl Growth {
     }
 }
 
-/// Interrupt and memory checks for writing a value's items to a string inside [`interrupt::caught`].
+/// Interrupt and memory checks for writing a value's items to a string inside [`interrupt::catch_interrupt`].
 #[derive(Debug)]
 pub(crate) struct Written {
     steps: interrupt::Steps,
@@ -222,10 +222,10 @@ impl Written {
 
     /// Counts one item. Unwinds on an interrupt or at the memory limit.
     #[inline]
-    pub(crate) fn look(&mut self, text: &str) {
-        self.steps.look();
+    pub(crate) fn checkpoint(&mut self, text: &str) {
+        self.steps.checkpoint();
         if let Err(error) = self.growth.at(text.len()) {
-            interrupt::leave(error);
+            interrupt::unwind(error);
         }
     }
 }

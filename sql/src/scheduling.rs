@@ -45,7 +45,7 @@ struct State {
     began: Option<Instant>,
 }
 
-const NOWHERE: State = State {
+const INITIAL_STATE: State = State {
     place: None,
     moves: false,
     vacated: None,
@@ -53,7 +53,7 @@ const NOWHERE: State = State {
 };
 
 thread_local! {
-    static STATE: Cell<State> = const { Cell::new(NOWHERE) };
+    static STATE: Cell<State> = const { Cell::new(INITIAL_STATE) };
 }
 
 /// Restores the previous state on drop, including during a panic.
@@ -81,7 +81,7 @@ pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) 
 
 /// Runs blocking code with moves disabled: a blocking wait cannot change threads.
 pub(crate) fn pinned<T>(body: impl FnOnce() -> T) -> T {
-    let _restore = Restore(STATE.replace(NOWHERE));
+    let _restore = Restore(STATE.replace(INITIAL_STATE));
     body()
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn is_on_session_thread() -> bool {
 
 /// Moves to the long-statement pool, ahead of work that may be long.
 pub async fn leave() {
-    away_from(Place::SessionThread).await;
+    move_off(Place::SessionThread).await;
 }
 
 /// Yields if this poll has run long, so that the session can handle pending events.
@@ -137,10 +137,10 @@ pub(crate) fn vacate_when_long(now: Instant) {
 
 /// Moves back to the session thread.
 pub async fn return_to_session_thread() {
-    away_from(Place::Pool).await;
+    move_off(Place::Pool).await;
 }
 
-async fn away_from(place: Place) {
+async fn move_off(place: Place) {
     poll_fn(|cx| {
         let state = STATE.get();
         if state.place != Some(place) {

@@ -119,9 +119,9 @@ fn load(client: Option<&mut Client>, schema: &str) {
     }
 }
 
-type Complaint = (String, String);
+type ReplayMismatch = (String, String);
 
-fn ask(client: &mut Client, entry: &Value) -> Result<(), Complaint> {
+fn ask(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch> {
     let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
     let sql = with_oids(client, sql)?;
     let parameters: Option<Vec<Option<&str>>> = entry
@@ -149,7 +149,7 @@ fn cause_of(error: &WireError) -> String {
     }
 }
 
-fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), Complaint> {
+fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), ReplayMismatch> {
     let Some(cols) = entry.get("cols").and_then(Value::as_array) else {
         return Ok(());
     };
@@ -209,7 +209,7 @@ fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), Complaint>
 }
 
 /// Replaces the placeholders by the server's OIDs.
-fn with_oids(client: &mut Client, sql: &str) -> Result<String, Complaint> {
+fn with_oids(client: &mut Client, sql: &str) -> Result<String, ReplayMismatch> {
     let mut out = String::new();
     let mut rest = sql;
     while let Some((before, after)) = rest.split_once("{{") {
@@ -230,7 +230,7 @@ fn with_oids(client: &mut Client, sql: &str) -> Result<String, Complaint> {
     Ok(out)
 }
 
-fn unresolved(kind: &str, name: &str) -> Complaint {
+fn unresolved(kind: &str, name: &str) -> ReplayMismatch {
     (
         format!("no oid of {kind} {name}"),
         "the object was not created".to_owned(),

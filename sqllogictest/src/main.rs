@@ -152,8 +152,8 @@ fn run(options: &Options) -> Result<bool, Failed> {
     if options.introspection {
         good &= introspection(options, &mut target, &mut report)?;
     }
-    if target.deaths() > 0 {
-        println!("the server died {} times", target.deaths());
+    if target.restarts() > 0 {
+        println!("the server died {} times", target.restarts());
         good = false;
     }
     if let Some(path) = &options.report {
@@ -209,10 +209,10 @@ fn generated(options: &Options) -> Result<bool, Failed> {
     for (message, count) in refused.into_iter().take(options.causes) {
         println!("  {count:>6}  {message}");
     }
-    if findings.deaths > 0 {
-        println!("the server died {} times", findings.deaths);
+    if findings.restarts > 0 {
+        println!("the server died {} times", findings.restarts);
     }
-    Ok(findings.different == 0 && findings.deaths == 0)
+    Ok(findings.different == 0 && findings.restarts == 0)
 }
 
 fn case_files(options: &Options) -> Result<Vec<PathBuf>, Failed> {
@@ -260,7 +260,7 @@ fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result
         "SQLite, sample"
     };
     finish(name, &tally, options.causes, report);
-    Ok(enough(options, &tally))
+    Ok(meets_min_rate(options, &tally))
 }
 
 fn family(
@@ -287,7 +287,7 @@ fn family(
     };
     let tally = suite.run(target, &mut progress(options))?;
     finish(name, &tally, options.causes, report);
-    Ok(enough(options, &tally))
+    Ok(meets_min_rate(options, &tally))
 }
 
 fn introspection(
@@ -300,7 +300,7 @@ fn introspection(
     };
     let tally = replay(&folder, &options.file, target, &mut progress(options))?;
     finish("introspection", &tally, options.causes, report);
-    Ok(enough(options, &tally))
+    Ok(meets_min_rate(options, &tally))
 }
 
 /// The folder of an external suite; prints a notice and returns `None` if it is absent.
@@ -313,7 +313,7 @@ fn corpus_folder(options: &Options, name: &str) -> Option<PathBuf> {
     None
 }
 
-fn enough(options: &Options, tally: &Tally) -> bool {
+fn meets_min_rate(options: &Options, tally: &Tally) -> bool {
     options.min_rate.is_none_or(|rate| tally.rate() >= rate)
 }
 

@@ -16,7 +16,7 @@ pub struct Target {
     address: Address,
     wait_max: Duration,
     files: u64,
-    deaths: u64,
+    restarts: u64,
 }
 
 /// The database cannot be reached at all.
@@ -50,7 +50,7 @@ impl Target {
             address,
             wait_max,
             files: 0,
-            deaths: 0,
+            restarts: 0,
         })
     }
 
@@ -63,7 +63,7 @@ impl Target {
             address,
             wait_max,
             files: 0,
-            deaths: 0,
+            restarts: 0,
         }
     }
 
@@ -73,8 +73,8 @@ impl Target {
     }
 
     /// How often the server had to be replaced because it died.
-    pub fn deaths(&self) -> u64 {
-        self.deaths
+    pub fn restarts(&self) -> u64 {
+        self.restarts
     }
 
     /// Where sessions connect to now.
@@ -134,7 +134,7 @@ impl Target {
             ));
         }
         if !self.alive() {
-            self.deaths += 1;
+            self.restarts += 1;
         }
         self.server = None;
         let server = Server::start(self.engine)?;

@@ -25,7 +25,7 @@ struct HintState {
     /// The last leader hint from the local replica of range 1.
     hint: Option<NodeId>,
     /// The round-robin position; it advances on failed attempts.
-    turn: usize,
+    round_robin: usize,
 }
 
 impl CoordinatorHint {
@@ -57,14 +57,14 @@ impl CoordinatorHint {
         let nodes = hint.into_iter().chain(others).filter(asked);
         let seeds = view_cache.seeds().into_iter().map(Recipient::Address);
         let all: Vec<_> = nodes.map(Recipient::Node).chain(seeds).collect();
-        all.get(state.turn % all.len().max(1)).cloned()
+        all.get(state.round_robin % all.len().max(1)).cloned()
     }
 
     /// Records that `node` responded as the coordinator.
     pub(crate) fn found(&self, node: NodeId) {
         let mut state = self.state.lock();
         state.presumed = Some(node);
-        state.turn = 0;
+        state.round_robin = 0;
     }
 
     /// Records that `asked` is not the coordinator, and its redirect target, if any.
@@ -73,7 +73,7 @@ impl CoordinatorHint {
         if named.is_some() {
             let mut state = self.state.lock();
             state.presumed = named;
-            state.turn = state.turn.wrapping_add(1);
+            state.round_robin = state.round_robin.wrapping_add(1);
         }
     }
 
@@ -84,7 +84,7 @@ impl CoordinatorHint {
             (Some(presumed), Recipient::Node(asked)) if presumed == *asked => state.presumed = None,
             // Another caller has found a different coordinator meanwhile.
             (Some(_), _) => {}
-            (None, _) => state.turn = state.turn.wrapping_add(1),
+            (None, _) => state.round_robin = state.round_robin.wrapping_add(1),
         }
     }
 }

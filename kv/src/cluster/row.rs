@@ -137,7 +137,7 @@ pub struct Report {
 
 impl Report {
     /// Whether a later report equals this one, ignoring disk usage.
-    pub fn still_holds(&self, later: &Self) -> bool {
+    pub fn equals_except_usage(&self, later: &Self) -> bool {
         let Self {
             row,
             usage: _,

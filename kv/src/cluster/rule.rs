@@ -102,7 +102,7 @@ impl Rule {
     }
 
     /// Counts the live, active nodes that may hold a replica, and the preferred leaders among them.
-    pub fn able(&self, nodes: &[NodeStatus]) -> (usize, usize) {
+    pub fn count_eligible(&self, nodes: &[NodeStatus]) -> (usize, usize) {
         let works = |status: &&NodeStatus| {
             let row = &status.row;
             status.alive && row.roles.data && row.state == NodeState::Active && self.admits(row)

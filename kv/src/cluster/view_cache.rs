@@ -49,7 +49,7 @@ impl ViewCache {
     }
 
     /// Restores the view that [`Self::encode`] wrote before a restart.
-    pub fn recall(&self, stored: &[u8]) -> Result<(), Error> {
+    pub fn restore(&self, stored: &[u8]) -> Result<(), Error> {
         let mut view: View = decode_row(stored)?;
         // Any view from the coordinator supersedes the restored one.
         view.revision = (0, 1);

@@ -46,7 +46,7 @@ struct OwnerRuns {
     owner: Owner,
     key_runs: Vec<LockRun>,
     /// Rows that have been converted to regular locks.
-    met: Vec<Bytes>,
+    decompressed: Vec<Bytes>,
 }
 
 impl OwnerRuns {
@@ -94,7 +94,7 @@ impl CompressedLocks {
         let own = self.0.entry(owner.txn).or_insert_with(|| OwnerRuns {
             owner,
             key_runs: Vec::new(),
-            met: Vec::new(),
+            decompressed: Vec::new(),
         });
         if keys.iter().all(|key| own.strength(key) >= Some(strength)) {
             return;
@@ -114,7 +114,7 @@ impl CompressedLocks {
         let mut holders = Vec::new();
         for own in self.0.values_mut() {
             if let Some(strength) = own.strength(key) {
-                own.met.push(key.clone());
+                own.decompressed.push(key.clone());
                 holders.push((own.owner, strength));
             }
         }
@@ -123,7 +123,9 @@ impl CompressedLocks {
 
     /// Removes a transaction's batches; returns the rows that were converted to regular locks.
     pub(super) fn remove(&mut self, txn: Timestamp) -> Vec<Bytes> {
-        self.0.remove(&txn).map_or_else(Vec::new, |own| own.met)
+        self.0
+            .remove(&txn)
+            .map_or_else(Vec::new, |own| own.decompressed)
     }
 
     /// The batches that may contain rows at or above `key`.
@@ -131,7 +133,7 @@ impl CompressedLocks {
         let mut found = self.clone();
         for own in found.0.values_mut() {
             own.key_runs.retain(|key_run| &key_run.last[..] >= key);
-            own.met.retain(|met| &met[..] >= key);
+            own.decompressed.retain(|row| &row[..] >= key);
         }
         found.0.retain(|_, own| !own.key_runs.is_empty());
         found

@@ -235,7 +235,7 @@ impl Row {
         held.map(|(_, strength)| *strength)
     }
 
-    fn place_of(&self, txn: TxnId) -> Option<usize> {
+    fn queue_position(&self, txn: TxnId) -> Option<usize> {
         self.queue.iter().position(|waiter| waiter.owner.txn == txn)
     }
 
@@ -344,7 +344,7 @@ impl LockTable {
         if held.is_some_and(|held| held >= strength) {
             return Ok(LockOutcome::Held);
         }
-        let place = row.place_of(txn);
+        let place = row.queue_position(txn);
         let ahead = match place {
             Some(place) => place,
             None if held.is_some() => 0,
@@ -510,7 +510,7 @@ impl LockTable {
         let Some(row) = rows.rows.get_mut(key) else {
             return false;
         };
-        let place = row.place_of(txn);
+        let place = row.queue_position(txn);
         if let Some(place) = place {
             row.queue.remove(place);
         }
@@ -579,7 +579,7 @@ impl LockTable {
         let Some(row) = rows.rows.get(key) else {
             return Vec::new();
         };
-        let Some(place) = row.place_of(txn) else {
+        let Some(place) = row.queue_position(txn) else {
             return Vec::new();
         };
         let Some(strength) = row.queue.get(place).map(|waiter| waiter.strength) else {

@@ -56,7 +56,7 @@ impl Coordinator {
                 return Ok(Answer::Denied(Denial::Token));
             }
             let known = rows(&txn, keys::node_span()).await?;
-            let row = match recognise(&candidate, &known) {
+            let row = match find_joined_node(&candidate, &known) {
                 Ok(Some(row)) => row,
                 Ok(None) => {
                     let number = match number {
@@ -158,7 +158,7 @@ impl Coordinator {
 }
 
 /// The row of a node that has joined before; `None` if it is new.
-fn recognise(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
+fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut born = known.iter();
     match born.find(|row| row.birth == candidate.row.birth) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),

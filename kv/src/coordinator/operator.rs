@@ -24,7 +24,7 @@ use crate::placement::{self, PlacementConfig, PlannerInput};
 use crate::range::Refusal;
 
 /// How long a range that an operator has placed stays pinned.
-const HELD: Duration = Duration::from_secs(600);
+const PIN_DURATION: Duration = Duration::from_secs(600);
 /// Timeout for a requested move.
 const MOVE_MAX: Duration = Duration::from_secs(3_600);
 
@@ -76,7 +76,7 @@ impl OperatorRequests {
             }
             why.is_none()
         });
-        held.retain(|_, since| now.saturating_sub(*since) < HELD);
+        held.retain(|_, since| now.saturating_sub(*since) < PIN_DURATION);
         let wanted = moves
             .iter()
             .map(|(range, (from, to, _))| (*range, (*from, *to)));

@@ -84,7 +84,7 @@ impl NodeReports {
         inner.changes += 1;
         let node = report.row.place.node;
         let known = inner.reports.get(&node);
-        let holds = known.is_some_and(|(known, _)| known.still_holds(&report));
+        let holds = known.is_some_and(|(known, _)| known.equals_except_usage(&report));
         inner.report_changes += u64::from(!holds);
         inner.reports.insert(node, (report, now));
     }

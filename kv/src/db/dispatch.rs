@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::oracle::Moment;
 use crate::range::Refusal;
 use crate::routing::CallHandler;
-use crate::txn::whole_ms;
+use crate::txn::as_millis;
 
 /// Timeout for draining a node's leaderships.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -88,7 +88,7 @@ impl Node {
             }
             Call::HeartbeatAgeOf(node) => {
                 let silence = self.coordinator.time_since_heartbeat(node)?;
-                Ok(Answer::Silence(whole_ms(silence)))
+                Ok(Answer::Silence(as_millis(silence)))
             }
             Call::SettledBefore(at) => Ok(Answer::Settled(self.store.settled_before(at).await)),
             Call::Discard { span, at } => {

@@ -54,8 +54,8 @@ impl Node {
     pub async fn start(mut parts: NodeParts) -> Result<Arc<Self>, Error> {
         parts.engine = Arc::new(RowCache::over(parts.engine));
         let runtime = Runtime::current()?;
-        let (news, events) = tokio::sync::mpsc::unbounded_channel();
-        let opener = parts.open_storage(&runtime, news).await?;
+        let (replica_events, events) = tokio::sync::mpsc::unbounded_channel();
+        let opener = parts.open_storage(&runtime, replica_events).await?;
         let (ranges, closed) = opener
             .open_stored(&*parts.log, parts.initial_ranges())
             .await?;

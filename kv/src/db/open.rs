@@ -487,7 +487,7 @@ async fn establish_identity(
     };
     if let Some(with) = cluster_options {
         if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
-            with.view_cache.recall(&stored)?;
+            with.view_cache.restore(&stored)?;
         }
         renew_own_row(engine, with, identity.place)?;
     }

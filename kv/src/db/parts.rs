@@ -75,7 +75,7 @@ impl NodeParts {
     pub(super) async fn open_storage(
         &self,
         runtime: &Runtime,
-        news: UnboundedSender<ReplicaEvent>,
+        replica_events: UnboundedSender<ReplicaEvent>,
     ) -> Result<ReplicaOpener, Error> {
         let mut host_config = HostConfig::new(self.me.place);
         host_config.timing = self.config.timing;
@@ -119,7 +119,7 @@ impl NodeParts {
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
             runtime: runtime.clone(),
             disk_budget,
-            news,
+            replica_events,
             before_replica: self.config.before_replica,
         })
     }

@@ -87,7 +87,7 @@ impl MetadataWatch {
         loop {
             let left = until.saturating_sub(self.runtime.monotonic());
             let look = left.min(POLL_INTERVAL);
-            let metadata_writes = system.state().metadata_writes.beyond(seen);
+            let metadata_writes = system.state().metadata_writes.wait_past(seen);
             let heard = self.runtime.timeout(look, metadata_writes).await;
             if heard.is_some() || look == left {
                 return Ok(());

@@ -35,19 +35,19 @@ pub struct Changes {
     since: Timestamp,
     at: Timestamp,
     upto: Timestamp,
-    most: usize,
+    limit: usize,
 }
 
 impl Changes {
-    /// Collects writes after `since` and at or below `at`: about `most` changes, or the whole first commit if
+    /// Collects writes after `since` and at or below `at`: about `limit` changes, or the whole first commit if
     /// that is larger.
-    pub fn new(since: Timestamp, at: Timestamp, most: usize) -> Self {
+    pub fn new(since: Timestamp, at: Timestamp, limit: usize) -> Self {
         Self {
             found: BTreeMap::new(),
             since,
             at,
             upto: at,
-            most,
+            limit,
         }
     }
 
@@ -122,7 +122,7 @@ impl Changes {
             old,
         };
         self.found.insert((commit, key), change);
-        while self.found.len() > self.most {
+        while self.found.len() > self.limit {
             let first = self.found.first_key_value().map(|((commit, _), _)| *commit);
             let last = self.found.last_key_value().map(|((commit, _), _)| *commit);
             let Some(last) = last.filter(|last| Some(*last) != first) else {

@@ -13,7 +13,7 @@ pub struct VersionScan {
     snapshot: Box<dyn EngineSnapshot>,
     cursor: Box<dyn Cursor>,
     at: Timestamp,
-    met_newer: bool,
+    saw_newer_version: bool,
 }
 
 impl VersionScan {
@@ -30,19 +30,20 @@ impl VersionScan {
             snapshot,
             cursor,
             at,
-            met_newer: false,
+            saw_newer_version: false,
         }
     }
 
     /// Whether a key scanned so far has a version or tombstone above the read timestamp.
-    pub fn met_newer(&self) -> bool {
-        self.met_newer
+    pub fn saw_newer_version(&self) -> bool {
+        self.saw_newer_version
     }
 
     /// Calls `visit` with each visible row until it returns false; returns whether there may be more.
     pub fn for_each(&mut self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<bool, Error> {
         let mut failed = None;
-        let (snapshot, at, met_newer) = (&*self.snapshot, self.at, &mut self.met_newer);
+        let (snapshot, at, saw_newer_version) =
+            (&*self.snapshot, self.at, &mut self.saw_newer_version);
         let more = self.cursor.for_each(&mut |key, stored| {
             let header = match Header::decode(stored) {
                 Ok(header) => header,
@@ -54,7 +55,7 @@ impl VersionScan {
             if header.commit <= at {
                 return header.tombstone || visit(key, Header::value_of(stored));
             }
-            *met_newer = true;
+            *saw_newer_version = true;
             match older(snapshot, key, at, header) {
                 Ok(Some(old)) if !old.header.tombstone => visit(key, &old.value),
                 Ok(_) => true,
@@ -80,7 +81,7 @@ impl VersionScan {
                     return Ok(Some((key, stored.slice(HEADER_LEN..))));
                 }
             } else {
-                self.met_newer = true;
+                self.saw_newer_version = true;
                 let old = older(&*self.snapshot, &key, self.at, header)?;
                 if let Some(value) = old.and_then(Version::into_value) {
                     return Ok(Some((key, value)));

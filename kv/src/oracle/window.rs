@@ -40,7 +40,7 @@ impl Window {
 
     /// Like [`Self::take`], but reserves `count` consecutive timestamps and returns the first.
     pub fn take_block(&self, term: u64, wall_ms: u64, count: u32) -> Option<Moment> {
-        let at = self.take_bare(term, wall_ms, count)?;
+        let at = self.take_unannounced(term, wall_ms, count)?;
         // Invariant: loaded after the timestamp is taken. An announced commit with a smaller timestamp
         // updates `announced` before taking its own.
         let announced = Timestamp(self.announced.load(Ordering::SeqCst));
@@ -53,14 +53,14 @@ impl Window {
         let _one = self.announcing.lock();
         // Invariant: set before the timestamp is taken, so that callers with a larger one see it.
         let before = self.announced.swap(u64::MAX, Ordering::SeqCst);
-        let taken = self.take_bare(term, wall_ms, 1);
+        let taken = self.take_unannounced(term, wall_ms, 1);
         let announced = taken.map_or(before, |taken| taken.0);
         debug_assert!(before <= announced, "Invariant: announcements rise");
         self.announced.store(announced, Ordering::SeqCst);
         taken
     }
 
-    fn take_bare(&self, term: u64, wall_ms: u64, count: u32) -> Option<Timestamp> {
+    fn take_unannounced(&self, term: u64, wall_ms: u64, count: u32) -> Option<Timestamp> {
         if self.term.load(Ordering::SeqCst) != term {
             return None;
         }

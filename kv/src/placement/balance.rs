@@ -13,15 +13,15 @@ pub(super) const BALANCING_MAX: usize = 2;
 pub(super) const LEADER_IMBALANCE_MAX: usize = 2;
 
 impl Plan<'_> {
-    /// Plans the first few steps that `next` proposes for `calm`, in order. Each step updates the
+    /// Plans the first few steps that `next` proposes for `stable`, in order. Each step updates the
     /// counts that the next one sees.
-    pub(super) fn some<'r>(
+    pub(super) fn plan_steps<'r>(
         &mut self,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
         next: impl Fn(&Self, &RangeReport) -> Option<(ChangeKind, &'static str)>,
     ) -> Vec<Planned<'r>> {
         let mut planned = Vec::new();
-        for range in calm {
+        for range in stable {
             if planned.len() >= BALANCING_MAX {
                 break;
             }
@@ -60,7 +60,7 @@ impl Plan<'_> {
             ));
         }
         let leader = self.node_states.get(&range.leader.place.node)?;
-        let to = self.successor(range, &self.equals(range))?;
+        let to = self.successor(range, &self.leader_candidates(range))?;
         let successor = self.node_state(range, to)?;
         let more = leader.leaders.checked_sub(successor.leaders)?;
         // Within the tolerance for load, move a leader only if load does not become less even.

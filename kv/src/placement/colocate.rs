@@ -18,7 +18,7 @@ use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
 use crate::placement::plan::{Plan, PlannerInput, shared};
 
-const WHY: &str = "two small ranges are to be on the same nodes, to become one";
+const REASON: &str = "two small ranges are to be on the same nodes, to become one";
 
 /// The colocation of a range with its neighbour.
 pub(super) struct Colocation {
@@ -47,7 +47,7 @@ impl Colocation {
         plan: &Plan<'_>,
         range: &RangeReport,
     ) -> Option<(ChangeKind, &'static str)> {
-        operator::toward(plan, range, self.way).map(|what| (what, WHY))
+        operator::next_step(plan, range, self.way).map(|what| (what, REASON))
     }
 
     /// The moving range, if neither range needs repair.
@@ -73,7 +73,7 @@ pub(super) fn next(
     apart.sort_by_key(|(distance, bytes, (left, _))| (*distance, *bytes, left.descriptor.range));
     let mut found = apart
         .into_iter()
-        .filter_map(|(.., pair)| approach(plan, planner_input, *pair));
+        .filter_map(|(.., pair)| colocation_step(plan, planner_input, *pair));
     found.next()
 }
 
@@ -82,20 +82,22 @@ fn distance((left, right): &Pair<'_>) -> usize {
     nodes(left).symmetric_difference(&nodes(right)).count()
 }
 
-fn approach(
+fn colocation_step(
     plan: &Plan<'_>,
     planner_input: &PlannerInput,
     (left, right): Pair<'_>,
 ) -> Option<Colocation> {
     let numbers = [left, right].map(|range| range.descriptor.range);
     let all: BTreeSet<NodeId> = nodes(left).union(&nodes(right)).copied().collect();
-    let takes = |node: &NodeId| {
+    let accepts_replicas = |node: &NodeId| {
         plan.node_states
             .get(node)
-            .is_some_and(|node_state| node_state.takes)
+            .is_some_and(|node_state| node_state.accepts_replicas)
     };
     let alike = votes(left) == votes(right);
-    if !alike || !all.iter().all(takes) || numbers.iter().any(|of| planner_input.held.contains(of))
+    if !alike
+        || !all.iter().all(accepts_replicas)
+        || numbers.iter().any(|of| planner_input.held.contains(of))
     {
         return None;
     }
@@ -105,7 +107,7 @@ fn approach(
         range.settled && !planner_input.changing.contains(&range.descriptor.range)
     };
     // A range in mid-change cannot be judged; a later round checks it.
-    (!quiet(moves) || !quiet(other) || lasts(plan, (moves, other), way)).then_some(Colocation {
+    (!quiet(moves) || !quiet(other) || is_stable(plan, (moves, other), way)).then_some(Colocation {
         range: moves.descriptor.range,
         other: other.descriptor.range,
         way,
@@ -122,7 +124,7 @@ fn votes(range: &RangeReport) -> usize {
 /// one.
 fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     let key = |range: &RangeReport| {
-        let (near, number) = (nearness(plan, range), range.descriptor.range);
+        let (near, number) = (shared_tiers(plan, range), range.descriptor.range);
         (usize::MAX - near, range.bytes, number)
     };
     let comes = |range: &RangeReport, other: &RangeReport| {
@@ -142,7 +144,7 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
 }
 
 /// The shared locality tiers, summed over all pairs of voters.
-fn nearness(plan: &Plan<'_>, range: &RangeReport) -> usize {
+fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
     let node_states: Vec<_> = voters
         .iter()
@@ -185,7 +187,7 @@ fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(Nod
 }
 
 /// Whether both ranges need no repair, before and after the move.
-fn lasts(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
+fn is_stable(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
     let before = without(moves, member(moves, to));
     let Some(old) = member(&before, from) else {
         return false;

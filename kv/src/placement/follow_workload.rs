@@ -13,17 +13,17 @@ use crate::placement::plan::Plan;
 use crate::range::SYSTEM_RANGE;
 
 /// The count of recent requests needed to move a leader; it corresponds to 35 per second.
-const MOVED_FOR: u64 = 500;
+const REQUESTS_TO_MOVE: u64 = 500;
 /// The count needed to keep it there, which holds for half a minute after the last request.
-const STAYS_FOR: u64 = 100;
+const REQUESTS_TO_STAY: u64 = 100;
 
-const WHY: &str = "most of what it is asked comes from there";
+const REASON: &str = "most of what it is asked comes from there";
 
 /// Whether a range is led by its main request source.
 pub(super) fn is_led_at_source(range: &RangeReport) -> bool {
     range.user.is_some_and(|user| {
         user.node == range.leader.place.node
-            && user.requests >= STAYS_FOR
+            && user.requests >= REQUESTS_TO_STAY
             && user.requests >= user.of / 2
     })
 }
@@ -35,13 +35,13 @@ impl Plan<'_> {
         range: &RangeReport,
     ) -> Option<(ChangeKind, &'static str)> {
         let user = range.user?;
-        let most = user.requests >= MOVED_FOR && user.requests / 2 >= user.of / 3;
+        let most = user.requests >= REQUESTS_TO_MOVE && user.requests / 2 >= user.of / 3;
         if !most || range.descriptor.range == SYSTEM_RANGE {
             return None;
         }
         let to = voter(range, user.node)?;
         let complete = range.membership.learners().is_empty();
-        let successors = self.successors(range, &self.equals(range));
-        (complete && successors.contains(&to)).then_some((ChangeKind::Lead(to), WHY))
+        let successors = self.successors(range, &self.leader_candidates(range));
+        (complete && successors.contains(&to)).then_some((ChangeKind::Lead(to), REASON))
     }
 }

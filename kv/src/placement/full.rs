@@ -15,7 +15,7 @@ use crate::cluster::{NodeState, NodeStatus, View};
 /// A node counts as full for this long after a notice. It sends two per second.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(3);
 /// A node is avoided for this long after a notice: returning replicas would fill it again.
-pub(crate) const SPARED_FOR: Duration = Duration::from_secs(600);
+pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(600);
 
 /// A node's last full-disk notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

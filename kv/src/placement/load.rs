@@ -51,29 +51,30 @@ impl NodeLoad {
     }
 
     /// The amount by which this load exceeds `other`, if it is significant.
-    fn more(self, other: u64) -> Option<u64> {
+    fn significant_excess(self, other: u64) -> Option<u64> {
         let more = self.requests.checked_sub(other)?;
         (more > LOAD_MIN && more > self.requests / 3).then_some(more)
     }
 
     /// Half the average load of the node's ranges. A smaller move counts only if it is a large
     /// share of the imbalance; that test alone would never pass with many small ranges.
-    fn little(self) -> u64 {
+    fn small_move_threshold(self) -> u64 {
         self.requests / (self.ranges.max(1) as u64) / 2
     }
 
     /// Whether moving `moves` requests per second to a node with load `other` reduces the imbalance
     /// by enough that measurement noise cannot reverse the move.
-    fn evens(self, other: u64, moves: u64) -> bool {
-        self.more(other)
-            .is_some_and(|more| moves > (more / 10).min(self.little()) && moves < more / 3 * 2)
+    fn reduces_imbalance(self, other: u64, moves: u64) -> bool {
+        self.significant_excess(other).is_some_and(|more| {
+            moves > (more / 10).min(self.small_move_threshold()) && moves < more / 3 * 2
+        })
     }
 
-    /// Like [`Self::evens`], with the higher thresholds that justify copying the range.
+    /// Like [`Self::reduces_imbalance`], with the higher thresholds that justify copying the range.
     fn justifies_move(self, other: u64, moves: u64) -> bool {
-        self.more(other).is_some_and(|more| {
+        self.significant_excess(other).is_some_and(|more| {
             let much = more > LOAD_MIN * 2 && more > self.requests / 2;
-            much && moves > (more / 5).min(self.little()) && moves < more / 5 * 3
+            much && moves > (more / 5).min(self.small_move_threshold()) && moves < more / 5 * 3
         })
     }
 }
@@ -82,12 +83,12 @@ impl NodeLoad {
 type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
 impl<'a> Plan<'a> {
-    /// Plans leadership transfers to much less loaded nodes. `calm` is sorted by load.
-    pub(super) fn spread_leaders<'r>(&mut self, calm: &[&'r RangeReport]) -> Vec<Planned<'r>> {
-        let mut left = calm.to_vec();
+    /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by load.
+    pub(super) fn spread_leaders<'r>(&mut self, stable: &[&'r RangeReport]) -> Vec<Planned<'r>> {
+        let mut left = stable.to_vec();
         let mut planned: Vec<Planned<'r>> = Vec::new();
         let mut moves = 0;
-        for range in calm {
+        for range in stable {
             if moves >= BALANCING_MAX {
                 break;
             }
@@ -95,7 +96,7 @@ impl<'a> Plan<'a> {
             if planned.iter().any(|(of, ..)| of.descriptor.range == number) {
                 continue;
             }
-            let Some((to, back)) = self.relief(range, &left) else {
+            let Some((to, back)) = self.transfer_target(range, &left) else {
                 continue;
             };
             let both = [Some((*range, to)), back];
@@ -111,18 +112,24 @@ impl<'a> Plan<'a> {
     }
 
     /// The least loaded member to which a leadership transfer is worthwhile, if any.
-    fn relief<'r>(&self, range: &RangeReport, calm: &[&'r RangeReport]) -> Option<LoadMove<'r>> {
+    fn transfer_target<'r>(
+        &self,
+        range: &RangeReport,
+        stable: &[&'r RangeReport],
+    ) -> Option<LoadMove<'r>> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
         }
         let leader = self.node_states.get(&range.leader.place.node)?;
-        let others = self.successors(range, &self.equals(range)).into_iter();
+        let others = self
+            .successors(range, &self.leader_candidates(range))
+            .into_iter();
         let mut others: Vec<(ReplicaId, &PlannedNode<'_>)> = others
             .filter_map(|to| Some((to, self.node_state(range, to)?)))
             .collect();
         others.sort_by_key(|(to, node_state)| (node_state.requests, *to));
         let mut reliefs = others.into_iter().filter_map(|(to, node_state)| {
-            Some((to, self.counter_move(range, leader, node_state, calm)?))
+            Some((to, self.counter_move(range, leader, node_state, stable)?))
         });
         reliefs.next()
     }
@@ -134,13 +141,13 @@ impl<'a> Plan<'a> {
         range: &RangeReport,
         leader: &PlannedNode<'_>,
         other: &PlannedNode<'_>,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
     ) -> Option<Option<(&'r RangeReport, ReplicaId)>> {
-        let even = |moves| NodeLoad::of(leader).evens(other.requests, moves);
+        let even = |moves| NodeLoad::of(leader).reduces_imbalance(other.requests, moves);
         if other.leaders < leader.leaders {
             return even(range.requests).then_some(None);
         }
-        let back = self.goes_back(range, leader, other, calm);
+        let back = self.swap_candidate(range, leader, other, stable);
         if back.is_some() || other.leaders > leader.leaders || !self.stays_even(leader, other) {
             return back.map(Some);
         }
@@ -148,29 +155,29 @@ impl<'a> Plan<'a> {
     }
 
     /// A range led by `other` that can swap leaders with `range`, if that improves load balance.
-    fn goes_back<'r>(
+    fn swap_candidate<'r>(
         &self,
         range: &RangeReport,
         leader: &PlannedNode<'_>,
         other: &PlannedNode<'_>,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
     ) -> Option<(&'r RangeReport, ReplicaId)> {
         let node = leader.status.row.place.node;
-        let mut led = calm.iter().filter(|of| {
+        let mut led = stable.iter().filter(|of| {
             of.leader.place.node == other.status.row.place.node
                 && of.descriptor.range != SYSTEM_RANGE
                 && of.membership.learners().is_empty()
         });
         let (back, transfer_target) = led.find_map(|of| {
             let transfer_target = voter(of, node)?;
-            let heirs = self.successors(of, &self.equals(of));
+            let heirs = self.successors(of, &self.leader_candidates(of));
             heirs
                 .contains(&transfer_target)
                 .then_some((*of, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
         let moves = range.requests.saturating_sub(back.requests);
-        (moves >= back.requests && NodeLoad::of(leader).evens(other.requests, moves))
+        (moves >= back.requests && NodeLoad::of(leader).reduces_imbalance(other.requests, moves))
             .then_some((back, transfer_target))
     }
 
@@ -196,11 +203,11 @@ impl<'a> Plan<'a> {
     pub(super) fn spread_replicas<'r>(
         &mut self,
         planner_input: &PlannerInput,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
         let in_progress = in_progress(planner_input);
         let mut best = Vec::new();
-        for range in calm
+        for range in stable
             .iter()
             .filter(|range| is_copied(range) && !is_led_at_source(range))
         {
@@ -225,7 +232,7 @@ impl<'a> Plan<'a> {
         best.sort_by_key(|(gain, number, node, _)| (*gain, *number, *node));
         let tried: Vec<_> = best.into_iter().take(TRIED_MAX).collect();
         for (_, _, node, range) in &tried {
-            let planned = self.bring(range, *node, calm);
+            let planned = self.add_leader_replica(range, *node, stable);
             if !planned.is_empty() {
                 return planned;
             }
@@ -237,19 +244,19 @@ impl<'a> Plan<'a> {
         }
         let mut room = tried
             .iter()
-            .filter_map(|(_, _, node, range)| self.free_slot(range, *node, calm));
+            .filter_map(|(_, _, node, range)| self.free_slot(range, *node, stable));
         room.next().into_iter().collect()
     }
 
     /// The steps that add a replica on the node that should lead the range; none if they would be
     /// undone.
-    fn bring<'r>(
+    fn add_leader_replica<'r>(
         &mut self,
         range: &'r RangeReport,
         node: NodeId,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let Some(leaves) = self.leaves_for(range, node, calm) else {
+        let Some(leaves) = self.leaves_for(range, node, stable) else {
             return Vec::new();
         };
         let comes = (range, ChangeKind::Add(node), REASON_ADD);
@@ -262,14 +269,14 @@ impl<'a> Plan<'a> {
         let takers = self
             .node_states
             .values()
-            .filter(|node_state| node_state.takes);
+            .filter(|node_state| node_state.accepts_replicas);
         let fewest = takers.map(|node_state| node_state.replicas).min();
         if fewest.is_none_or(|fewest| here > fewest) {
             return Vec::new();
         }
         self.note(&comes.1, range);
-        let mut others = calm.iter().filter(|other| !is_same(other, range));
-        if let Some(other) = others.find(|other| self.can_go(other, node, leaves)) {
+        let mut others = stable.iter().filter(|other| !is_same(other, range));
+        if let Some(other) = others.find(|other| self.can_move(other, node, leaves)) {
             return vec![comes, (*other, ChangeKind::Add(leaves), REASON_REMOVE)];
         }
         if let Some(node_state) = self.node_states.get_mut(&node) {
@@ -284,24 +291,24 @@ impl<'a> Plan<'a> {
         &mut self,
         range: &RangeReport,
         node: NodeId,
-        calm: &[&'r RangeReport],
+        stable: &[&'r RangeReport],
     ) -> Option<Planned<'r>> {
-        self.leaves_for(range, node, calm)?;
+        self.leaves_for(range, node, stable)?;
         let here = self.count(node);
-        for other in calm.iter().filter(|other| !is_same(other, range)) {
+        for other in stable.iter().filter(|other| !is_same(other, range)) {
             let candidates = self.candidates(other);
             let fewer = candidates.filter(|(_, node_state)| node_state.replicas < here);
             let fewest = fewer.min_by_key(|(to, node_state)| (node_state.replicas, **to));
             let Some(to) = fewest.map(|(to, _)| *to) else {
                 continue;
             };
-            if !self.can_go(other, node, to) {
+            if !self.can_move(other, node, to) {
                 continue;
             }
-            self.shift(node, to);
-            let leaves = self.leaves_for(range, node, calm);
+            self.count_move(node, to);
+            let leaves = self.leaves_for(range, node, stable);
             let has_slot = leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
-            self.shift(to, node);
+            self.count_move(to, node);
             if has_slot {
                 return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
             }
@@ -316,7 +323,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Moves one replica from one node's count to another's.
-    fn shift(&mut self, from: NodeId, to: NodeId) {
+    fn count_move(&mut self, from: NodeId, to: NodeId) {
         if let Some(node_state) = self.node_states.get_mut(&from) {
             node_state.replicas = node_state.replicas.saturating_sub(1);
         }
@@ -330,10 +337,11 @@ impl<'a> Plan<'a> {
         &self,
         range: &RangeReport,
         node: NodeId,
-        calm: &[&RangeReport],
+        stable: &[&RangeReport],
     ) -> Option<NodeId> {
         let leaves = self.leaves(range, node)?;
-        self.would_lead(range, node, leaves, calm).then_some(leaves)
+        self.would_lead(range, node, leaves, stable)
+            .then_some(leaves)
     }
 
     /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
@@ -354,7 +362,7 @@ impl<'a> Plan<'a> {
         range: &RangeReport,
         node: NodeId,
         leaves: NodeId,
-        calm: &[&RangeReport],
+        stable: &[&RangeReport],
     ) -> bool {
         let node_states = |node: NodeId| self.node_states.get(&node);
         let (Some(leader), Some(comes)) = (node_states(range.leader.place.node), node_states(node))
@@ -369,7 +377,7 @@ impl<'a> Plan<'a> {
             return false;
         }
         if leaves != range.leader.place.node {
-            return self.counter_move(range, leader, comes, calm).is_some();
+            return self.counter_move(range, leader, comes, stable).is_some();
         }
         // The leader's replica is removed, so another member leads in the interim.
         let voters = range.membership.voters();
@@ -381,12 +389,13 @@ impl<'a> Plan<'a> {
                 ranges: transfer_target.leaders + 1,
                 requests: transfer_target.requests + range.requests,
             };
-            comes.leaders < leader.leaders && meanwhile.evens(comes.requests, range.requests)
+            comes.leaders < leader.leaders
+                && meanwhile.reduces_imbalance(comes.requests, range.requests)
         })
     }
 
     /// Whether a follower replica can move from one node to another.
-    fn can_go(&self, range: &RangeReport, from: NodeId, to: NodeId) -> bool {
+    fn can_move(&self, range: &RangeReport, from: NodeId, to: NodeId) -> bool {
         let mut free = self.candidates(range);
         is_copied(range)
             // A leader would have to transfer leadership first.

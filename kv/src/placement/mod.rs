@@ -45,8 +45,8 @@ mod tests;
 mod unmet;
 
 pub use full::FullNotice;
-pub(crate) use full::{FullDisks, SPARED_FOR};
+pub(crate) use full::{AVOIDED_FOR, FullDisks};
 pub use operator::{is_fulfilled, objection};
 pub(crate) use plan::has_caught_up;
 pub use plan::{PlacementConfig, PlannerInput, Step, plan, stuck};
-pub use unmet::{lacking, unmet};
+pub use unmet::{unmet, unsatisfiable_reason};

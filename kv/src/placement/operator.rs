@@ -14,7 +14,7 @@ use crate::placement::merge;
 use crate::placement::plan::{PlacementConfig, Plan, PlannerInput, has_caught_up};
 use crate::range::SYSTEM_RANGE;
 
-const WHY: &str = "an operator wants it";
+const REASON: &str = "an operator wants it";
 
 /// The reason to reject an operator's request; `None` if it is valid.
 pub fn objection(
@@ -25,8 +25,8 @@ pub fn objection(
 ) -> Option<String> {
     let plan = Plan::new(planner_input, placement_config);
     match *what {
-        OperatorAction::Move { from, to } => against_move(&plan, range, from, to),
-        OperatorAction::Lead(node) => against_lead(&plan, range, node),
+        OperatorAction::Move { from, to } => move_objection(&plan, range, from, to),
+        OperatorAction::Lead(node) => lead_objection(&plan, range, node),
         OperatorAction::Merge(right) => merge_objection(planner_input, range, right),
     }
 }
@@ -42,11 +42,11 @@ pub(super) fn next(
     range: &RangeReport,
     way: (NodeId, NodeId),
 ) -> Option<(ChangeKind, &'static str)> {
-    toward(plan, range, way).map(|what| (what, WHY))
+    next_step(plan, range, way).map(|what| (what, REASON))
 }
 
 /// Like [`next`], for any move and without the reason.
-pub(super) fn toward(
+pub(super) fn next_step(
     plan: &Plan<'_>,
     range: &RangeReport,
     (from, to): (NodeId, NodeId),
@@ -68,10 +68,15 @@ pub(super) fn toward(
     Some(ChangeKind::Voters(voters))
 }
 
-fn against_move(plan: &Plan<'_>, range: &RangeReport, from: NodeId, to: NodeId) -> Option<String> {
+fn move_objection(
+    plan: &Plan<'_>,
+    range: &RangeReport,
+    from: NodeId,
+    to: NodeId,
+) -> Option<String> {
     let number = range.descriptor.range;
     let Some(old) = voter(range, from) else {
-        return Some(no_vote(range, from));
+        return Some(not_a_voter(range, from));
     };
     if voter(range, to).is_some() {
         return Some(format!("{to} has a replica of range {number} already"));
@@ -81,7 +86,7 @@ fn against_move(plan: &Plan<'_>, range: &RangeReport, from: NodeId, to: NodeId) 
             "range {number} has no other replica, which could lead it meanwhile"
         ));
     }
-    if let Some(why) = unfit(plan, to) {
+    if let Some(why) = ineligibility(plan, to) {
         return Some(format!("{to} cannot be given a replica: {why}"));
     }
     let before = without(range, member(range, to));
@@ -89,10 +94,10 @@ fn against_move(plan: &Plan<'_>, range: &RangeReport, from: NodeId, to: NodeId) 
     repair_objection(plan, &before, &after)
 }
 
-fn against_lead(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<String> {
+fn lead_objection(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<String> {
     let number = range.descriptor.range;
     let Some(replica) = voter(range, node) else {
-        return Some(no_vote(range, node));
+        return Some(not_a_voter(range, node));
     };
     if range.leader.replica == replica {
         return Some(format!("{node} leads range {number} already"));
@@ -102,7 +107,7 @@ fn against_lead(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<St
         .get(&node)
         .is_some_and(|node_state| node_state.leads)
     {
-        let why = unfit(plan, node).unwrap_or_default();
+        let why = ineligibility(plan, node).unwrap_or_default();
         return Some(format!("{node} cannot lead: {why}"));
     }
     if !has_caught_up(range, replica) {
@@ -172,12 +177,12 @@ fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) 
 }
 
 /// Why a node cannot receive replicas.
-fn unfit(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
+fn ineligibility(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
     let Some(node_state) = plan.node_states.get(&node) else {
         return Some("there is no such node");
     };
     let status = node_state.status;
-    match node_state.takes {
+    match node_state.accepts_replicas {
         true => None,
         false if status.row.state != NodeState::Active => Some("it leaves the cluster"),
         false if !status.row.roles.data => Some("it does not have the role data"),
@@ -187,7 +192,7 @@ fn unfit(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
     }
 }
 
-fn no_vote(range: &RangeReport, node: NodeId) -> String {
+fn not_a_voter(range: &RangeReport, node: NodeId) -> String {
     let number = range.descriptor.range;
     let voters: BTreeSet<_> = range.membership.voters();
     let members = range.membership.members.iter();

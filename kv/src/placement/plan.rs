@@ -9,7 +9,7 @@ use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, NodeState, NodeStatus, RangeChange, RangeReport, Rules};
 use crate::placement::colocate::{self, Colocation};
-use crate::placement::full::{FULL_FOR, SPARED_FOR};
+use crate::placement::full::{AVOIDED_FOR, FULL_FOR};
 use crate::placement::merge::{self, Pair};
 use crate::placement::operator;
 use crate::range::SYSTEM_RANGE;
@@ -113,9 +113,9 @@ pub(super) type Planned<'r> = (&'r RangeReport, ChangeKind, &'static str);
 pub(super) struct PlannedNode<'a> {
     pub(super) status: &'a NodeStatus,
     /// It may be given replicas.
-    pub(super) takes: bool,
-    /// It was full lately, and is given a replica only to replace a lost one.
-    is_spared: bool,
+    pub(super) accepts_replicas: bool,
+    /// It was full recently, and is given a replica only to replace a lost one.
+    is_avoided: bool,
     /// Its disk is full.
     is_full: bool,
     /// Its replicas must move away.
@@ -123,7 +123,7 @@ pub(super) struct PlannedNode<'a> {
     /// It may lead.
     pub(super) leads: bool,
     /// Its last heartbeat is recent enough for it to become a leader.
-    heard: bool,
+    is_responsive: bool,
     pub(super) replicas: usize,
     pub(super) leaders: usize,
     /// Requests a second to the ranges that it leads.
@@ -193,7 +193,7 @@ pub fn stuck(
     let plan = Plan::new(planner_input, placement_config);
     let members = Members::of(&plan, range);
     let learners = members.learners.iter();
-    let coming = learners.filter(|learner| !plan.is_bad(range, **learner));
+    let coming = learners.filter(|learner| !plan.needs_replacement(range, **learner));
     let needed = members.needed(&plan, range).saturating_sub(coming.count());
     if needed == 0 || !range.settled {
         return None;
@@ -237,7 +237,7 @@ pub(super) struct Members {
 impl Members {
     fn of(plan: &Plan<'_>, range: &RangeReport) -> Self {
         let voters = range.membership.voters();
-        let is_bad = |replica: &ReplicaId| plan.is_bad(range, *replica);
+        let is_bad = |replica: &ReplicaId| plan.needs_replacement(range, *replica);
         let (bad, good) = voters.into_iter().partition(is_bad);
         Self {
             good,
@@ -248,19 +248,19 @@ impl Members {
 
     /// The target number of voters.
     fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
-        let wanted = plan.wanted(range);
-        let takes = |node_state: &&PlannedNode<'_>| {
-            node_state.takes && plan.admits(range, node_state.status)
+        let wanted = plan.replication_factor(range);
+        let accepts_replicas = |node_state: &&PlannedNode<'_>| {
+            node_state.accepts_replicas && plan.admits(range, node_state.status)
         };
-        let takers = plan.node_states.values().filter(takes).count();
-        let possible = odd(wanted.min(takers));
+        let takers = plan.node_states.values().filter(accepts_replicas).count();
+        let possible = round_down_to_odd(wanted.min(takers));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
         let mut kept = self.good.len() + self.bad.len();
         if range.descriptor.range == SYSTEM_RANGE {
             kept = kept.min(self.good.len().max(plan.placement_config.replicas));
         }
-        possible.max(odd(kept.min(wanted)))
+        possible.max(round_down_to_odd(kept.min(wanted)))
     }
 
     /// The number of missing voters.
@@ -270,7 +270,7 @@ impl Members {
 }
 
 /// The largest odd number up to `n`, but at least 1.
-fn odd(n: usize) -> usize {
+fn round_down_to_odd(n: usize) -> usize {
     n.saturating_sub(1 - n % 2).max(1)
 }
 
@@ -290,12 +290,12 @@ impl<'a> Plan<'a> {
             let (is_full, has_space) = (was_full(FULL_FOR), works && !full);
             let node_state = PlannedNode {
                 status,
-                takes: has_space && !was_full(SPARED_FOR),
-                is_spared: has_space && was_full(SPARED_FOR) && !is_full,
+                accepts_replicas: has_space && !was_full(AVOIDED_FOR),
+                is_avoided: has_space && was_full(AVOIDED_FOR) && !is_full,
                 is_full,
                 bad: dead || !active || !status.row.roles.data || is_full,
                 leads: works && !is_full,
-                heard: *silent < SILENT,
+                is_responsive: *silent < SILENT,
                 replicas: 0,
                 leaders: 0,
                 requests: 0,
@@ -343,7 +343,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether a member must be replaced.
-    fn is_bad(&self, range: &RangeReport, replica: ReplicaId) -> bool {
+    fn needs_replacement(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let lost = self.lost.contains(&(range.descriptor.range, replica));
         let node_state = self.node_state(range, replica);
         lost || node_state
@@ -420,19 +420,19 @@ impl<'a> Plan<'a> {
             let moves = planner_input.next_leaders.contains_key(&number);
             planner_input.held.contains(&number) || merges || comes || moves
         };
-        let calm = rest.iter().filter(|range| !stays(range)).copied();
-        let mut calm: Vec<&RangeReport> = calm.collect();
+        let stable = rest.iter().filter(|range| !stays(range)).copied();
+        let mut stable: Vec<&RangeReport> = stable.collect();
         // Least loaded first, because requests stall during a leadership transfer.
-        calm.sort_by_key(|range| range.requests);
-        let mut planned = self.some(&calm, Self::follow_workload);
+        stable.sort_by_key(|range| range.requests);
+        let mut planned = self.plan_steps(&stable, Self::follow_workload);
         if planned.is_empty() {
-            planned = self.some(&calm, Self::even_out_counts);
+            planned = self.plan_steps(&stable, Self::even_out_counts);
         }
         if planned.is_empty() {
-            planned = self.spread_leaders(&calm);
+            planned = self.spread_leaders(&stable);
         }
         if planned.is_empty() {
-            planned = self.spread_replicas(planner_input, &calm);
+            planned = self.spread_replicas(planner_input, &stable);
         }
         // A merge must not wait for rebalancing. Colocation takes over a learner that brings neighbours
         // closer, which may leave the counts uneven; only the merge keeps that from repeating.
@@ -469,7 +469,7 @@ impl<'a> Plan<'a> {
         }
         let lost = |learner: &&ReplicaId| {
             let node_state = self.node_state(range, **learner);
-            self.is_bad(range, **learner)
+            self.needs_replacement(range, **learner)
                 || node_state.is_none_or(|node_state| !node_state.status.alive)
         };
         if let Some(learner) = members.learners.iter().find(lost) {
@@ -521,7 +521,7 @@ impl<'a> Plan<'a> {
             .filter(|replica| **replica != range.leader.replica)
             .filter(|replica| {
                 let node_state = self.node_state(range, **replica);
-                node_state.is_some_and(|node_state| node_state.leads && node_state.heard)
+                node_state.is_some_and(|node_state| node_state.leads && node_state.is_responsive)
             })
             .filter(|replica| has_caught_up(range, **replica))
             .copied()
@@ -532,7 +532,7 @@ impl<'a> Plan<'a> {
     /// locality diversity, then by fewest replicas.
     fn candidate(&self, range: &RangeReport) -> Option<NodeId> {
         let members = range.membership.members.keys();
-        let stay = members.filter(|replica| !self.is_bad(range, **replica));
+        let stay = members.filter(|replica| !self.needs_replacement(range, **replica));
         let stay: Vec<ReplicaId> = stay.copied().collect();
         let others: Vec<&NodeStatus> = stay
             .iter()
@@ -552,18 +552,18 @@ impl<'a> Plan<'a> {
             .or_else(|| self.last_resort(range))
     }
 
-    /// A node that was full lately, for a range that loses a member for another reason than a full disk.
+    /// A node that was full recently, for a range that loses a member for another reason than a full disk.
     fn last_resort(&self, range: &RangeReport) -> Option<NodeId> {
         let members = &range.membership.members;
         let is_lost = |replica: &ReplicaId| {
-            self.is_bad(range, *replica)
+            self.needs_replacement(range, *replica)
                 && self
                     .node_state(range, *replica)
                     .is_none_or(|of| !of.is_full)
         };
         let mut spared = self.node_states.iter().filter(|(node, node_state)| {
             let is_member = members.values().any(|place| place.node == **node);
-            node_state.is_spared && !is_member && self.admits(range, node_state.status)
+            node_state.is_avoided && !is_member && self.admits(range, node_state.status)
         });
         let (node, _) = spared.next()?;
         members.keys().any(is_lost).then_some(*node)
@@ -593,7 +593,7 @@ impl<'a> Plan<'a> {
             .filter(|replica| !new.contains(replica))
             .max_by_key(|replica| {
                 let node_state = self.node_state(range, **replica);
-                let bad = self.is_bad(range, **replica);
+                let bad = self.needs_replacement(range, **replica);
                 let many = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
                 let seat = self.is_only_preferred_voter(range, voters, **replica);

@@ -22,7 +22,7 @@ impl<'a> Plan<'a> {
         let takers = self
             .node_states
             .values()
-            .filter(|node_state| node_state.takes);
+            .filter(|node_state| node_state.accepts_replicas);
         let span = &range.descriptor.span;
         let part = self.rules.part(span)?;
         let matters = takers.count() > 1 || self.rules.keeps_history(span);
@@ -30,7 +30,7 @@ impl<'a> Plan<'a> {
     }
 
     /// A range's replication factor.
-    pub(super) fn wanted(&self, range: &RangeReport) -> usize {
+    pub(super) fn replication_factor(&self, range: &RangeReport) -> usize {
         if range.descriptor.range == SYSTEM_RANGE {
             return self.placement_config.system_replicas;
         }
@@ -60,7 +60,7 @@ impl<'a> Plan<'a> {
         let members = &range.membership.members;
         self.node_states.iter().filter(move |(node, node_state)| {
             let held = members.values().any(|place| place.node == **node);
-            node_state.takes && !held && self.admits(range, node_state.status)
+            node_state.accepts_replicas && !held && self.admits(range, node_state.status)
         })
     }
 
@@ -114,7 +114,7 @@ impl<'a> Plan<'a> {
     }
 
     /// The voters that rebalancing may make the leader: none that is placed worse than the current one.
-    pub(super) fn equals(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
+    pub(super) fn leader_candidates(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
         if is_led_at_source(range) {
             return BTreeSet::from([range.leader.replica]);
         }

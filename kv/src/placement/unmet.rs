@@ -15,20 +15,20 @@ pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
     for range in ranges {
         let held = &range.descriptor.span;
         left = left.iter().flat_map(|part| part.without(held)).collect();
-        wrong = wrong.or_else(|| wrong_of(rule, range, &overview.view.nodes));
+        wrong = wrong.or_else(|| first_violation(rule, range, &overview.view.nodes));
     }
     if !left.is_empty() {
         return Some("no leader reports some of its keys".to_owned());
     }
     let wrong = wrong?;
-    Some(match lacking(rule, &overview.view.nodes) {
+    Some(match unsatisfiable_reason(rule, &overview.view.nodes) {
         Some(lacking) => format!("{wrong}; {lacking}"),
         None => wrong,
     })
 }
 
 /// A range's first violation of the rule.
-fn wrong_of(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Option<String> {
+fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Option<String> {
     let number = range.descriptor.range;
     let row = |node: NodeId| {
         let mut rows = nodes.iter().map(|status| &status.row);
@@ -60,8 +60,8 @@ fn wrong_of(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Option<St
 }
 
 /// Why a rule cannot be satisfied by the nodes there are now; `None` when it can.
-pub fn lacking(rule: &Rule, nodes: &[NodeStatus]) -> Option<String> {
-    let (able, lead) = rule.able(nodes);
+pub fn unsatisfiable_reason(rule: &Rule, nodes: &[NodeStatus]) -> Option<String> {
+    let (able, lead) = rule.count_eligible(nodes);
     let usual = match rule.constraint {
         Some(_) => PlacementConfig::default().replicas,
         // Without a constraint, a small cluster does not violate the rule.

@@ -29,7 +29,7 @@ impl Replica {
         at: Timestamp,
         most: usize,
     ) -> Result<ChangePage, Refusal> {
-        let waits = !self.state().planted.has(Fault::HastyWatches);
+        let waits = !self.state().planted.has(Fault::WatchSkipsCommitWait);
         let replaced = self.replaced();
         for span in spans.iter().filter(|_| waits) {
             let read = ReadSpan::Range(span.clone());

@@ -147,7 +147,7 @@ fn quiet_from(
     if recent.quiet_from().is_none()
         && let Some(now) = timestamps.try_now()
     {
-        recent.know(now);
+        recent.set_ceiling(now);
     }
     recent.quiet_from()
 }

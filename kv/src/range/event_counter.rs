@@ -25,7 +25,7 @@ impl EventCounter {
     }
 
     /// Waits until the count exceeds `seen`. Cancel-safe.
-    pub(crate) async fn beyond(&self, seen: u64) {
+    pub(crate) async fn wait_past(&self, seen: u64) {
         loop {
             // Register before checking the count, so that no notification is missed.
             let rung = self.notify.notified();

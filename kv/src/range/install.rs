@@ -30,10 +30,10 @@ use crate::range::state::{
 use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
 
 /// Rows that are removed in one batch.
-const REMOVED_AT_ONCE: usize = 4_096;
+const REMOVAL_BATCH_KEYS: usize = 4_096;
 
 /// Stored as the highest removed replica id of a merged range, so that no replica of it is opened again.
-pub(crate) const NONE_EVER: u64 = u64::MAX;
+pub(crate) const ALL_REPLICAS_REMOVED: u64 = u64::MAX;
 
 /// Stages the removal of a merged range's metadata and records the removal. Its rows stay, as part of the
 /// surviving range.
@@ -41,7 +41,7 @@ pub(super) fn stage_merged(range: u64, batch: &mut WriteBatch) {
     for key in meta::of_replica(range) {
         batch.remove(Space::Meta, key);
     }
-    let none = Bytes::copy_from_slice(&NONE_EVER.to_be_bytes());
+    let none = Bytes::copy_from_slice(&ALL_REPLICAS_REMOVED.to_be_bytes());
     batch.put(Space::Meta, meta::closed(range), none);
 }
 
@@ -128,7 +128,7 @@ pub(super) fn remove_keys(
         let mut batch = WriteBatch::default();
         let more = rows.for_each(&mut |key, _| {
             batch.remove(space, key.to_vec());
-            batch.len() < REMOVED_AT_ONCE
+            batch.len() < REMOVAL_BATCH_KEYS
         })?;
         engine.write(batch)?;
         if !more {

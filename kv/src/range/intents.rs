@@ -172,7 +172,7 @@ pub(crate) struct Intents {
     /// Number of intents, to skip the lock when there are none.
     count: AtomicUsize,
     /// Notified when intents are removed.
-    gone: Notify,
+    removal_notify: Notify,
 }
 
 impl Intents {
@@ -182,7 +182,7 @@ impl Intents {
             engine,
             index_lock: RwLock::default(),
             count: AtomicUsize::new(0),
-            gone: Notify::new(),
+            removal_notify: Notify::new(),
         }
     }
 
@@ -209,7 +209,7 @@ impl Intents {
         self.count.store(found.len(), Ordering::SeqCst);
         *index_lock = found;
         drop(index_lock);
-        self.gone.notify_waiters();
+        self.removal_notify.notify_waiters();
         Ok(())
     }
 
@@ -262,7 +262,7 @@ impl Intents {
         }
         self.count.store(index_lock.len(), Ordering::SeqCst);
         drop(index_lock);
-        self.gone.notify_waiters();
+        self.removal_notify.notify_waiters();
     }
 
     /// Drops the intents outside `span` from the index.
@@ -285,7 +285,7 @@ impl Intents {
         index_lock.by_key.retain(|key, _| span.contains(key));
         self.count.store(index_lock.len(), Ordering::SeqCst);
         drop(index_lock);
-        self.gone.notify_waiters();
+        self.removal_notify.notify_waiters();
         Ok(())
     }
 
@@ -371,7 +371,7 @@ impl Intents {
     }
 
     /// Whether `key` has an intent of the transaction, if that is known in memory.
-    fn has_here(&self, key: &[u8], start: Timestamp) -> Option<bool> {
+    fn has_in_memory(&self, key: &[u8], start: Timestamp) -> Option<bool> {
         if self.is_empty() {
             return Some(false);
         }
@@ -386,7 +386,7 @@ impl Intents {
 
     /// Whether `key` has an intent of the transaction.
     pub(crate) fn has(&self, key: &[u8], start: Timestamp) -> Result<bool, Error> {
-        match self.has_here(key, start) {
+        match self.has_in_memory(key, start) {
             Some(has) => Ok(has),
             None => self.get(key, start).map(|found| found.is_some()),
         }
@@ -404,7 +404,7 @@ impl Intents {
         key: &[u8],
         start: Timestamp,
     ) -> Result<Option<Intent>, Error> {
-        let has = self.has_here(key, start);
+        let has = self.has_in_memory(key, start);
         if has == Some(false) {
             return Ok(None);
         }
@@ -503,9 +503,9 @@ impl Intents {
     }
 
     /// Waits until `foreign` is resolved.
-    pub(crate) async fn gone(&self, foreign: &ForeignIntent) {
+    pub(crate) async fn wait_for_removal(&self, foreign: &ForeignIntent) {
         loop {
-            let changed = self.gone.notified();
+            let changed = self.removal_notify.notified();
             let mut changed = std::pin::pin!(changed);
             // Register before checking, so that no notification is missed.
             changed.as_mut().enable();

@@ -23,8 +23,8 @@ const SAMPLED_EVERY: u64 = 64;
 const KEYS: usize = 64;
 /// Number of samples that test a candidate.
 const SAMPLES_MIN: u32 = 128;
-/// Each side of a split needs at least `1 / SHARE` of those samples.
-const SHARE: u32 = 4;
+/// Each side of a split needs at least `1 / SIDE_DIVISOR` of those samples.
+const SIDE_DIVISOR: u32 = 4;
 
 /// Half-life of the per-node request counts. A pause does not change the top node; equal load from another
 /// node does after this long.
@@ -46,7 +46,7 @@ pub struct RequestSource {
 pub(crate) struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the last `look`.
-    of_others: Mutex<BTreeMap<NodeId, u64>>,
+    remote_requests: Mutex<BTreeMap<NodeId, u64>>,
     last_sample: Mutex<LastSample>,
     samples: Mutex<Samples>,
 }
@@ -89,14 +89,14 @@ impl Load {
     /// Attributes some of the counted requests to another node.
     pub(crate) fn note_remote_use(&self, node: NodeId, requests: u64) {
         if requests > 0 {
-            *self.of_others.lock().entry(node).or_default() += requests;
+            *self.remote_requests.lock().entry(node).or_default() += requests;
         }
     }
 
     /// Updates the statistics and returns requests per second. `passed` is the time since the last call;
     /// `own` is the local node.
-    pub(crate) fn look(&self, passed: Duration, own: NodeId) -> u64 {
-        let others = std::mem::take(&mut *self.of_others.lock());
+    pub(crate) fn update(&self, passed: Duration, own: NodeId) -> u64 {
+        let others = std::mem::take(&mut *self.remote_requests.lock());
         let requests = self.requests.load(Ordering::Relaxed);
         let passed = passed.as_secs_f64();
         let mut last_sample = self.last_sample.lock();
@@ -138,8 +138,8 @@ impl Load {
 
     /// A split key that balances the load, if one is found. Sampling restarts once a candidate is accepted or
     /// rejected.
-    pub(crate) fn middle(&self) -> Option<Bytes> {
-        self.samples.lock().middle()
+    pub(crate) fn split_key(&self) -> Option<Bytes> {
+        self.samples.lock().split_key()
     }
 }
 
@@ -164,10 +164,10 @@ impl Samples {
         }
     }
 
-    fn middle(&mut self) -> Option<Bytes> {
+    fn split_key(&mut self) -> Option<Bytes> {
         let judged = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
         let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(judged)?;
-        let even = (*below).min(*above) >= (below + above) / SHARE;
+        let even = (*below).min(*above) >= (below + above) / SIDE_DIVISOR;
         let found = even.then(|| key.clone());
         self.candidate = None;
         found
@@ -189,14 +189,14 @@ mod tests {
     fn keys_all_over_are_parted_in_their_middle() {
         let load = Load::default();
         for n in 0..ENOUGH {
-            assert_eq!(load.middle(), None);
+            assert_eq!(load.split_key(), None);
             load.note(&key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32));
         }
-        let middle = load.middle().unwrap();
+        let middle = load.split_key().unwrap();
         let whole = 1_u64 << 32;
         let (least, most) = (key(whole / 4), key(whole / 4 * 3));
         assert!(*middle > least[..] && *middle < most[..]);
-        assert_eq!(load.middle(), None, "it is looked for anew");
+        assert_eq!(load.split_key(), None, "it is looked for anew");
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
             let load = Load::default();
             for n in 0..5 * ENOUGH {
                 load.note(&key(n * grows));
-                assert_eq!(load.middle(), None, "at {n}");
+                assert_eq!(load.split_key(), None, "at {n}");
             }
         }
     }
@@ -216,11 +216,11 @@ mod tests {
         let second = Duration::from_secs(1);
         for _ in 0..20 {
             (0..1_000).for_each(|n| load.note(&key(n)));
-            load.look(second, NodeId(1));
+            load.update(second, NodeId(1));
         }
         assert!((990..=1_000).contains(&load.per_second()));
-        assert_eq!(load.look(second, NodeId(1)), load.per_second());
-        (0..20).for_each(|_| _ = load.look(second, NodeId(1)));
+        assert_eq!(load.update(second, NodeId(1)), load.per_second());
+        (0..20).for_each(|_| _ = load.update(second, NodeId(1)));
         assert_eq!(load.per_second(), 0);
     }
 
@@ -231,7 +231,7 @@ mod tests {
             for _ in 0..n {
                 (0..own + other).for_each(|n| load.note(&key(n)));
                 load.note_remote_use(NodeId(2), other);
-                load.look(Duration::from_secs(1), NodeId(1));
+                load.update(Duration::from_secs(1), NodeId(1));
             }
             load.user()
         };

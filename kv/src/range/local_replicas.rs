@@ -15,7 +15,7 @@ use crate::range::replica::Replica;
 
 /// Replicas that a lookup examines, to skip merged ranges that are not closed yet. If there are more, the
 /// lookup misses and the caller retries.
-const LEFT_MAX: usize = 4;
+const LOOKUP_STEPS_MAX: usize = 4;
 
 /// The replicas on a node.
 ///
@@ -62,7 +62,11 @@ impl LocalReplicas {
         let held = self.held.read();
         let bounds = (Bound::Unbounded, Bound::Included(key));
         // A range that was merged into its left neighbour may still be listed.
-        let mut near = held.by_start.range::<[u8], _>(bounds).rev().take(LEFT_MAX);
+        let mut near = held
+            .by_start
+            .range::<[u8], _>(bounds)
+            .rev()
+            .take(LOOKUP_STEPS_MAX);
         let found = near.find(|(_, replica)| replica.state().contains(key));
         found.map(|(_, replica)| Arc::clone(replica))
     }
@@ -71,7 +75,11 @@ impl LocalReplicas {
     pub fn before(&self, end: &[u8]) -> Option<Arc<Replica>> {
         let held = self.held.read();
         let bounds = (Bound::Unbounded, Bound::Excluded(end));
-        let mut near = held.by_start.range::<[u8], _>(bounds).rev().take(LEFT_MAX);
+        let mut near = held
+            .by_start
+            .range::<[u8], _>(bounds)
+            .rev()
+            .take(LOOKUP_STEPS_MAX);
         let found = near.find(|(_, replica)| {
             let descriptor = replica.state().descriptor();
             descriptor.frozen.is_none() && end <= descriptor.span.end.as_ref()

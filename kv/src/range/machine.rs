@@ -388,7 +388,7 @@ impl RangeMachine {
                 if metadata.any(|key| keys::is_watched(key)) {
                     state.count_metadata_write();
                 }
-                watched = !state.planted.has(Fault::SkipNotes);
+                watched = !state.planted.has(Fault::SkipWatchEvents);
             }
             if let (Some(start), Body::Resolve(resolve)) = (start, &command.body) {
                 state.intents.remove(start, resolve.keys());

@@ -52,7 +52,9 @@ pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_moment;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
-pub(crate) use install::{NONE_EVER, awaits_local_merge, finish as finish_installing, remove_rows};
+pub(crate) use install::{
+    ALL_REPLICAS_REMOVED, awaits_local_merge, finish as finish_installing, remove_rows,
+};
 pub use intents::ForeignIntent;
 pub use load::RequestSource;
 pub use local_replicas::LocalReplicas;

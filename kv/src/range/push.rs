@@ -45,7 +45,7 @@ pub enum Status {
 
 impl Status {
     /// The status for a caller that found one of its intents: a forgotten commit has no intents left.
-    pub fn given_intent(self) -> Self {
+    pub fn for_found_intent(self) -> Self {
         match self {
             Self::Forgotten => Self::Ended(Ending::RolledBack),
             known => known,
@@ -109,7 +109,7 @@ impl Replica {
             start,
             primary: primary.clone(),
         };
-        let decided = self.state().intents.gone(&intent);
+        let decided = self.state().intents.wait_for_removal(&intent);
         match self.runtime.timeout(PUSH_WAIT_MAX, decided).await {
             Some(()) => self.push_once(primary, start, push).await,
             None => Ok(status),
@@ -160,7 +160,7 @@ impl Replica {
             }
             _ => {}
         }
-        if self.state().planted.has(Fault::GivesUpAlone) {
+        if self.state().planted.has(Fault::UnreplicatedRollback) {
             return Ok(Evaluated::Done(Status::Ended(Ending::RolledBack)));
         }
         let resolve = rollback(primary, start, has);

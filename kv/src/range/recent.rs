@@ -142,7 +142,7 @@ impl RecentWrites {
     }
 
     /// Records that every commit applied so far is at or below `now`.
-    pub(crate) fn know(&mut self, now: Timestamp) {
+    pub(crate) fn set_ceiling(&mut self, now: Timestamp) {
         self.before.get_or_insert(now);
     }
 
@@ -159,7 +159,7 @@ impl RecentWrites {
     /// Enables the cache. Every commit applied so far must be at or below `now`.
     pub(crate) fn begin(&mut self, now: Timestamp) {
         self.since.get_or_insert(now);
-        self.know(now);
+        self.set_ceiling(now);
     }
 
     /// Whether the span was written after `at`; `None` if the cache does not cover `at`.
@@ -304,14 +304,14 @@ mod tests {
         let mut recent = RecentWrites::default();
         note(&mut recent, 7, &[1]);
         assert_eq!(recent.quiet_from(), None);
-        recent.know(Timestamp(9));
+        recent.set_ceiling(Timestamp(9));
         assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
         // A later log entry may have an earlier timestamp.
         note(&mut recent, 8, &[1]);
         assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
         note(&mut recent, 12, &[1]);
         assert_eq!(recent.quiet_from(), Some(Timestamp(12)));
-        recent.know(Timestamp(20));
+        recent.set_ceiling(Timestamp(20));
         assert_eq!(recent.quiet_from(), Some(Timestamp(12)));
         recent.forget();
         assert_eq!(recent.quiet_from(), None);

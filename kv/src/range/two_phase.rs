@@ -292,7 +292,7 @@ impl Replica {
         if *start < self.state().safe_point() {
             return Err(conflict());
         }
-        if self.state().planted.has(Fault::AdmitsLate) {
+        if self.state().planted.has(Fault::IntentAfterRollback) {
             return Ok(());
         }
         let fenced = |key: &Bytes| Ok::<_, Error>(self.record(key, *start)?.is_some());

@@ -7,9 +7,9 @@
 //! Invariant: a reader at `r` that has waited for the commits at or below `r` learns of every key they wrote
 //! after the timestamp of the initial scan. A commit applied after the watch started is recorded. An earlier
 //! one is in the scanned store: the scan returned its rows or skipped them as too new, which
-//! [`Scan::met_newer`] reports.
+//! [`Scan::saw_newer_version`] reports.
 //!
-//! [`Scan::met_newer`]: crate::txn::Scan::met_newer
+//! [`Scan::saw_newer_version`]: crate::txn::Scan::saw_newer_version
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -50,7 +50,7 @@ pub struct RowPage {
     /// Keys and values in scan order.
     pub(crate) rows: Vec<(Bytes, Bytes)>,
     /// A scanned key has a version above the read timestamp.
-    pub(crate) met_newer: bool,
+    pub(crate) saw_newer_version: bool,
     /// More rows may follow.
     pub(crate) more: bool,
 }
@@ -82,7 +82,7 @@ impl Evaluate for ScanPage {
             page.rows.push((key, value));
             page.more = page.rows.len() as u64 >= self.rows_max || bytes >= self.bytes_max;
         }
-        page.met_newer = scan.met_newer();
+        page.saw_newer_version = scan.saw_newer_version();
         Ok(page)
     }
 }

@@ -120,7 +120,7 @@ impl Router {
         };
         let RowPage {
             rows,
-            met_newer,
+            saw_newer_version,
             more,
         } = self.send(route, request, deadline).await?;
         let mut part = span;
@@ -130,7 +130,13 @@ impl Router {
             _ => {}
         }
         let rows = rows.into_iter();
-        Ok((ScannedRows::Page { rows, met_newer }, part))
+        Ok((
+            ScannedRows::Page {
+                rows,
+                saw_newer_version,
+            },
+            part,
+        ))
     }
 
     /// [`Validate`].
@@ -174,7 +180,7 @@ impl Router {
     ) -> Result<Committed, Refusal> {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             let timestamp = match replica.commit(request, false, &*self.timestamps).await {
-                Err(Refusal::Error(Error::Ambiguous)) if self.elsewhere(replica).is_some() => {
+                Err(Refusal::Error(Error::Ambiguous)) if self.remote_leader(replica).is_some() => {
                     self.commit_at_successor(route, request, deadline)
                         .boxed()
                         .await?

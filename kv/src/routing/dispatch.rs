@@ -22,7 +22,7 @@ const LOOK_UP_MAX: Duration = Duration::from_millis(1_000);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Additional timeout per written byte, in nanoseconds: a slow machine replicates and syncs a million rows of
 /// 100 bytes in a minute.
-const WRITTEN_NS: u64 = 1_000;
+const TIMEOUT_PER_BYTE_NS: u64 = 1_000;
 /// Timeout of a best-effort request.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between retries.
@@ -146,7 +146,8 @@ impl Router {
         deadline: &Deadline,
     ) -> Result<Response, Refusal> {
         // A large commit gets more time, because a timeout leaves its outcome ambiguous.
-        let extra = Duration::from_nanos(request.written_bytes().saturating_mul(WRITTEN_NS));
+        let extra =
+            Duration::from_nanos(request.written_bytes().saturating_mul(TIMEOUT_PER_BYTE_NS));
         let mut maybe_executed = false;
         let mut look_up_at = self.runtime.monotonic() + LOOK_UP_AFTER;
         loop {
@@ -269,7 +270,7 @@ impl Router {
         time_limit: Duration,
     ) -> Result<Response, PeerError> {
         let (recipient, peers) = match (route, &self.peers) {
-            (Route::Local(replica), peers) => match (self.elsewhere(replica), peers) {
+            (Route::Local(replica), peers) => match (self.remote_leader(replica), peers) {
                 (Some(leader), Some(peers)) => {
                     // Wake the quiescent group, so that it detects a failed leader.
                     replica.group().wake();

@@ -23,7 +23,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The initial backoff; most intents are about to be resolved.
 const RETRY_BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// The maximum number of log entries that one resolve request proposes.
-const ENTRIES_AT_ONCE: usize = 16;
+const ENTRIES_PER_REQUEST_MAX: usize = 16;
 /// The age at which the sweep handles an intent or a transaction record.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of transactions, and of records, per range and sweep.
@@ -68,7 +68,7 @@ impl Router {
             }
             match leading {
                 Some(held) => {
-                    let gone = held.state().intents.gone(foreign);
+                    let gone = held.state().intents.wait_for_removal(foreign);
                     self.runtime.timeout(backoff, gone).await;
                 }
                 None => self.runtime.sleep(backoff).await,
@@ -101,7 +101,7 @@ impl Router {
             .push(primary, *start, push)
             .await
             .map_err(unambiguous)?;
-        let ending = match status.given_intent() {
+        let ending = match status.for_found_intent() {
             // Invariant: the transaction takes its commit timestamp after this response, and `upto`
             // was issued before the request.
             Status::Open if only_reads => None,
@@ -347,7 +347,11 @@ impl Router {
     ) -> Result<(), Error> {
         let ending = match ending {
             Some(ending) => ending,
-            None => match self.push(primary, start, Push::End).await?.given_intent() {
+            None => match self
+                .push(primary, start, Push::End)
+                .await?
+                .for_found_intent()
+            {
                 Status::Ended(ending) => ending,
                 // `Push::End` always ends the transaction.
                 _ => return Ok(()),
@@ -359,7 +363,7 @@ impl Router {
                 start,
                 ending,
                 span: span.clone(),
-                entries: ENTRIES_AT_ONCE,
+                entries: ENTRIES_PER_REQUEST_MAX,
             };
             while request.span.start < request.span.end {
                 request.span.start = self.resolve_first(&request).await?;
@@ -404,7 +408,8 @@ impl Router {
         };
         for foreign in replica.state().intents.older_than(before, SWEPT_MAX)? {
             // If the transaction is still live, the next sweep checks it again.
-            self.push_intent(&foreign, gone, ENTRIES_AT_ONCE).await?;
+            self.push_intent(&foreign, gone, ENTRIES_PER_REQUEST_MAX)
+                .await?;
         }
         let safe_point = replica.state().safe_point();
         for (primary, start, record) in replica.records(SWEPT_MAX)? {

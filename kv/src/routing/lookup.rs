@@ -13,7 +13,7 @@ use crate::routing::Router;
 use crate::routing::range_cache::{RemoteRange, Route};
 
 /// Range addresses per response.
-const ADDRESSES_AT_ONCE: u64 = 1_024;
+const ADDRESS_BATCH_ROWS: u64 = 1_024;
 
 /// Whether the range cache was found to be newer than this replica.
 fn is_outdated(replica: &Replica) -> bool {
@@ -114,7 +114,7 @@ impl Router {
     }
 
     /// The presumed leader of a replica's range, if that is another node.
-    pub(super) fn elsewhere(&self, replica: &Replica) -> Option<NodeId> {
+    pub(super) fn remote_leader(&self, replica: &Replica) -> Option<NodeId> {
         self.peers.as_ref()?;
         if replica.leadership().is_some() {
             return None;
@@ -145,7 +145,7 @@ impl Router {
                 span: left.clone(),
                 reverse: false,
                 at,
-                rows_max: ADDRESSES_AT_ONCE,
+                rows_max: ADDRESS_BATCH_ROWS,
                 bytes_max: usize::MAX,
             };
             let RowPage { rows, more, .. } = self.send(&route, request, &self.deadline()).await?;

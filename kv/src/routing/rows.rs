@@ -15,16 +15,18 @@ pub(crate) enum ScannedRows {
         /// The remaining rows.
         rows: std::vec::IntoIter<(Bytes, Bytes)>,
         /// A scanned key has a version above the read timestamp.
-        met_newer: bool,
+        saw_newer_version: bool,
     },
 }
 
 impl ScannedRows {
     /// Whether a key scanned so far has a version above the read timestamp.
-    pub(crate) fn met_newer(&self) -> bool {
+    pub(crate) fn saw_newer_version(&self) -> bool {
         match self {
-            Self::Store(rows) => rows.met_newer(),
-            Self::Page { met_newer, .. } => *met_newer,
+            Self::Store(rows) => rows.saw_newer_version(),
+            Self::Page {
+                saw_newer_version, ..
+            } => *saw_newer_version,
         }
     }
 

@@ -93,10 +93,10 @@ impl OracleService {
     }
 
     fn take_block(&self, count: u32) -> Option<Moment> {
-        self.take_by(|window, term, wall_ms| window.take_block(term, wall_ms, count))
+        self.try_take(|window, term, wall_ms| window.take_block(term, wall_ms, count))
     }
 
-    fn take_by<T>(&self, take: impl FnOnce(&Window, u64, u64) -> Option<T>) -> Option<T> {
+    fn try_take<T>(&self, take: impl FnOnce(&Window, u64, u64) -> Option<T>) -> Option<T> {
         // The lease is checked after the request arrives. A pause after the check is harmless: the
         // window ends below a successor's first timestamp.
         let term = self.replica.read().as_ref()?.leadership()?.term;
@@ -111,7 +111,7 @@ impl OracleService {
     /// Allocates `count` consecutive timestamps, above all issued before the call, and returns the
     /// first.
     pub(crate) async fn next_block(&self, count: u32) -> Result<Moment, Error> {
-        self.filled(|| self.take_block(count)).await
+        self.take_or_refill(|| self.take_block(count)).await
     }
 
     /// Allocates a commit timestamp for a catalog change, and announces it with every later timestamp.
@@ -127,8 +127,8 @@ impl OracleService {
             Some((term, at))
         };
         for _ in 0..CHANGES_MAX {
-            let (term, at) = self.filled(|| self.take_by(announce)).await?;
-            if self.planted.has(Fault::HastyAnnouncing)
+            let (term, at) = self.take_or_refill(|| self.try_take(announce)).await?;
+            if self.planted.has(Fault::UnreplicatedAnnouncement)
                 && self.replica()?.state().announced.load(Ordering::Acquire) != 0
             {
                 return Ok(at);
@@ -142,7 +142,7 @@ impl OracleService {
     }
 
     /// Runs `take` on the window, refilling the window when it is exhausted.
-    async fn filled<T>(&self, take: impl Fn() -> Option<T>) -> Result<T, Error> {
+    async fn take_or_refill<T>(&self, take: impl Fn() -> Option<T>) -> Result<T, Error> {
         // A refill may race with a leader change; the retry runs in the new term.
         for _ in 0..CHANGES_MAX {
             if let Some(taken) = take() {

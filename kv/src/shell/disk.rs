@@ -144,7 +144,7 @@ pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
 pub(crate) struct JournalSpace {
     directory: PathBuf,
     state: Mutex<Preallocated>,
-    starved: AtomicBool,
+    lacks_space: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -154,7 +154,7 @@ struct Preallocated {
     /// Preallocated bytes that are still unused.
     left: u64,
     /// The file system does not support preallocation.
-    unable: bool,
+    is_unsupported_here: bool,
 }
 
 /// Bytes of journal to preallocate.
@@ -172,7 +172,7 @@ impl JournalSpace {
         Self {
             directory: directory.to_path_buf(),
             state: Mutex::default(),
-            starved: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
         }
     }
 
@@ -183,9 +183,9 @@ impl JournalSpace {
         while ahead.left < bytes.saturating_add(JOURNAL_SLACK) {
             let wanted = bytes.saturating_add(JOURNAL_AHEAD);
             if self.extend(&mut ahead, wanted) {
-                self.starved.store(false, Ordering::Release);
+                self.lacks_space.store(false, Ordering::Release);
             } else {
-                self.starved.store(true, Ordering::Release);
+                self.lacks_space.store(true, Ordering::Release);
                 std::thread::sleep(SPACE_RETRY_DELAY);
             }
         }
@@ -196,19 +196,19 @@ impl JournalSpace {
     pub(crate) fn look(&self) -> bool {
         // The lock may be held by a writer that waits for space.
         let Some(mut ahead) = self.state.try_lock() else {
-            return self.starved.load(Ordering::Acquire);
+            return self.lacks_space.load(Ordering::Acquire);
         };
         if ahead.left < JOURNAL_AHEAD / 2 || self.newest() != Some(ahead.journal) {
             self.extend(&mut ahead, JOURNAL_AHEAD);
         }
-        let starved = ahead.left < JOURNAL_AHEAD_MIN;
-        self.starved.store(starved, Ordering::Release);
-        starved
+        let lacks_space = ahead.left < JOURNAL_AHEAD_MIN;
+        self.lacks_space.store(lacks_space, Ordering::Release);
+        lacks_space
     }
 
     /// Whether writes may block for lack of space.
     pub(crate) fn is_scarce(&self) -> bool {
-        self.starved.load(Ordering::Acquire)
+        self.lacks_space.load(Ordering::Acquire)
     }
 
     fn newest(&self) -> Option<u64> {
@@ -217,7 +217,7 @@ impl JournalSpace {
 
     /// Preallocates until `wanted` bytes are available; false if the disk is full.
     fn extend(&self, ahead: &mut Preallocated, wanted: u64) -> bool {
-        if ahead.unable {
+        if ahead.is_unsupported_here {
             ahead.left = u64::MAX;
             return true;
         }
@@ -247,7 +247,7 @@ impl JournalSpace {
                 tracing::warn!(
                     "the file system cannot reserve room, so a full disk may end this node: {error}"
                 );
-                ahead.unable = true;
+                ahead.is_unsupported_here = true;
                 ahead.left = u64::MAX;
             }
             Err(error) => {

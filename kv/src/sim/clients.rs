@@ -441,7 +441,7 @@ impl Client {
 
     /// The catalog version, from the cache if that is valid.
     async fn version(&self, txn: &Txn) -> Result<u64, Error> {
-        if let Some(known) = self.catalog.recall(txn) {
+        if let Some(known) = self.catalog.get(txn) {
             return Ok(*known);
         }
         let read = get(txn, &register_key(CATALOG)).await?;

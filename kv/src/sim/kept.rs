@@ -34,8 +34,8 @@ pub(super) async fn read(
         return Ok(rows);
     }
     let watch = txn.watch(span);
-    let (rows, met_newer) = scan(txn, span).await?;
-    *kept = watch.filter(|_| !met_newer).map(|watch| Kept {
+    let (rows, saw_newer_version) = scan(txn, span).await?;
+    *kept = watch.filter(|_| !saw_newer_version).map(|watch| Kept {
         watch,
         rows: rows.clone(),
     });
@@ -53,7 +53,7 @@ async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Er
                 .map(|(key, value)| (copied(key), copied(value))),
         );
     }
-    Ok((rows, scan.met_newer()))
+    Ok((rows, scan.saw_newer_version()))
 }
 
 /// Reads a span both ways in one transaction; the inner error describes any difference.

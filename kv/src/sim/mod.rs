@@ -288,12 +288,12 @@ fn validation_that_is_skipped_is_found() {
 
 #[test]
 fn writes_that_are_not_noted_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::SkipNotes), 60);
+    is_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
 }
 
 #[test]
 fn watches_that_do_not_wait_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::HastyWatches), 60);
+    is_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 60);
 }
 
 #[test]
@@ -329,7 +329,11 @@ fn announcements_that_a_new_coordinator_forgets_are_found() {
 
 #[test]
 fn announcements_that_are_not_replicated_are_found() {
-    is_found(THREE_BOUNCES, Bug::Protocol(Fault::HastyAnnouncing), 200);
+    is_found(
+        THREE_BOUNCES,
+        Bug::Protocol(Fault::UnreplicatedAnnouncement),
+        200,
+    );
 }
 
 #[test]
@@ -344,7 +348,7 @@ fn ranges_that_are_absorbed_unfrozen_are_found() {
 
 #[test]
 fn ranges_that_are_absorbed_too_early_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipSettling), 200);
+    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 200);
 }
 
 #[test]
@@ -374,12 +378,20 @@ fn rollbacks_that_leave_no_record_are_found() {
 
 #[test]
 fn intents_that_come_too_late_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::AdmitsLate), 1_000);
+    is_found(
+        THREE_SPLIT,
+        Bug::Protocol(Fault::IntentAfterRollback),
+        1_000,
+    );
 }
 
 #[test]
 fn transactions_that_are_given_up_by_one_alone_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::GivesUpAlone), 1_000);
+    is_found(
+        THREE_SPLIT,
+        Bug::Protocol(Fault::UnreplicatedRollback),
+        1_000,
+    );
 }
 
 #[test]
@@ -389,7 +401,7 @@ fn commits_that_are_done_again_are_found() {
 
 #[test]
 fn snapshots_that_move_blindly_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::MovesBlindly), 200);
+    is_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 200);
 }
 
 #[test]
@@ -399,7 +411,7 @@ fn versions_that_are_collected_too_early_are_found() {
 
 #[test]
 fn large_transactions_that_are_taken_for_open_are_found() {
-    is_found(THREE_LARGE, Bug::Protocol(Fault::StaysOpen), 60);
+    is_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 60);
 }
 
 #[test]

@@ -149,7 +149,7 @@ fn a_lasting_lock_has_one_holder_whatever_happens() {
 #[test]
 fn expiring_locks_of_briefly_silent_nodes_is_found() {
     let found = (0..20).find(|seed| {
-        !churn(*seed, Bug::Protocol(Fault::TakesHastily))
+        !churn(*seed, Bug::Protocol(Fault::EarlyLockTakeover))
             .0
             .is_empty()
     });

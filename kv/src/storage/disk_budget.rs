@@ -37,19 +37,19 @@ const RESERVE_PART_MAX: u64 = 4;
 const BALLAST_BYTES_MAX: u64 = 256 << 20;
 /// Writes resume when free space exceeds the floor by `1 / REOPEN_PART` of the reserve.
 const REOPEN_PART: u64 = 16;
-/// After a rejection, space is short until the commit fits with `1 / AMPLE_PART` of the reserve to
+/// After a rejection, space is short until the commit fits with `1 / RECOVERY_MARGIN_DIVISOR` of the reserve to
 /// spare.
-const AMPLE_PART: u64 = 4;
+const RECOVERY_MARGIN_DIVISOR: u64 = 4;
 /// The reserve budget for metadata commits, after amplification: descriptors of thousands of tables.
 const METADATA_BYTES_MAX: u64 = 16 << 20;
 /// Bytes of disk that a byte of a deleted row takes: its older version, in the journal and in a table.
 const DELETE_AMPLIFICATION: u64 = 2;
-/// The amount drawn from the reserve decays by `1 / FORGOTTEN_PART` per sample. The decay is slow
+/// The amount drawn from the reserve decays by `1 / DECAY_DIVISOR` per sample. The decay is slow
 /// because a large transaction's intents take their space only at commit, many samples later.
-const FORGOTTEN_PART: u64 = 256;
+const DECAY_DIVISOR: u64 = 256;
 /// Less free space means that another process has filled the disk: the node's own writes stop far
 /// earlier.
-const LAST_BYTES: u64 = 1 << 20;
+const EXHAUSTED_BYTES: u64 = 1 << 20;
 /// A process that has filled the disk is assumed to keep writing for this many samples.
 const CONTESTED_SAMPLES: u64 = 100;
 /// Consecutive samples after which the reserve counts as exhausted: a flush or compaction is
@@ -178,7 +178,7 @@ impl Allowance {
 
     fn renew(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
-        let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(FORGOTTEN_PART);
+        let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(DECAY_DIVISOR);
         // Cannot underflow: only this call subtracts.
         self.drawn.fetch_sub(forgotten, Ordering::Relaxed);
     }
@@ -223,7 +223,7 @@ impl DiskBudget {
         if outcome.is_ok() && !self.closed.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let wanted = cost.min(self.reserve.bytes) + self.reserve.bytes / AMPLE_PART;
+        let wanted = cost.min(self.reserve.bytes) + self.reserve.bytes / RECOVERY_MARGIN_DIVISOR;
         self.wanted.fetch_max(wanted, Ordering::Relaxed);
         Err(Error::LowDiskSpace {
             needed_bytes: cost,
@@ -246,7 +246,7 @@ impl DiskBudget {
 
     /// Deletes must leave the headroom and half of the soft reserve, which garbage collection needs.
     fn renew_allowances(&self, sample: &Sample) {
-        let kept = sample.headroom.saturating_add(self.soft() / 2);
+        let kept = sample.headroom.saturating_add(self.soft_limit() / 2);
         let for_deletes = sample
             .free
             .saturating_add(sample.ballast)
@@ -256,14 +256,14 @@ impl DiskBudget {
         self.deletes.renew(unless_starved(for_deletes));
     }
 
-    fn soft(&self) -> u64 {
+    fn soft_limit(&self) -> u64 {
         self.reserve.bytes - self.reserve.ballast
     }
 
     /// The space that must stay free, given the sample's ballast size.
     fn floor(&self, sample: &Sample) -> u64 {
         let missing = self.reserve.ballast.saturating_sub(sample.ballast);
-        let reserve = self.soft().saturating_add(missing);
+        let reserve = self.soft_limit().saturating_add(missing);
         if self.reserve.bytes == 0 {
             return 0;
         }
@@ -310,16 +310,16 @@ impl DiskBudget {
     /// free again.
     fn note_exhaustion(&self, sample: &Sample, closed: bool) {
         let order = Ordering::Relaxed;
-        let overrun = self.overrun.load(order) || sample.free < LAST_BYTES;
+        let overrun = self.overrun.load(order) || sample.free < EXHAUSTED_BYTES;
         self.overrun.store(overrun && self.is_low(), order);
         let contested_for = match closed {
-            true if sample.free < LAST_BYTES => CONTESTED_SAMPLES,
+            true if sample.free < EXHAUSTED_BYTES => CONTESTED_SAMPLES,
             true => self.contested_for.load(order).saturating_sub(1),
             false => 0,
         };
         self.contested_for.store(contested_for, order);
         let samples = self.used_up_for.load(order);
-        let kept = self.soft() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
+        let kept = self.soft_limit() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
         let left = sample.free.saturating_add(sample.ballast);
         if !closed || left >= sample.headroom.saturating_add(kept) {
             self.used_up_for.store(0, order);
@@ -331,8 +331,8 @@ impl DiskBudget {
 
     fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
         let needed = match sample.reclaims && !self.is_contested() {
-            true => sample.headroom.saturating_add(self.soft() / 2),
-            false if sample.busy => self.soft() / 2,
+            true => sample.headroom.saturating_add(self.soft_limit() / 2),
+            false if sample.busy => self.soft_limit() / 2,
             false => 0,
         };
         let tight = sample.free < needed;
@@ -375,13 +375,15 @@ impl DiskBudget {
     }
 
     fn needed_bytes(&self) -> u64 {
-        self.headroom.load(Ordering::Relaxed).max(self.soft() / 2)
+        self.headroom
+            .load(Ordering::Relaxed)
+            .max(self.soft_limit() / 2)
     }
 
     /// Bytes that a rewrite of tables may take.
     pub fn spare_bytes(&self) -> u64 {
         let free = self.free.load(Ordering::Relaxed);
-        free.saturating_sub(self.soft() / 2)
+        free.saturating_sub(self.soft_limit() / 2)
     }
 
     /// The reserve.

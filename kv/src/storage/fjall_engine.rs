@@ -88,7 +88,7 @@ pub struct FjallEngine {
     /// Declared after the database, so that its `Drop` runs once the database is closed.
     leftover: Leftover,
     /// Dropped last, so that the directory stays locked until the journal is cleared.
-    _within: Option<Arc<DataDirectory>>,
+    _directory: Option<Arc<DataDirectory>>,
 }
 
 /// Clears the journal of a closed, fully flushed database.
@@ -98,12 +98,12 @@ pub struct FjallEngine {
 struct Leftover {
     path: PathBuf,
     /// Everything was in tables when the database was flushed, and nothing was written since.
-    is_needless: AtomicBool,
+    is_journal_obsolete: AtomicBool,
 }
 
 impl Drop for Leftover {
     fn drop(&mut self) {
-        if self.is_needless.load(Ordering::Acquire)
+        if self.is_journal_obsolete.load(Ordering::Acquire)
             && let Err(error) = restart_journal(&self.path)
         {
             tracing::warn!("could not clear the journal, so the next start takes longer: {error}");
@@ -112,7 +112,7 @@ impl Drop for Leftover {
 }
 
 /// How long to wait for the write buffer size to reflect a finished flush.
-const COUNTED_OFF: Duration = Duration::from_millis(500);
+const FLUSH_ACCOUNTING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum output of a compaction, in memtables: level 0 and its overlap in the next level.
 const MERGE_MEMTABLES: u64 = 16;
 /// A generous bound on the journal overhead per change.
@@ -188,7 +188,7 @@ impl FjallEngine {
         config: FjallConfig,
     ) -> Result<Self, Error> {
         let mut engine = Self::open(&directory.join("data"), config)?;
-        engine._within = Some(directory);
+        engine._directory = Some(directory);
         Ok(engine)
     }
 
@@ -248,9 +248,9 @@ impl FjallEngine {
             rewritten_bytes: AtomicU64::new(0),
             leftover: Leftover {
                 path: path.to_path_buf(),
-                is_needless: AtomicBool::new(false),
+                is_journal_obsolete: AtomicBool::new(false),
             },
-            _within: None,
+            _directory: None,
         })
     }
 }
@@ -415,7 +415,9 @@ impl Engine for FjallEngine {
         let written = to.commit();
         // Reset after the write, which a concurrent flush may have missed. The engine cannot be
         // dropped before this call returns.
-        self.leftover.is_needless.store(false, Ordering::Release);
+        self.leftover
+            .is_journal_obsolete
+            .store(false, Ordering::Release);
         written.map_err(|error| storage_error(&self.path, "write", &error))
     }
 
@@ -452,9 +454,11 @@ impl Engine for FjallEngine {
         self.persist()?;
         self.flush_memtables()?;
         // The write buffer size drops only some time after the flush returns.
-        let nothing_left = wait_for(COUNTED_OFF, || self.database.write_buffer_size() == 0);
+        let nothing_left = wait_for(FLUSH_ACCOUNTING_TIMEOUT, || {
+            self.database.write_buffer_size() == 0
+        });
         self.leftover
-            .is_needless
+            .is_journal_obsolete
             .store(nothing_left, Ordering::Release);
         Ok(())
     }

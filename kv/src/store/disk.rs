@@ -10,9 +10,9 @@ use crate::store::Store;
 /// The sampling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The sampling interval while there is too much free space to fill in that time.
-const EVERY_FAR: Duration = Duration::from_millis(1_000);
+const SLOW_SAMPLE_INTERVAL: Duration = Duration::from_millis(1_000);
 /// The free space above the floor at which the longer interval applies.
-const FAR_BYTES: u64 = 8 << 30;
+const SLOW_SAMPLING_FREE_BYTES: u64 = 8 << 30;
 
 /// Samples the disk until the node is dropped.
 pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
@@ -24,9 +24,13 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
         strong.sample_disk(&volume).await;
         let stats = strong.disk_budget.stats();
         let above = |free: u64| free.saturating_sub(stats.floor_bytes);
-        let far = stats.free_bytes.is_some_and(|free| above(free) > FAR_BYTES);
+        let far = stats
+            .free_bytes
+            .is_some_and(|free| above(free) > SLOW_SAMPLING_FREE_BYTES);
         drop(strong);
-        runtime.sleep(if far { EVERY_FAR } else { INTERVAL }).await;
+        runtime
+            .sleep(if far { SLOW_SAMPLE_INTERVAL } else { INTERVAL })
+            .await;
     }
 }
 

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{Call, Recipient};
-use crate::placement::{FullDisks, FullNotice, SPARED_FOR};
+use crate::placement::{AVOIDED_FOR, FullDisks, FullNotice};
 use crate::range::SYSTEM_RANGE;
 use crate::routing::voters_of;
 use crate::store::Store;
@@ -25,11 +25,11 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct FullNodes(Mutex<BTreeMap<NodeId, (Duration, bool)>>);
 
 impl Store {
-    /// The last notices of all nodes that were full lately, this one included.
+    /// The last notices of all nodes that were full recently, this one included.
     pub(crate) fn full_notices(&self) -> BTreeMap<NodeId, FullNotice> {
         let now = self.runtime.monotonic();
         let mut heard = self.full_nodes.0.lock();
-        heard.retain(|_, (at, _)| now.saturating_sub(*at) < SPARED_FOR);
+        heard.retain(|_, (at, _)| now.saturating_sub(*at) < AVOIDED_FOR);
         let notice = |(at, is_exhausted): (Duration, bool)| FullNotice {
             age: now.saturating_sub(at),
             is_exhausted,

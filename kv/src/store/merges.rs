@@ -29,9 +29,9 @@ const POLL_DELAY: Duration = Duration::from_millis(2);
 /// The interval between checks for ranges that stay frozen or leaderless.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The leader of a range that is frozen for this long queries the outcome of the merge.
-const ASKED_AFTER: Duration = Duration::from_secs(1);
+const LEADER_QUERY_DELAY: Duration = Duration::from_secs(1);
 /// The same delay for the other replicas, since the range may have no leader.
-const ASKED_BY_ALL_AFTER: Duration = Duration::from_secs(4);
+const FOLLOWER_QUERY_DELAY: Duration = Duration::from_secs(4);
 /// A replica that is leaderless for this long asks whether its range was merged away.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 
@@ -126,11 +126,11 @@ impl Store {
             self.runtime.timeout(FREEZE_TIMEOUT, settled)
         };
         let planted = &self.router.planted;
-        let nodes_of_both = match planted.has(Fault::SkipSettling) || planted.has(Fault::SkipFreeze)
-        {
-            true => BTreeSet::new(),
-            false => nodes_of_both,
-        };
+        let nodes_of_both =
+            match planted.has(Fault::SkipFreezeWait) || planted.has(Fault::SkipFreeze) {
+                true => BTreeSet::new(),
+                false => nodes_of_both,
+            };
         for settled in join_all(nodes_of_both.into_iter().map(settle)).await {
             settled.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
         }
@@ -255,8 +255,8 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             let mut seen = Ok(());
             if descriptor.frozen.is_some() {
                 let time_limit = match replica.leads() {
-                    true => ASKED_AFTER,
-                    false => ASKED_BY_ALL_AFTER,
+                    true => LEADER_QUERY_DELAY,
+                    false => FOLLOWER_QUERY_DELAY,
                 };
                 if frozen.note(&descriptor, now) >= time_limit {
                     seen = strong.check_frozen(&replica, &descriptor).await;

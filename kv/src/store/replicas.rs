@@ -20,9 +20,9 @@ use crate::cluster::OpenReplica;
 use crate::error::Error;
 use crate::keys::{Malformed, Span, meta};
 use crate::range::{
-    Descriptor, InitialState, LocalReplicas, NONE_EVER, RangeMachine, RangeState, Refusal, Replica,
-    ReplicaEvent, SYSTEM_RANGE, awaits_local_merge, remove_rows, remove_with_files,
-    snapshot_bounds,
+    ALL_REPLICAS_REMOVED, Descriptor, InitialState, LocalReplicas, RangeMachine, RangeState,
+    Refusal, Replica, ReplicaEvent, SYSTEM_RANGE, awaits_local_merge, remove_rows,
+    remove_with_files, snapshot_bounds,
 };
 use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Engine, Space, WriteBatch};
@@ -40,7 +40,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
-    pub(crate) news: UnboundedSender<ReplicaEvent>,
+    pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
     pub(crate) before_replica: fn(),
 }
 
@@ -60,7 +60,7 @@ impl ReplicaOpener {
             StoredReplica::Waits(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
-        let mut left = logs_left(&*self.engine, log)?;
+        let mut left = orphaned_logs(&*self.engine, log)?;
         for beginning in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
             let (InitialState::Empty(of) | InitialState::Awaits(of)) = &beginning;
             let range = of.range;
@@ -120,10 +120,10 @@ fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
 }
 
 /// The ranges that were merged away but still have a Raft log.
-pub(super) fn logs_left(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
+pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
     let mut left = Vec::new();
     for (group, _) in log.groups() {
-        if closed(engine, group.0)? == Some(ReplicaId(NONE_EVER)) {
+        if closed(engine, group.0)? == Some(ReplicaId(ALL_REPLICAS_REMOVED)) {
             left.push(group.0);
         }
     }
@@ -168,7 +168,7 @@ pub(super) async fn open(
     if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
         return Ok(None);
     }
-    let state = RangeState::open(Arc::clone(engine), beginning, with.news.clone())?;
+    let state = RangeState::open(Arc::clone(engine), beginning, with.replica_events.clone())?;
     // The caller has synced the engine. Otherwise a purged log would appear to be purged beyond the
     // durable position.
     state.set_durable(state.applied().position);
@@ -362,7 +362,7 @@ impl Store {
         if awaits_local_merge(&*self.engine.snapshot(), range)? {
             return Ok(());
         }
-        self.close(range, ReplicaId(NONE_EVER)).await
+        self.close(range, ReplicaId(ALL_REPLICAS_REMOVED)).await
     }
 
     async fn destroy_log(&self, range: u64) -> Result<(), Error> {
@@ -375,7 +375,7 @@ impl Store {
     /// Whether this node has recorded that the range was merged away.
     pub(crate) fn is_merged(&self, range: u64) -> Result<bool, Error> {
         let closed = closed(&*self.engine, range)?;
-        Ok(closed == Some(ReplicaId(NONE_EVER)))
+        Ok(closed == Some(ReplicaId(ALL_REPLICAS_REMOVED)))
     }
 
     /// Permanently closes a replica that the membership entry at `left` excludes. Does nothing if a

@@ -1,4 +1,4 @@
-//! What a node reports of its ranges: the payload of its heartbeat, and [`RangeMetrics`].
+//! A node's range reports: the payload of its heartbeat, and [`RangeMetrics`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

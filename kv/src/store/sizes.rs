@@ -23,10 +23,10 @@ const INTERVAL: Duration = Duration::from_millis(1_000);
 /// A range is split after being overloaded for this long.
 const HOT_FOR: Duration = Duration::from_secs(20);
 /// Evenly spaced candidate split keys recorded per `split_bytes` scanned.
-const MARKS: u64 = 64;
-/// A range is small below `split_bytes / SMALL`. That is also each round's scan budget for ranges
+const SPLIT_CANDIDATES: u64 = 64;
+/// A range is small below `split_bytes / SMALL_RANGE_DIVISOR`. That is also each round's scan budget for ranges
 /// of unknown size.
-const SMALL: u64 = 16;
+const SMALL_RANGE_DIVISOR: u64 = 16;
 
 /// Splits large and overloaded ranges until the node is dropped.
 pub(super) async fn split_ranges(store: Weak<Store>) {
@@ -52,12 +52,12 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
         let mut read = 0;
         for replica in strong.router.replicas() {
             let range = replica.state().range;
-            let requests = replica.state().load.look(passed, strong.router.id());
+            let requests = replica.state().load.update(passed, strong.router.id());
             if alone {
                 continue;
             }
             let mut kept = strong.split_if_needed(&replica).await;
-            if read < strong.router.config.split_bytes / SMALL {
+            if read < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
                 kept = kept.and(strong.measure_size(&replica, &mut read).await);
             }
             if strong.is_hot(&replica, requests) {
@@ -113,7 +113,7 @@ impl Store {
         if state.measured.load(Ordering::Relaxed) || !replica.leads() || state.is_frozen() {
             return Ok(());
         }
-        let most = self.router.config.split_bytes / SMALL;
+        let most = self.router.config.split_bytes / SMALL_RANGE_DIVISOR;
         let written = state.written.load(Ordering::Relaxed);
         let measured = self.runtime.blocking(move || {
             measure(&state, u64::MAX, most)?;
@@ -135,7 +135,7 @@ impl Store {
     /// Splits an overloaded range at the key that divides its load, if there is one.
     async fn split_by_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
         let state = replica.state();
-        let middle = state.load.middle();
+        let middle = state.load.split_key();
         let inner = |key: &Bytes| {
             let descriptor = state.descriptor();
             descriptor.serves(key) && descriptor.span.start < *key && keys::is_within_limit(key)
@@ -172,7 +172,7 @@ fn measure(state: &RangeState, limit: u64, most: u64) -> Result<Option<Bytes>, E
     let snapshot = state.engine.snapshot();
     let mut rows = snapshot.scan(Space::Kv, &span.start, &span.end, false);
     let (mut bytes, mut next) = (0_u64, 0_u64);
-    let step = (limit / MARKS).max(1);
+    let step = (limit / SPLIT_CANDIDATES).max(1);
     let mut marks: Vec<(u64, Bytes)> = Vec::new();
     rows.for_each(&mut |key, value| {
         // Skip keys that are too long to be a range's start key.
@@ -210,9 +210,9 @@ mod tests {
                 span: keys::user_span(),
                 frozen: None,
             };
-            let (news, _) = unbounded_channel();
+            let (replica_events, _) = unbounded_channel();
             let engine = Arc::clone(&engine) as Arc<dyn Engine>;
-            RangeState::open(engine, InitialState::Empty(descriptor), news).unwrap()
+            RangeState::open(engine, InitialState::Empty(descriptor), replica_events).unwrap()
         };
         assert_eq!(open().size(), 1, "it has nothing");
         let mut batch = WriteBatch::default();

@@ -22,10 +22,10 @@ const CAMPAIGNS_MAX: u32 = 10;
 /// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
 /// the node is dropped.
 pub(super) async fn handle_events(store: Weak<Store>, mut told: UnboundedReceiver<ReplicaEvent>) {
-    while let Some(news) = told.recv().await {
+    while let Some(replica_events) = told.recv().await {
         loop {
             let Some(store) = store.upgrade() else { return };
-            let heard = match &news {
+            let heard = match &replica_events {
                 ReplicaEvent::Child(child, locks) => {
                     let opened = store.open_child(child.clone()).await;
                     if let Some(replica) = store.router.ranges.of(child.range) {

@@ -41,7 +41,7 @@ impl<T> Default for CatalogCacheEntry<T> {
 
 impl<T> CatalogCacheEntry<T> {
     /// The cached value, if valid for the transaction. Counts as a catalog read.
-    pub fn recall(&self, txn: &Txn) -> Option<Arc<T>> {
+    pub fn get(&self, txn: &Txn) -> Option<Arc<T>> {
         self.at(txn.catalog_moment()?)
     }
 

@@ -18,7 +18,7 @@ use crate::txn::state::{HeldLocks, State};
 use crate::txn::transaction::Txn;
 
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
-const AT_ONCE_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
+const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
 /// The same while small transactions commit on the node. They wait while the store applies a command.
 const SHARED_BYTES_MAX: usize = 16 << 20;
 /// The key limit in that case: tens of milliseconds of apply time.
@@ -84,14 +84,17 @@ impl Txn {
     /// [`Self::begin_retry`], until this is dropped or rolled back.
     pub async fn commit(&self) -> Result<CommitInfo, Error> {
         let mut locks = HeldLocks::none(&self.inner);
-        let committed = self.commit_under(&mut locks).await;
+        let committed = self.commit_with_locks(&mut locks).await;
         if let Err(Error::Conflict { .. }) = committed {
             locks.put_into(&mut self.inner.state.lock());
         }
         committed
     }
 
-    async fn commit_under<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
+    async fn commit_with_locks<'a>(
+        &'a self,
+        locks: &mut HeldLocks<'a>,
+    ) -> Result<CommitInfo, Error> {
         if self.would_block_others() {
             // If spilling fails for lack of space, the writes stay in memory; one command may still be
             // admitted.
@@ -103,7 +106,7 @@ impl Txn {
             .router
             .config
             .txn_bytes_max
-            .min(AT_ONCE_BYTES_MAX);
+            .min(SINGLE_COMMAND_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
             if state.writes.is_spilled() || state.writes.bytes() > most {

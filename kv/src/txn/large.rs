@@ -20,7 +20,7 @@ const PIECE_KEYS: usize = if cfg!(test) { 2 } else { 4_096 };
 /// Bytes of keys and values at which a batch is full.
 const PIECE_BYTES: usize = 1 << 20;
 /// Batches written concurrently.
-const PIECES_AT_ONCE: usize = 4;
+const CONCURRENT_PIECES_MAX: usize = 4;
 
 /// Groups sorted writes into batches.
 struct WriteBatches<I> {
@@ -58,7 +58,7 @@ impl Commit {
         }
         let rest = stream::iter(pieces);
         let written =
-            rest.try_for_each_concurrent(PIECES_AT_ONCE, |piece| self.prewrite_piece(piece));
+            rest.try_for_each_concurrent(CONCURRENT_PIECES_MAX, |piece| self.prewrite_piece(piece));
         written.await
     }
 

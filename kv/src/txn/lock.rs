@@ -56,13 +56,13 @@ impl LockPolicy {
 }
 
 /// A position in a remote lock queue, given up on drop.
-struct RemotePlace<'a> {
+struct RemoteQueueEntry<'a> {
     inner: &'a Inner,
     route: &'a Route,
     key: Option<Key>,
 }
 
-impl Drop for RemotePlace<'_> {
+impl Drop for RemoteQueueEntry<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
             self.inner.unlock_remote(self.route, Unlock::Place(key));
@@ -383,7 +383,7 @@ impl Txn {
         let count = left.len();
         // Register first, so that the locks are released even if the call fails or is cancelled.
         self.inner.state.lock().note_remote(route);
-        let mut place = RemotePlace {
+        let mut place = RemoteQueueEntry {
             inner: &self.inner,
             route,
             key: None,
@@ -490,7 +490,7 @@ impl Txn {
         moment: Moment,
     ) -> Result<(), Error> {
         let (gateway, start) = (&self.inner.gateway, self.inner.start);
-        if gateway.router.planted.has(Fault::MovesBlindly) {
+        if gateway.router.planted.has(Fault::UnvalidatedRefresh) {
             return Ok(());
         }
         gateway

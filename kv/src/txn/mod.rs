@@ -51,7 +51,7 @@ pub(crate) use deadlock::expire_lock_state;
 pub use gateway::Gateway;
 pub(crate) use gateway::sweep_abandoned;
 pub use long_wait::{LongWait, WaitObserver};
-pub(crate) use node_lease::{NodeLease, whole_ms};
+pub(crate) use node_lease::{NodeLease, as_millis};
 pub use numbers::RowNumbers;
 pub use private::{PRIVATE_TABLES, PrivateRows};
 pub use references::{Referred, Relationship, SpanGuard};

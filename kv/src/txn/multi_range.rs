@@ -273,7 +273,7 @@ impl Commit {
             }
             WriteSet::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
-                let closes = !router.planted.has(Fault::StaysOpen);
+                let closes = !router.planted.has(Fault::KeepsOpenMark);
                 if closes {
                     let (primary, start) = (self.primary.clone(), self.start);
                     let finished =

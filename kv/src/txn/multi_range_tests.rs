@@ -416,7 +416,7 @@ async fn an_async_commit_of_which_something_is_missing_never_happens() {
     left.await.unwrap();
     assert_eq!(get(&begin(&db).await, "a").await, None);
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
-    replica.state().planted.plant(Fault::AdmitsLate);
+    replica.state().planted.plant(Fault::IntentAfterRollback);
     let late = leave_intent_of(&db, start, "a", "x", async_writes()).await;
     assert!(late.is_ok(), "{late:?}");
 }

@@ -2,9 +2,9 @@
 //! nodes may then acquire them.
 //!
 //! ```text
-//!  node          sends an accepted heartbeat       CUT_OFF: its clients have lost their locks
+//!  node          sends an accepted heartbeat       HOLDER_LEASE: its clients have lost their locks
 //!                x---------------------------------|
-//!  coordinator    x receives it                            GONE: others may take the locks
+//!  coordinator    x receives it                            OBSERVER_LEASE: others may take the locks
 //!                 |----------------------------------------|
 //! ```
 //!
@@ -26,9 +26,9 @@ use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 
 /// The lease duration as the node itself counts it.
-const CUT_OFF: Duration = Duration::from_secs(7);
+const HOLDER_LEASE: Duration = Duration::from_secs(7);
 /// The lease duration as other nodes count it.
-const GONE: Duration = Duration::from_secs(10);
+const OBSERVER_LEASE: Duration = Duration::from_secs(10);
 /// The poll interval while waiting for a valid lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for asking the coordinator about a node's last heartbeat.
@@ -38,29 +38,29 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct NodeLease {
     /// When the last acknowledged heartbeat was sent.
-    heard: Option<Duration>,
+    renewed_at: Option<Duration>,
     /// The lease epoch: it increases whenever an expired lease is renewed.
-    breaks: u64,
+    epoch: u64,
 }
 
 impl NodeLease {
-    fn renew_lease(&mut self, said: Duration) {
-        if self.is_lease_expired(said) {
-            self.breaks += 1;
+    fn renew_lease(&mut self, sent_at: Duration) {
+        if self.is_lease_expired(sent_at) {
+            self.epoch += 1;
         }
-        self.heard = Some(said);
+        self.renewed_at = Some(sent_at);
     }
 
     fn is_lease_expired(&self, now: Duration) -> bool {
-        self.heard
-            .is_none_or(|heard| now.saturating_sub(heard) > CUT_OFF)
+        self.renewed_at
+            .is_none_or(|renewed_at| now.saturating_sub(renewed_at) > HOLDER_LEASE)
     }
 }
 
 impl Gateway {
-    /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `said`.
-    pub(crate) fn renew_lease(&self, said: Duration) {
-        self.lease.lock().renew_lease(said);
+    /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `sent_at`.
+    pub(crate) fn renew_lease(&self, sent_at: Duration) {
+        self.lease.lock().renew_lease(sent_at);
     }
 
     /// The epoch of this node's lease, or `None` while the lease is expired. The locks of lock-only
@@ -71,7 +71,7 @@ impl Gateway {
         }
         let now = self.runtime.monotonic();
         let lease = self.lease.lock();
-        (!lease.is_lease_expired(now)).then_some(lease.breaks)
+        (!lease.is_lease_expired(now)).then_some(lease.epoch)
     }
 
     /// Waits for a valid lease and returns its epoch, as [`Self::valid_lease`] does.
@@ -96,7 +96,10 @@ impl Gateway {
 
     /// Returns the transactions among `owners` that may still be open. A transaction has ended if
     /// its node reports so, or if that node's lease has expired.
-    pub(crate) async fn open_of(&self, owners: impl Iterator<Item = Owner>) -> BTreeSet<Timestamp> {
+    pub(crate) async fn filter_open(
+        &self,
+        owners: impl Iterator<Item = Owner>,
+    ) -> BTreeSet<Timestamp> {
         let mut by_node: BTreeMap<NodeId, Vec<Timestamp>> = BTreeMap::new();
         for owner in owners {
             by_node.entry(owner.node).or_default().push(owner.txn);
@@ -122,10 +125,10 @@ impl Gateway {
 
     /// Whether the coordinator confirms that another node's lease has expired.
     async fn is_gone(&self, node: NodeId) -> bool {
-        if self.router.planted.has(Fault::TakesHastily) {
+        if self.router.planted.has(Fault::EarlyLockTakeover) {
             return true;
         }
-        let heard = match self
+        let response = match self
             .router
             .call_node(self.router.id(), Call::HeartbeatAgeOf(node))
             .await
@@ -135,14 +138,14 @@ impl Gateway {
                     .call_coordinator(Call::HeartbeatAgeOf(node), RPC_TIMEOUT)
                     .await
             }
-            heard => heard,
+            response => response,
         };
-        matches!(heard, Ok(Answer::Silence(silence)) if silence >= whole_ms(GONE))
+        matches!(response, Ok(Answer::Silence(silence)) if silence >= as_millis(OBSERVER_LEASE))
     }
 }
 
 /// In milliseconds.
-pub(crate) fn whole_ms(duration: Duration) -> u64 {
+pub(crate) fn as_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -156,13 +159,13 @@ mod tests {
         let mut lease = NodeLease::default();
         assert!(lease.is_lease_expired(at(0)), "it was not heard yet");
         lease.renew_lease(at(500));
-        let before = lease.breaks;
+        let before = lease.epoch;
         lease.renew_lease(at(7_400));
-        assert_eq!(lease.breaks, before);
+        assert_eq!(lease.epoch, before);
         assert!(!lease.is_lease_expired(at(14_400)));
         assert!(lease.is_lease_expired(at(14_401)));
         lease.renew_lease(at(14_500));
         assert!(!lease.is_lease_expired(at(14_500)));
-        assert_ne!(lease.breaks, before);
+        assert_ne!(lease.epoch, before);
     }
 }

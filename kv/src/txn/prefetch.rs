@@ -91,8 +91,8 @@ impl Txn {
         // Outside the state lock: the iterator may call into this transaction.
         let next = rows.take_while(|row| span.contains(&row.key) || !row.locks());
         let next: Vec<_> = next.take(ROWS_MAX).collect();
-        let request = self.wanted_of(&span, first, next);
-        Some(self.ask_for(route, request).boxed())
+        let request = self.prefetch_request(&span, first, next);
+        Some(self.send_prefetch(route, request).boxed())
     }
 
     fn is_known(&self, key: &Key) -> bool {
@@ -101,7 +101,7 @@ impl Txn {
     }
 
     /// Builds the request from the rows in `span` that are worth prefetching.
-    fn wanted_of(
+    fn prefetch_request(
         &self,
         span: &Span,
         first: PrefetchRow,
@@ -129,7 +129,7 @@ impl Txn {
         }
     }
 
-    async fn ask_for(&self, route: Route, request: PrefetchRequest) {
+    async fn send_prefetch(&self, route: Route, request: PrefetchRequest) {
         let weakest = request
             .rows
             .iter()

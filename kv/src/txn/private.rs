@@ -150,7 +150,7 @@ mod tests {
             first.spill_if_full().await.unwrap();
         }
         first.delete(key(0)).unwrap();
-        let (savepoint, before) = (first.savepoint(), first.as_written());
+        let (savepoint, before) = (first.savepoint(), first.with_current_writes());
         first.drop_private(PRIVATE_TABLES, None);
         assert_eq!(
             (values(&first).await.len(), values(&before).await.len()),

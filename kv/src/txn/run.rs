@@ -43,7 +43,7 @@ impl Filter {
     }
 
     /// The words and bits of a key.
-    fn places(&self, key: &[u8]) -> impl Iterator<Item = (usize, u64)> + use<> {
+    fn bit_positions(&self, key: &[u8]) -> impl Iterator<Item = (usize, u64)> + use<> {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let (hash, bits) = (hasher.finish(), self.0.len() as u64 * 64);
@@ -56,7 +56,7 @@ impl Filter {
     }
 
     fn add(&mut self, key: &[u8]) {
-        for (word, bit) in self.places(key) {
+        for (word, bit) in self.bit_positions(key) {
             if let Some(word) = self.0.get_mut(word) {
                 *word |= bit;
             }
@@ -65,7 +65,7 @@ impl Filter {
 
     fn may_have(&self, key: &[u8]) -> bool {
         let has = |(word, bit)| self.0.get(word).is_some_and(|word| word & bit != 0);
-        self.places(key).all(has)
+        self.bit_positions(key).all(has)
     }
 }
 

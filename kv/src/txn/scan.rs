@@ -36,7 +36,7 @@ pub struct Scan {
     own: Option<WriteView>,
     /// A stored row that sorts after the next buffered write.
     held: Option<(Bytes, Bytes)>,
-    met_newer: bool,
+    saw_newer_version: bool,
     done: bool,
     is_private: bool,
 }
@@ -66,14 +66,14 @@ impl Scan {
             rows: None,
             own,
             held: None,
-            met_newer: false,
+            saw_newer_version: false,
             done,
         }
     }
 
     /// Whether a key scanned so far has a version above the read timestamp.
-    pub fn met_newer(&self) -> bool {
-        self.met_newer
+    pub fn saw_newer_version(&self) -> bool {
+        self.saw_newer_version
     }
 
     /// The next rows, `None` at the end.
@@ -148,7 +148,7 @@ impl Scan {
                 more
             }
         };
-        self.met_newer |= rows.met_newer();
+        self.saw_newer_version |= rows.saw_newer_version();
         self.left -= u64::try_from(batch.len())
             .unwrap_or(u64::MAX)
             .min(self.left);

@@ -43,7 +43,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before stale entries are removed in one batch.
 const REMOVED_AFTER: Duration = Duration::from_secs(1);
 /// Maximum entries queued for removal; others stay until the name is reused or the node restarts.
-const LEFT_MAX: usize = 10_000;
+const QUEUED_REMOVALS_MAX: usize = 10_000;
 
 /// A holder of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -212,7 +212,7 @@ async fn enter(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owne
         let (mut stay, against): (Vec<_>, Vec<_>) = all.into_iter().partition(goes_with);
         let mut others: Vec<Owner> = against.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
-            let open = gateway.open_of(others.iter().copied()).await;
+            let open = gateway.filter_open(others.iter().copied()).await;
             others.retain(|owner| open.contains(&owner.txn));
             if !others.is_empty() {
                 return Ok(others);
@@ -240,7 +240,7 @@ impl Gateway {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
     fn leave_entry(&self, entry: HolderEntry) {
         let mut left = self.entries_left.lock();
-        if left.len() >= LEFT_MAX {
+        if left.len() >= QUEUED_REMOVALS_MAX {
             return;
         }
         let begins = left.is_empty();
@@ -276,7 +276,7 @@ impl Gateway {
         let txn = Txn::begin(self, read_only()).await?;
         let mut old = BTreeSet::new();
         let entries = entries(&txn).await?;
-        let open = self.open_of(owners(&entries)).await;
+        let open = self.filter_open(owners(&entries)).await;
         for (key, holder) in entries {
             if !open.contains(&holder.owner.txn) {
                 old.insert((key, holder.owner.txn));
@@ -289,7 +289,7 @@ impl Gateway {
     pub(crate) async fn session_locks(self: &Arc<Self>) -> Result<Vec<LockInfo>, Error> {
         let txn = Txn::begin(self, read_only()).await?;
         let mut entries = entries(&txn).await?;
-        let open = self.open_of(owners(&entries)).await;
+        let open = self.filter_open(owners(&entries)).await;
         entries.retain(|(_, holder)| open.contains(&holder.owner.txn));
         let lock = |(key, holder): (Bytes, Holder)| LockInfo {
             key,

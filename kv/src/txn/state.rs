@@ -138,7 +138,7 @@ pub(super) struct Inner {
     /// The owner id of its locks: `start` or, after a restart, that of the first attempt.
     pub(super) holder: Timestamp,
     /// The timestamp registered among the node's active transactions.
-    pub(super) entered: Timestamp,
+    pub(super) registered_at: Timestamp,
     /// Whether reads are noted for validation.
     pub(super) validates: bool,
     /// Whether reads are temporarily validated regardless of the isolation level.
@@ -234,7 +234,7 @@ impl Drop for Inner {
             self.gateway.holding.leave(self.holder);
         }
         let open = self.gateway.open_as(&self.options);
-        open.leave(self.entered);
+        open.leave(self.registered_at);
         if let Some(snapshot) = self.options.snapshot {
             open.leave(snapshot);
         }

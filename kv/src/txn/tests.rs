@@ -229,7 +229,7 @@ async fn catalog_dependencies_are_validated_at_every_level() {
 /// The cached catalog value that is valid for a new transaction, if any.
 async fn recalled(db: &Db, remembered: &CatalogCacheEntry<String>) -> Option<String> {
     let txn = begin(db).await;
-    remembered.recall(&txn).map(|what| (*what).clone())
+    remembered.get(&txn).map(|what| (*what).clone())
 }
 
 #[tokio::test]
@@ -238,7 +238,7 @@ async fn a_catalog_read_is_cached_until_a_change() {
     let remembered = CatalogCacheEntry::default();
     change_catalog(&db, "1").await;
     let (reader, old) = (begin(&db).await, begin(&db).await);
-    assert!(remembered.recall(&reader).is_none());
+    assert!(remembered.get(&reader).is_none());
     remembered.note(&reader, Arc::new("1".to_owned()));
     put(&db, "row", "x").await;
     assert_eq!(recalled(&db, &remembered).await.as_deref(), Some("1"));
@@ -248,11 +248,11 @@ async fn a_catalog_read_is_cached_until_a_change() {
     changer
         .put(keys::CATALOG_VERSION.into(), "2".into())
         .unwrap();
-    assert!(remembered.recall(&changer).is_none());
+    assert!(remembered.get(&changer).is_none());
     assert_eq!(recalled(&db, &remembered).await.as_deref(), Some("1"));
     changer.commit().await.unwrap();
     assert_eq!(recalled(&db, &remembered).await, None);
-    assert!(remembered.recall(&old).is_some());
+    assert!(remembered.get(&old).is_some());
 
     // Older transactions that depend on the catalog can commit only if they write nothing.
     old.put(key("row"), "y".into()).unwrap();
@@ -507,7 +507,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
     assert!(matches!(refused, Err(Error::TooLarge { limit: 2_000, .. })));
     let saved = txn.savepoint();
     txn.spill_if_full().await.unwrap();
-    let then = txn.as_written();
+    let then = txn.with_current_writes();
     for name in ["d", "b"] {
         txn.put(key(name), vec![2; 500].into()).unwrap();
     }
@@ -527,7 +527,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
     assert_eq!(all(txn.clone()).await, "b2 c1 d2 ");
     assert_eq!(then.get(&key("d")).await.unwrap(), None);
     assert_eq!(txn.get(&key("b")).await.unwrap().unwrap()[0], 2);
-    txn.unwrite(saved).unwrap();
+    txn.undo_writes(saved).unwrap();
     assert_eq!(all(txn.clone()).await, "a1 b1 c1 ");
     txn.spill_if_full().await.unwrap();
     txn.put(key("c"), vec![3; 500].into()).unwrap();

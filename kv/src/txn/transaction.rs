@@ -28,7 +28,7 @@ use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
 
 /// Minimum age of a read timestamp for follower reads.
-const NEAR_AFTER_MS: u64 = 100;
+const FOLLOWER_READ_AGE_MIN_MS: u64 = 100;
 
 /// A transaction. Clones are handles of the same transaction; it is rolled back when the last one
 /// is dropped uncommitted.
@@ -55,7 +55,7 @@ impl Txn {
             }
             if options.as_of.is_some() {
                 gateway.active.enter(|| Some(at));
-                let long_ago = at.millis() + NEAR_AFTER_MS <= now.millis();
+                let long_ago = at.millis() + FOLLOWER_READ_AGE_MIN_MS <= now.millis();
                 return Ok(Self::begun(gateway, options, Moment::alone(at), long_ago));
             }
         }
@@ -156,7 +156,7 @@ impl Txn {
             options,
             start,
             holder: start,
-            entered: start,
+            registered_at: start,
             validates,
             validates_now: AtomicBool::new(false),
             reads_past,
@@ -173,7 +173,7 @@ impl Txn {
 
     /// A handle that sees the transaction's writes so far but no later ones, so a statement can keep reading
     /// while it writes.
-    pub fn as_written(&self) -> Self {
+    pub fn with_current_writes(&self) -> Self {
         let mut state = self.inner.state.lock();
         let seen = (state.writes.view(), state.private.view());
         Self {
@@ -497,7 +497,7 @@ impl Txn {
 
     /// Undoes all writes since the savepoint and releases the savepoint, but keeps the locks, for a statement
     /// rerun.
-    pub fn unwrite(&self, savepoint: Savepoint) -> Result<(), Error> {
+    pub fn undo_writes(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
         let at = state.saved.iter().position(|saved| saved.id == savepoint.0);

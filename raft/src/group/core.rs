@@ -121,7 +121,9 @@ impl Core {
             .collect();
         let initialized = self.raft.initialize(nodes).await;
         initialized.map_err(|error| match error {
-            RaftError::APIError(InitializeError::NotAllowed(_)) => MembershipError::founded(),
+            RaftError::APIError(InitializeError::NotAllowed(_)) => {
+                MembershipError::already_initialized()
+            }
             RaftError::APIError(InitializeError::NotInMembers(_)) => MembershipError::Refused {
                 reason: "this replica is not among them".to_owned(),
             },
@@ -299,7 +301,7 @@ impl Core {
     ) -> Result<(), MembershipError> {
         let successor = self.voter(to).ok_or(MembershipError::no_voter(to))?;
         // The group has no leader until the successor takes over, so check first that it is reachable.
-        if !group.answers(successor).await {
+        if !group.is_responsive(successor).await {
             return Err(MembershipError::no_answer(to));
         }
         let term = group.cell.led_term();

@@ -96,10 +96,10 @@ pub(crate) struct HostContext {
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) seed: u64,
-    pub(crate) draws: AtomicU64,
+    pub(crate) seeds_issued: AtomicU64,
     pub(crate) transfers: Arc<AtomicU64>,
     /// One permit for each snapshot that is being sent.
-    pub(crate) sends: Arc<Semaphore>,
+    pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) spool: Arc<dyn SnapshotSpool>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) suspensions: Suspensions,
@@ -119,7 +119,7 @@ impl HostContext {
 
     /// The next of a sequence of seeds that depends on the host's seed only.
     pub(crate) fn next_seed(&self) -> u64 {
-        let draw = self.draws.fetch_add(1, Ordering::Relaxed);
+        let draw = self.seeds_issued.fetch_add(1, Ordering::Relaxed);
         self.seed
             .wrapping_add(draw.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
@@ -141,7 +141,7 @@ pub(crate) struct GroupInner {
     pub(crate) factory: MachineFactory,
     /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
     /// from the log.
-    pub(crate) admits: Option<SnapshotFilter>,
+    pub(crate) snapshot_filter: Option<SnapshotFilter>,
     pub(crate) running: RwLock<Option<Running>>,
     /// Set when the group must not become quiescent.
     pub(crate) stays_awake: AtomicBool,
@@ -186,7 +186,7 @@ impl GroupInner {
     ///
     /// Invariant: it applies no entry until then, since it lacks the state that the entries build on.
     pub(crate) fn awaits_snapshot(&self) -> bool {
-        self.admits.is_some() && self.cell.applied_index() == 0
+        self.snapshot_filter.is_some() && self.cell.applied_index() == 0
     }
 
     /// Records a state machine panic after the index `applied`. Reopening backs off, since the panic is
@@ -238,7 +238,7 @@ impl Group {
     pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
-            Some(Running::SingleReplica(_)) => Err(MembershipError::founded()),
+            Some(Running::SingleReplica(_)) => Err(MembershipError::already_initialized()),
             Some(Running::Core(_)) if members == [self.inner.me] => {
                 let inner = Arc::clone(&self.inner);
                 run_to_completion(async move { inner.bootstrap_single().await }).await
@@ -359,7 +359,7 @@ impl Group {
             None => false,
             Some(Running::SingleReplica(_)) => true,
             Some(Running::Core(core)) => {
-                let time_limit = self.inner.host_context.config.timing.promise();
+                let time_limit = self.inner.host_context.config.timing.vote_guard_duration();
                 core.is_quiescent() || self.leads() || core.had_contact_within(time_limit * 2)
             }
         }

@@ -21,7 +21,7 @@ use super::unsynced::Unsynced;
 use crate::error::{MembershipError, OpenError};
 use crate::group::pacer::AppendPacer;
 use crate::group::single::{SingleReplica, is_sole_member};
-use crate::group::task_set::{Panicked, gathered};
+use crate::group::task_set::{Panicked, spawn_as_one_task};
 use crate::ids::{GroupId, ReplicaId};
 use crate::log_store::GroupLog;
 use crate::membership::{Membership, Peer};
@@ -34,7 +34,7 @@ impl GroupInner {
         replica: ReplicaId,
         host_context: Arc<HostContext>,
         factory: MachineFactory,
-        admits: Option<SnapshotFilter>,
+        snapshot_filter: Option<SnapshotFilter>,
     ) -> Self {
         Self {
             id,
@@ -45,7 +45,7 @@ impl GroupInner {
             host_context,
             cell: Arc::new(LeaderCell::new(replica)),
             factory,
-            admits,
+            snapshot_filter,
             running: RwLock::new(None),
             stays_awake: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
@@ -167,13 +167,13 @@ impl GroupInner {
         let _starting = self.starting.lock().await;
         let core = match self.running() {
             Some(Running::Core(core)) if !self.is_closed() => core,
-            Some(Running::SingleReplica(_)) => return Err(MembershipError::founded()),
+            Some(Running::SingleReplica(_)) => return Err(MembershipError::already_initialized()),
             _ => return Err(MembershipError::Stopped),
         };
         let state = core.log.state();
         let is_empty = state.vote.is_none() && state.last.is_none() && core.applier.is_empty();
-        if !is_empty || self.admits.is_some() {
-            return Err(MembershipError::founded());
+        if !is_empty || self.snapshot_filter.is_some() {
+            return Err(MembershipError::already_initialized());
         }
         self.running.write().take();
         // No entry was applied, so the state machine can be reused.
@@ -255,12 +255,14 @@ impl GroupInner {
             from: self.me,
             transport: Arc::clone(&self.host_context.transport),
             transfers: Arc::clone(&self.host_context.transfers),
-            sends: Arc::clone(&self.host_context.sends),
+            snapshot_permits: Arc::clone(&self.host_context.snapshot_permits),
             counters: Arc::clone(&self.host_context.counters),
             pace: Arc::clone(&pace),
             acknowledged: Arc::default(),
-            unanswered: Arc::new(Unanswered::new(self.host_context.config.timing.silence())),
-            time_limit: self.host_context.config.timing.promise(),
+            unanswered: Arc::new(Unanswered::new(
+                self.host_context.config.timing.reply_timeout(),
+            )),
+            time_limit: self.host_context.config.timing.vote_guard_duration(),
         };
         let adapter = LogAdapter {
             log: Arc::clone(&log),
@@ -273,7 +275,7 @@ impl GroupInner {
         let new = Raft::new(self.me.replica.0, raft_config, network, adapter, machine);
         let fatal = |error: String| StorageError::new(format!("group {}: {error}", self.id));
         let panicked = Panicked::default();
-        let raft = gathered(&panicked, seeded(self.host_context.next_seed(), new))
+        let raft = spawn_as_one_task(&panicked, seeded(self.host_context.next_seed(), new))
             .await
             .map_err(|error| fatal(error.to_string()))?;
         running.store(true, Ordering::Release);
@@ -287,8 +289,8 @@ impl GroupInner {
             .await
             .map_err(|error| fatal(error.to_string()))?;
         // No other leader's lease can depend on a sole voter.
-        let vote_guard =
-            (voted && !sole).then(|| Instant::now() + self.host_context.config.timing.promise());
+        let vote_guard = (voted && !sole)
+            .then(|| Instant::now() + self.host_context.config.timing.vote_guard_duration());
         if vote_guard.is_none() {
             raft.runtime_config().elect(true);
         }

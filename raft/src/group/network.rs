@@ -62,7 +62,7 @@ pub(crate) struct Network {
     pub(crate) from: Peer,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) transfers: Arc<AtomicU64>,
-    pub(crate) sends: Arc<Semaphore>,
+    pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
     pub(super) pace: Arc<AppendPacer>,
     pub(super) acknowledged: Arc<Acknowledged>,
@@ -85,7 +85,7 @@ impl RaftNetworkFactory<Types> for Network {
             },
             transport: Arc::clone(&self.transport),
             transfers: Arc::clone(&self.transfers),
-            sends: Arc::clone(&self.sends),
+            snapshot_permits: Arc::clone(&self.snapshot_permits),
             counters: Arc::clone(&self.counters),
             pace: Arc::clone(&self.pace),
             acknowledged: Arc::clone(&self.acknowledged),
@@ -102,7 +102,7 @@ pub(crate) struct Connection {
     to: Peer,
     transport: Arc<dyn Transport>,
     transfers: Arc<AtomicU64>,
-    sends: Arc<Semaphore>,
+    snapshot_permits: Arc<Semaphore>,
     counters: Arc<Counters>,
     pace: Arc<AppendPacer>,
     acknowledged: Arc<Acknowledged>,
@@ -240,7 +240,7 @@ impl Connection {
             let error = NetworkError::from_string("a snapshot without data cannot be sent");
             return Err(StreamingError::Network(error));
         };
-        let Ok(_permit) = self.sends.acquire().await else {
+        let Ok(_permit) = self.snapshot_permits.acquire().await else {
             let error = NetworkError::from_string("the host has stopped");
             return Err(StreamingError::Network(error));
         };

@@ -109,7 +109,7 @@ where
             }
             let first = requests.next().await?;
             let request = if first.entries.is_empty() {
-                overtaken(first, &mut requests).await
+                coalesce_notice(first, &mut requests).await
             } else {
                 first
             };
@@ -131,7 +131,7 @@ fn is_full(request: &Appends) -> bool {
 }
 
 /// Returns the empty request `notice`, or a later one that supersedes it within the delay.
-async fn overtaken<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
+async fn coalesce_notice<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
 where
     S: Stream<Item = Appends> + Unpin,
 {

@@ -73,7 +73,7 @@ impl Core {
 
     /// Stops the timers, unless the replica was used since the last round; returns whether they
     /// are off.
-    fn rest(&self) -> bool {
+    fn stop_timers(&self) -> bool {
         let quiescence = &self.quiescence;
         {
             let _switch = quiescence.switch.lock();
@@ -101,7 +101,7 @@ impl Core {
     }
 
     /// The end of the log, if all of it is committed and applied here.
-    fn is_settled(&self) -> Option<LogPosition> {
+    fn fully_applied_end(&self) -> Option<LogPosition> {
         let last = self.log.state().last?;
         let metrics = self.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map(convert::position);
@@ -111,14 +111,14 @@ impl Core {
     /// The quiesce request and its recipients, if the leader may quiesce: every member has the whole log and
     /// nothing is in flight.
     fn may_quiesce(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
-        let last = self.is_settled()?;
+        let last = self.fully_applied_end()?;
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
         let uniform = membership.membership().get_joint_config().len() == 1
             && *membership == metrics.committed_membership_config;
         let leads = metrics.current_term == term && metrics.state == ServerState::Leader;
         let matched = metrics.replication.as_ref()?;
-        let everywhere = membership.nodes().all(|(id, _)| {
+        let is_replicated = membership.nodes().all(|(id, _)| {
             if *id == metrics.id {
                 return true;
             }
@@ -130,7 +130,7 @@ impl Core {
             replica: ReplicaId(*id),
             place: *place,
         });
-        (leads && uniform && everywhere).then(|| (Quiesce { term, last }, others.collect()))
+        (leads && uniform && is_replicated).then(|| (Quiesce { term, last }, others.collect()))
     }
 }
 
@@ -171,7 +171,7 @@ impl GroupInner {
     }
 
     /// Sends a follower a wake request; returns whether it responds.
-    pub(super) async fn answers(&self, follower: Peer) -> bool {
+    pub(super) async fn is_responsive(&self, follower: Peer) -> bool {
         self.send(follower, Request::Wake).await.is_ok()
     }
 
@@ -229,7 +229,7 @@ impl GroupInner {
     fn quiesce_group(self: &Arc<Self>, core: &Arc<Core>, quiesce: Quiesce, others: Vec<Peer>) {
         // The leader quiesces first: any later use wakes it, and its heartbeats then wake the members that
         // receive the quiesce request late.
-        if !core.rest() {
+        if !core.stop_timers() {
             return;
         }
         let asked = others.into_iter();
@@ -262,16 +262,16 @@ impl GroupInner {
 
     /// Handles a leader's quiesce request or a follower's probe.
     pub(super) fn serve_quiesce(&self, core: &Core, from: Peer, quiesce: Quiesce) -> Reply {
-        let same = core.is_settled() == Some(quiesce.last) && core.term() == quiesce.term;
+        let same = core.fully_applied_end() == Some(quiesce.last) && core.term() == quiesce.term;
         if self.cell.led_term() != 0 {
             let agreed = same && core.is_quiescent();
             return Reply::Quiesce { agreed };
         }
-        let hears = core
+        let is_from_leader = core
             .leader_hint()
             .is_some_and(|leader| leader.replica == from.replica);
-        let may = !self.stays_awake.load(Ordering::Relaxed) && !core.vote_guard_holds();
-        let agreed = same && hears && may && core.rest();
+        let is_allowed = !self.stays_awake.load(Ordering::Relaxed) && !core.vote_guard_holds();
+        let agreed = same && is_from_leader && is_allowed && core.stop_timers();
         Reply::Quiesce { agreed }
     }
 

@@ -19,7 +19,7 @@ const SHORTEST_WAIT: Duration = Duration::from_micros(100);
 /// Maximum sleeps skipped at one instant. A paused clock advances only when all tasks are idle, so a task
 /// that loops on a skipped sleep would freeze it. That happens when ticks are re-enabled just before one is
 /// due.
-const AT_ONCE_MAX: u32 = 64;
+const SKIPPED_SLEEPS_MAX: u32 = 64;
 
 thread_local! {
     /// The instant of the last skipped sleep, and the number skipped at that instant.
@@ -31,7 +31,7 @@ fn is_none(now: Instant) -> bool {
     let before = AT_ONCE.get().filter(|(at, _)| *at == now);
     let count = before.map_or(0, |(_, count)| count) + 1;
     AT_ONCE.set(Some((now, count)));
-    count <= AT_ONCE_MAX
+    count <= SKIPPED_SLEEPS_MAX
 }
 
 type Instant = <TokioRuntime as AsyncRuntime>::Instant;

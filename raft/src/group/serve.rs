@@ -158,8 +158,8 @@ impl GroupInner {
     fn may_begin_with(&self, first: &SnapshotChunk) -> bool {
         let membership = Membership::decode(&first.membership);
         let member = membership.is_ok_and(|known| known.members.contains_key(&self.me.replica));
-        let admits = self.admits.as_ref();
-        member && admits.is_none_or(|admits| admits(&first.data))
+        let snapshot_filter = self.snapshot_filter.as_ref();
+        member && snapshot_filter.is_none_or(|accepts| accepts(&first.data))
     }
 
     async fn serve_snapshot(

@@ -27,7 +27,7 @@ pub(crate) struct Suspensions {
     clock: Arc<dyn Clock>,
     began: Instant,
     /// The difference between the clocks at the last suspension, or at the beginning.
-    apart_ns: AtomicU64,
+    offset_ns: AtomicU64,
     /// When the last suspension was detected, after `began`; 0: there was none.
     detected_ns: AtomicU64,
 }
@@ -36,7 +36,7 @@ impl Suspensions {
     /// No suspension so far.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
-            apart_ns: AtomicU64::new(apart(&*clock)),
+            offset_ns: AtomicU64::new(clock_offset(&*clock)),
             clock,
             began: Instant::now(),
             detected_ns: AtomicU64::new(0),
@@ -46,34 +46,34 @@ impl Suspensions {
     /// Reads the clocks and returns when a suspension was last detected. Earlier events may be older than the
     /// monotonic clock indicates.
     pub(super) fn last_detected(&self) -> Option<Instant> {
-        if self.has_changed(apart(&*self.clock)) {
+        if self.has_changed(clock_offset(&*self.clock)) {
             self.resample();
         }
         let detected_ns = self.detected_ns.load(Ordering::Acquire);
         (detected_ns > 0).then(|| self.began + Duration::from_nanos(detected_ns))
     }
 
-    fn has_changed(&self, apart_ns: u64) -> bool {
-        apart_ns.abs_diff(self.apart_ns.load(Ordering::Acquire)) > TOLERANCE_NS
+    fn has_changed(&self, offset_ns: u64) -> bool {
+        offset_ns.abs_diff(self.offset_ns.load(Ordering::Acquire)) > TOLERANCE_NS
     }
 
     /// Records a suspension, unless the thread was only preempted between the clock reads.
     fn resample(&self) {
-        let readings = [(); READINGS].map(|()| apart(&*self.clock));
-        let apart_ns = readings.into_iter().min().unwrap_or_default();
-        if self.has_changed(apart_ns) {
+        let readings = [(); READINGS].map(|()| clock_offset(&*self.clock));
+        let offset_ns = readings.into_iter().min().unwrap_or_default();
+        if self.has_changed(offset_ns) {
             let now = Instant::now().saturating_duration_since(self.began);
             let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX).max(1);
             // In this order: a thread that reads the new difference reads the new time as well.
             self.detected_ns.fetch_max(now_ns, Ordering::AcqRel);
-            self.apart_ns.store(apart_ns, Ordering::Release);
+            self.offset_ns.store(offset_ns, Ordering::Release);
             tracing::warn!("the machine was suspended: leaders here confirm their leadership");
         }
     }
 }
 
 /// The offset between the clocks: a constant plus the total time suspended.
-fn apart(clock: &dyn Clock) -> u64 {
+fn clock_offset(clock: &dyn Clock) -> u64 {
     let monotonic_ns = clock.monotonic_ns();
     clock.boottime_ns().saturating_sub(monotonic_ns)
 }

@@ -9,7 +9,7 @@
 //! blocking pool.
 //!
 //! ```text
-//! Raft::new                 spawn ... spawn           on one thread, in one poll: [`gathered`]
+//! Raft::new                 spawn ... spawn           on one thread, in one poll: [`spawn_as_one_task`]
 //!   -> GATHERING              | boxed futures
 //!   -> one task: Together { members, Gate }
 //! ```
@@ -74,15 +74,15 @@ impl Panicked {
 
     /// Runs a task of the core.
     async fn watch<F: Future>(self, task: F) -> F::Output {
-        let _notes = NotesPanic(self.clone());
+        let _notes = PanicFlagGuard(self.clone());
         PANICKED.scope(self, task).await
     }
 }
 
 /// Sets the flag if it is dropped during a panic.
-struct NotesPanic(Panicked);
+struct PanicFlagGuard(Panicked);
 
-impl Drop for NotesPanic {
+impl Drop for PanicFlagGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.0.store(true, Ordering::Release);
@@ -101,7 +101,7 @@ impl Drop for CollectGuard {
 
 /// Runs a future that starts a core; what openraft spawns in one poll of it becomes one task, which is
 /// started after that poll. `panicked` is set as soon as a task of the core has panicked.
-pub(crate) async fn gathered<F: Future>(panicked: &Panicked, future: F) -> F::Output {
+pub(crate) async fn spawn_as_one_task<F: Future>(panicked: &Panicked, future: F) -> F::Output {
     let mut future = std::pin::pin!(PANICKED.scope(panicked.clone(), future));
     std::future::poll_fn(move |cx| {
         GATHERING.set(Some(Members::new()));
@@ -128,7 +128,7 @@ where
         Some(members) if members.len() < MEMBERS_MAX => members,
         others => {
             GATHERING.set(others);
-            return TaskHandle::Own(tokio::spawn(future));
+            return TaskHandle::Standalone(tokio::spawn(future));
         }
     };
     let (sender, receiver) = oneshot::channel();
@@ -144,14 +144,14 @@ where
 
 /// Waits for a task of openraft. Dropping it does not stop the task.
 pub(crate) enum TaskHandle<T> {
-    Own(JoinHandle<T>),
+    Standalone(JoinHandle<T>),
     Member(oneshot::Receiver<Result<T, Box<dyn Any + Send>>>),
 }
 
 /// Why a task of openraft gave no result.
 #[derive(Debug)]
 pub(crate) enum TaskError {
-    Own(JoinError),
+    Standalone(JoinError),
     Panicked,
     Dropped,
 }
@@ -159,7 +159,7 @@ pub(crate) enum TaskError {
 impl fmt::Display for TaskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Own(error) => error.fmt(f),
+            Self::Standalone(error) => error.fmt(f),
             Self::Panicked => f.write_str("task panicked"),
             Self::Dropped => f.write_str("task was dropped"),
         }
@@ -169,7 +169,7 @@ impl fmt::Display for TaskError {
 impl TaskError {
     pub(super) fn is_panic(&self) -> bool {
         match self {
-            Self::Own(error) => error.is_panic(),
+            Self::Standalone(error) => error.is_panic(),
             Self::Panicked => true,
             Self::Dropped => false,
         }
@@ -181,7 +181,9 @@ impl<T> Future for TaskHandle<T> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Poll::Ready(match self.get_mut() {
-            Self::Own(handle) => ready!(handle.poll_unpin(cx)).map_err(TaskError::Own),
+            Self::Standalone(handle) => {
+                ready!(handle.poll_unpin(cx)).map_err(TaskError::Standalone)
+            }
             Self::Member(receiver) => match ready!(receiver.poll_unpin(cx)) {
                 Ok(outcome) => outcome.map_err(|_| TaskError::Panicked),
                 Err(_) => Err(TaskError::Dropped),
@@ -198,7 +200,7 @@ struct ReadySet {
 
 /// Wakes one member.
 struct MemberWaker {
-    gate: Arc<ReadySet>,
+    ready_set: Arc<ReadySet>,
     bit: u64,
 }
 
@@ -208,8 +210,8 @@ impl Wake for MemberWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.gate.state.fetch_or(self.bit, Ordering::AcqRel) & POLLING == 0 {
-            self.gate.task.wake();
+        if self.ready_set.state.fetch_or(self.bit, Ordering::AcqRel) & POLLING == 0 {
+            self.ready_set.task.wake();
         }
     }
 }
@@ -236,30 +238,30 @@ impl Member {
 /// The members of a core, as one future; ready when all of them are.
 struct TaskSet {
     members: Vec<Member>,
-    gate: Arc<ReadySet>,
+    ready_set: Arc<ReadySet>,
 }
 
 impl TaskSet {
     fn new(futures: Members) -> Self {
-        let gate = Arc::new(ReadySet {
+        let ready_set = Arc::new(ReadySet {
             // All members start ready.
             state: AtomicU64::new((1_u64 << futures.len()) - 1),
             task: AtomicWaker::new(),
         });
         let member = |(at, future)| {
             let bit = 1_u64 << at;
-            let gate = Arc::clone(&gate);
+            let ready_set = Arc::clone(&ready_set);
             Member {
                 future: Some(future),
-                waker: Waker::from(Arc::new(MemberWaker { gate, bit })),
+                waker: Waker::from(Arc::new(MemberWaker { ready_set, bit })),
                 bit,
             }
         };
         let members = futures.into_iter().enumerate().map(member).collect();
-        Self { members, gate }
+        Self { members, ready_set }
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.members.iter().all(|member| member.future.is_none())
     }
 
@@ -278,23 +280,24 @@ impl Future for TaskSet {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
-        let gate = Arc::clone(&this.gate);
-        gate.task.register(cx.waker());
-        gate.state.fetch_or(POLLING, Ordering::AcqRel);
+        let ready_set = Arc::clone(&this.ready_set);
+        ready_set.task.register(cx.waker());
+        ready_set.state.fetch_or(POLLING, Ordering::AcqRel);
         for _ in 0..ROUNDS_MAX {
-            let wanted = gate.state.swap(POLLING, Ordering::AcqRel) & !POLLING;
+            let wanted = ready_set.state.swap(POLLING, Ordering::AcqRel) & !POLLING;
             this.round(wanted);
-            if this.is_over() {
+            if this.is_finished() {
                 return Poll::Ready(());
             }
-            let idle = gate
-                .state
-                .compare_exchange(POLLING, 0, Ordering::AcqRel, Ordering::Acquire);
+            let idle =
+                ready_set
+                    .state
+                    .compare_exchange(POLLING, 0, Ordering::AcqRel, Ordering::Acquire);
             if idle.is_ok() {
                 return Poll::Pending;
             }
         }
-        gate.state.fetch_and(!POLLING, Ordering::AcqRel);
+        ready_set.state.fetch_and(!POLLING, Ordering::AcqRel);
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -323,7 +326,7 @@ mod tests {
             let (ask, mut asked) = mpsc::channel::<u64>(4);
             let (forth, mut there) = mpsc::channel::<u64>(1);
             let (answer, mut answered) = mpsc::channel::<u64>(4);
-            let handles = gathered(&Panicked::default(), async move {
+            let handles = spawn_as_one_task(&Panicked::default(), async move {
                 let first = spawn(async move {
                     while let Some(number) = asked.recv().await {
                         counted.fetch_add(1, Ordering::Relaxed);
@@ -361,7 +364,7 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_panics_harms_no_other() {
         let panicked = Panicked::default();
-        let (panics, lives) = gathered(&panicked, async {
+        let (panics, lives) = spawn_as_one_task(&panicked, async {
             let panics = spawn(async { panic!("on purpose") });
             let lives = spawn(async {
                 tokio::time::sleep(Duration::from_millis(1)).await;
@@ -375,7 +378,7 @@ mod tests {
         assert!(panicked.has());
         assert_eq!(lives.await.unwrap(), 7);
         // Futures spawned later become separate tasks.
-        assert!(matches!(spawn(async {}), TaskHandle::Own(_)));
+        assert!(matches!(spawn(async {}), TaskHandle::Standalone(_)));
     }
 
     #[tokio::test]
@@ -385,9 +388,9 @@ mod tests {
     )]
     async fn a_task_that_a_member_starts_notes_its_panic_too() {
         let panicked = Panicked::default();
-        let member = gathered(&panicked, async { spawn(async { spawn(later()) }) }).await;
+        let member = spawn_as_one_task(&panicked, async { spawn(async { spawn(later()) }) }).await;
         let task = member.await.unwrap();
-        assert!(matches!(task, TaskHandle::Own(_)));
+        assert!(matches!(task, TaskHandle::Standalone(_)));
         assert!(!panicked.has());
         assert!(task.await.unwrap_err().is_panic());
         assert!(panicked.has());

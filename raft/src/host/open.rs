@@ -24,7 +24,7 @@ use crate::transport::{Envelope, Refusal, Reply, Transport};
 
 /// Maximum concurrent outgoing snapshots per host. Each reads a whole range, and a receiver is unusable until
 /// its snapshot is complete, so queueing is better than sharing the bandwidth.
-const SNAPSHOTS_AT_ONCE: usize = 2;
+const CONCURRENT_SNAPSHOTS_MAX: usize = 2;
 
 /// The replicas of one store. Clones are the same host.
 #[derive(Clone)]
@@ -64,9 +64,9 @@ impl Host {
             log,
             transport,
             seed,
-            draws: AtomicU64::new(0),
+            seeds_issued: AtomicU64::new(0),
             transfers: Arc::new(AtomicU64::new(seed)),
-            sends: Arc::new(Semaphore::new(SNAPSHOTS_AT_ONCE)),
+            snapshot_permits: Arc::new(Semaphore::new(CONCURRENT_SNAPSHOTS_MAX)),
             spool,
             counters: Arc::default(),
             suspensions: Suspensions::new(Arc::clone(&clock)),
@@ -110,16 +110,16 @@ impl Host {
     }
 
     /// Opens a replica that joins an existing group. While empty, it refuses entries from the start of the
-    /// log and takes only a snapshot whose first chunk `admits` accepts.
+    /// log and takes only a snapshot whose first chunk `snapshot_filter` accepts.
     pub async fn open_joining(
         &self,
         group: GroupId,
         replica: ReplicaId,
         machine: impl Fn() -> Result<Box<dyn StateMachine>, StorageError> + Send + Sync + 'static,
-        admits: impl Fn(&Bytes) -> bool + Send + Sync + 'static,
+        snapshot_filter: impl Fn(&Bytes) -> bool + Send + Sync + 'static,
     ) -> Result<Group, OpenError> {
-        let admits: SnapshotFilter = Arc::new(admits);
-        self.open_with(group, replica, Arc::new(machine), Some(admits))
+        let snapshot_filter: SnapshotFilter = Arc::new(snapshot_filter);
+        self.open_with(group, replica, Arc::new(machine), Some(snapshot_filter))
             .await
     }
 
@@ -128,7 +128,7 @@ impl Host {
         group: GroupId,
         replica: ReplicaId,
         factory: MachineFactory,
-        admits: Option<SnapshotFilter>,
+        snapshot_filter: Option<SnapshotFilter>,
     ) -> Result<Group, OpenError> {
         let host_context = Arc::clone(&self.inner.host_context);
         let opened = Arc::new(GroupInner::new(
@@ -136,7 +136,7 @@ impl Host {
             replica,
             host_context,
             factory,
-            admits,
+            snapshot_filter,
         ));
         {
             let mut groups = self.inner.groups.write();

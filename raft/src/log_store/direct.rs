@@ -42,7 +42,7 @@ impl Scratch {
 }
 
 /// Whether a write's alignment and size allow direct I/O.
-fn is_fit(offset: u64, bytes: &[u8]) -> bool {
+fn is_eligible(offset: u64, bytes: &[u8]) -> bool {
     let whole = offset.is_multiple_of(BLOCK as u64) && bytes.len().is_multiple_of(BLOCK);
     whole && (1..=BYTES_MAX).contains(&bytes.len())
 }
@@ -62,7 +62,7 @@ mod linux {
     use rustix::fs::{Advice, OFlags};
     use rustix::io::{Errno, ReadWriteFlags};
 
-    use super::{Arc, Path, Scratch, is_fit};
+    use super::{Arc, Path, Scratch, is_eligible};
 
     /// A file opened for direct writes.
     pub(in super::super) struct Direct {
@@ -99,7 +99,7 @@ mod linux {
             bytes: &[u8],
             durably: bool,
         ) -> Option<io::Result<()>> {
-            let file = self.file.as_ref().filter(|_| is_fit(offset, bytes))?;
+            let file = self.file.as_ref().filter(|_| is_eligible(offset, bytes))?;
             if self.refused.load(Ordering::Relaxed) {
                 return None;
             }

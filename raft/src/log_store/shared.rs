@@ -78,7 +78,7 @@ pub(super) enum Urgency {
     None,
     /// The log thread, now.
     Thread,
-    /// The caller, by calling [`Shared::here`] next.
+    /// The caller, by calling [`Shared::inline_writer`] next.
     Caller,
 }
 
@@ -95,7 +95,7 @@ pub(super) struct Shared {
     pub(super) wake: Condvar,
     pub(super) wake_task: Notify,
     /// Unset if inline writes are disabled.
-    pub(super) here: OnceLock<InlineWriter>,
+    pub(super) inline_writer: OnceLock<InlineWriter>,
     /// Latency of a synced write in nanoseconds: the minimum of the last two, to ignore a single outlier.
     pub(super) write_ns: AtomicU64,
     last_write_ns: AtomicU64,
@@ -115,7 +115,7 @@ impl Shared {
             shrink_due: AtomicBool::new(false),
             wake: Condvar::new(),
             wake_task: Notify::new(),
-            here: OnceLock::new(),
+            inline_writer: OnceLock::new(),
             write_ns: AtomicU64::new(0),
             last_write_ns: AtomicU64::new(0),
             groups: RwLock::new(BTreeMap::new()),
@@ -316,7 +316,7 @@ impl GroupLog for WalGroup {
     }
 
     fn append_later(&self, entries: Vec<Entry>, done: Done) {
-        let urgency = match self.shared.here.get() {
+        let urgency = match self.shared.inline_writer.get() {
             Some(_) => Urgency::Caller,
             None => Urgency::Thread,
         };
@@ -324,7 +324,7 @@ impl GroupLog for WalGroup {
     }
 
     fn write_inline(&self) {
-        if let Some(write_inline) = self.shared.here.get() {
+        if let Some(write_inline) = self.shared.inline_writer.get() {
             write_inline();
         }
     }

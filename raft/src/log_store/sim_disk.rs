@@ -224,7 +224,7 @@ fn survive(rng: &mut SmallRng, durable: &mut [u8], offset: usize, bytes: &[u8]) 
 }
 
 /// Copies the part of `bytes` (at file offset `from`) that overlaps `target` (at file offset `start`).
-fn put_over(target: &mut [u8], start: usize, bytes: &[u8], from: usize) {
+fn copy_overlap(target: &mut [u8], start: usize, bytes: &[u8], from: usize) {
     let begin = from.max(start);
     let end = (from + bytes.len()).min(start + target.len());
     if begin < end
@@ -363,16 +363,16 @@ impl DiskFile for SimFile {
             // Earlier pending writes must not overwrite these bytes in a crash; the rest of them can still be
             // lost.
             for (earlier, pending) in &mut file.pending {
-                put_over(pending, *earlier, bytes, from);
+                copy_overlap(pending, *earlier, bytes, from);
             }
-            put_over(&mut file.durable, 0, bytes, from);
+            copy_overlap(&mut file.durable, 0, bytes, from);
         })
     }
 
     fn sync(&self) -> io::Result<()> {
         self.synced(|file| {
             for (offset, bytes) in std::mem::take(&mut file.pending) {
-                put_over(&mut file.durable, 0, &bytes, offset);
+                copy_overlap(&mut file.durable, 0, &bytes, offset);
             }
         })
     }

@@ -37,7 +37,7 @@ pub(super) struct Spares {
 struct State {
     free: Vec<Spare>,
     next_slot: u64,
-    making: bool,
+    is_preallocating: bool,
 }
 
 impl State {
@@ -51,7 +51,7 @@ impl Spares {
         let state = State {
             free,
             next_slot,
-            making: false,
+            is_preallocating: false,
         };
         Arc::new(Self {
             state: Mutex::new(state),
@@ -63,7 +63,7 @@ impl Spares {
     /// Takes or creates a file of at least `length` bytes. An error leaves the state unchanged.
     pub(super) fn take(&self, disk: &dyn Disk, length: u64) -> io::Result<Spare> {
         let mut state = self.state.lock();
-        while state.making {
+        while state.is_preallocating {
             self.made.wait(&mut state);
         }
         let fits = |spare: &Spare| spare.length >= length;
@@ -77,9 +77,9 @@ impl Spares {
     }
 
     /// Waits for background preallocation to finish, so that it no longer writes to the directory.
-    pub(super) fn settle(&self) {
+    pub(super) fn wait_for_preallocation(&self) {
         let mut state = self.state.lock();
-        while state.making {
+        while state.is_preallocating {
             self.made.wait(&mut state);
         }
     }
@@ -112,12 +112,12 @@ impl Spares {
     /// Preallocates a file in the background if there is no spare.
     pub(super) fn prepare(self: &Arc<Self>, disk: &Arc<dyn Disk>, length: u64) {
         let mut state = self.state.lock();
-        if !self.threads || state.making || !state.free.is_empty() {
+        if !self.threads || state.is_preallocating || !state.free.is_empty() {
             return;
         }
         let slot = state.next_slot;
         state.next_slot += 1;
-        state.making = true;
+        state.is_preallocating = true;
         drop(state);
         let (spares, disk) = (Arc::clone(self), Arc::clone(disk));
         let make = move || {
@@ -128,13 +128,13 @@ impl Spares {
                 // It is tried again, and reported, when a file is needed.
                 Err(error) => tracing::debug!(%error, "could not make a raft log segment ahead"),
             }
-            state.making = false;
+            state.is_preallocating = false;
             spares.made.notify_all();
         };
         if let Err(error) = crate::shell::spawn_thread("raftlog-spare", make) {
             // The file will be made when it is needed.
             tracing::warn!("could not start a thread for the Raft log: {error}");
-            self.state.lock().making = false;
+            self.state.lock().is_preallocating = false;
         }
     }
 }

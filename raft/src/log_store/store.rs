@@ -104,14 +104,14 @@ pub(super) struct Store {
     /// A segment was started since the last compaction.
     compaction_due: bool,
     /// Whether writes are timed, which decides if callers write inline.
-    measures: bool,
+    times_writes: bool,
 }
 
 /// How long a frame write may block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WriteMode {
     /// May wait for a new segment and for free space.
-    Endless,
+    MayBlock,
     /// Waits only for the write and its sync.
     None,
 }
@@ -179,7 +179,7 @@ impl Store {
             building: PendingFrame::default(),
             marked: false,
             compaction_due: false,
-            measures: options.inline_us > 0,
+            times_writes: options.inline_us > 0,
         };
         match store.segments.get(&current) {
             // Recovered data from a killed process may still be unsynced.
@@ -218,8 +218,8 @@ impl Store {
     }
 
     /// Waits for background preallocation.
-    pub(super) fn settle(&self) {
-        self.spares.settle();
+    pub(super) fn wait_for_preallocation(&self) {
+        self.spares.wait_for_preallocation();
     }
 
     /// Whether a frame waits to be written by [`Self::run`].
@@ -246,10 +246,10 @@ impl Store {
         commands: &mut impl Iterator<Item = Command>,
     ) -> Result<(), StorageError> {
         if self.keeps_frame() {
-            self.flush(WriteMode::Endless)?;
+            self.flush(WriteMode::MayBlock)?;
         }
         self.fill(commands)?;
-        self.flush(WriteMode::Endless)?;
+        self.flush(WriteMode::MayBlock)?;
         if std::mem::take(&mut self.compaction_due) {
             // Padding does not count as garbage here, or every entry of a lone client would be written twice.
             self.compact(SEGMENTS_KEPT, |segment| segment.entries)?;
@@ -307,7 +307,7 @@ impl Store {
     fn put_entry(&mut self, group: &Arc<WalGroup>, entry: &Entry) -> Result<(), StorageError> {
         if self.buffer.len() > FRAME_BYTES {
             let last = self.building.done.pop();
-            let flushed = self.flush(WriteMode::Endless);
+            let flushed = self.flush(WriteMode::MayBlock);
             self.building.done.extend(last);
             flushed?;
             self.begin_frame();
@@ -444,10 +444,10 @@ impl Store {
         let Some(segment) = self.segments.get(&self.current) else {
             return Err(StorageError::new("raft log has no segment"));
         };
-        let begun = self.measures.then(crate::shell::now);
+        let begun = self.times_writes.then(crate::shell::now);
         let attempt = || segment.file.write_durably_at(at as u64, &self.buffer);
         let written = match mode {
-            WriteMode::Endless => self.retry_while_full(attempt),
+            WriteMode::MayBlock => self.retry_while_full(attempt),
             WriteMode::None => attempt(),
         };
         if mode == WriteMode::None && written.as_ref().is_err_and(is_disk_full) {
@@ -549,7 +549,7 @@ impl Store {
         );
         self.current = sequence;
         self.write_head(length)?;
-        self.write_synced(HEAD, WriteMode::Endless)?;
+        self.write_synced(HEAD, WriteMode::MayBlock)?;
         self.tail = HEAD + self.buffer.len();
         self.lsn += count;
         self.buffer = pending;
@@ -573,7 +573,7 @@ impl Store {
         };
         let frame = std::mem::take(&mut self.buffer);
         head.put(&mut self.buffer);
-        self.write_synced(0, WriteMode::Endless)?;
+        self.write_synced(0, WriteMode::MayBlock)?;
         self.buffer = frame;
         Ok(())
     }
@@ -687,7 +687,7 @@ impl Store {
                 self.put_entry(&group, &entry)?;
             }
         }
-        self.flush(WriteMode::Endless).map(|_| ())
+        self.flush(WriteMode::MayBlock).map(|_| ())
     }
 
     /// Writes the end-of-log marker without syncing. Called when the log is idle.

@@ -157,13 +157,13 @@ impl RaftLog {
         let limit = options.inline_us.saturating_mul(1_000);
         let shared = Arc::downgrade(&self.shared);
         let writer = Arc::downgrade(&self.writer);
-        let here = move || {
+        let inline_writer = move || {
             if let (Some(shared), Some(writer)) = (shared.upgrade(), writer.upgrade()) {
                 write_inline(&shared, &writer, limit);
             }
         };
         // Cannot fail: it is set only once, at open.
-        let _ = self.shared.here.set(Box::new(here));
+        let _ = self.shared.inline_writer.set(Box::new(inline_writer));
     }
 }
 
@@ -455,7 +455,7 @@ impl LogEngine for RaftLog {
         } else {
             write_and_mark(&self.shared, &mut self.writer.lock());
         }
-        self.writer.lock().store.settle();
+        self.writer.lock().store.wait_for_preallocation();
     }
 }
 

@@ -55,13 +55,13 @@ pub(crate) fn nodes(view: &View) -> String {
 }
 
 /// Whether a node has lost the data role and still has replicas to move away.
-fn gives_up(status: &NodeStatus) -> bool {
+fn is_vacating(status: &NodeStatus) -> bool {
     !status.row.roles.data && status.replicas > 0
 }
 
 /// The remaining replica count of each node that has lost the data role, one line each.
-pub(crate) fn given_up(view: &View) -> String {
-    let nodes = view.nodes.iter().filter(|status| gives_up(status));
+pub(crate) fn vacating_nodes(view: &View) -> String {
+    let nodes = view.nodes.iter().filter(|status| is_vacating(status));
     let lines = nodes.map(|status| {
         let (node, left) = (status.row.place.node, status.replicas);
         format!("\n{node} has no role data: {left} replicas are to be moved to other nodes\n")
@@ -106,7 +106,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
         (NodeState::Gone, ..) => "gone",
         (NodeState::Active, false, _) => "silent",
         (NodeState::Active, true, true) => "stopping",
-        (NodeState::Active, true, false) if gives_up(status) => "gives up its replicas",
+        (NodeState::Active, true, false) if is_vacating(status) => "gives up its replicas",
         (NodeState::Active, true, false) if coordinates => "alive, coordinates",
         (NodeState::Active, true, false) => "alive",
     };

@@ -78,7 +78,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
     ];
     for (n, (replica, place)) in range.membership.members.iter().enumerate() {
         let title = if n == 0 { "replicas" } else { "" };
-        let what = standing(range, *replica);
+        let what = member_status(range, *replica);
         rows.push([title.to_owned(), format!("{} {what}", place.node)]);
     }
     let begun = overview.moves.iter().filter(|begun| begun.range == number);
@@ -101,13 +101,13 @@ pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     let mut members = range.membership.members.iter();
     let number = range.descriptor.range;
     match members.find(|(_, place)| place.node == to) {
-        Some((replica, _)) => format!("{to} {}\n", standing(range, *replica)),
+        Some((replica, _)) => format!("{to} {}\n", member_status(range, *replica)),
         None => format!("{to} gets a replica of range {number}\n"),
     }
 }
 
 /// Describes a member's role and lag.
-fn standing(range: &RangeReport, replica: ReplicaId) -> String {
+fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
     if replica == range.leader.replica {
         return "leads".to_owned();
     }

@@ -60,7 +60,7 @@ impl Authority {
     ///
     /// # Errors
     /// A message, only if the system's random source fails.
-    pub(crate) fn found(cluster: u64) -> Result<Self, String> {
+    pub(crate) fn generate(cluster: u64) -> Result<Self, String> {
         let failed = |e| format!("cannot make a certificate authority: {e}");
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = params_of(cluster);
@@ -134,7 +134,7 @@ impl Authority {
         };
         let names = vec![name.own(), name.common()];
         let mut params = CertificateParams::new(names).map_err(failed)?;
-        params.distinguished_name = titled(&name.own());
+        params.distinguished_name = distinguished_name(&name.own());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
@@ -153,14 +153,14 @@ impl Authority {
 fn params_of(cluster: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     // Unique per cluster, so that the issuer identifies a foreign certificate.
-    params.distinguished_name = titled(&format!("Pontoon cluster {cluster:016x}"));
+    params.distinguished_name = distinguished_name(&format!("Pontoon cluster {cluster:016x}"));
     // No intermediate CAs.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params
 }
 
-fn titled(title: &str) -> DistinguishedName {
+fn distinguished_name(title: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, title);
     name

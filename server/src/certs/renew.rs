@@ -71,7 +71,7 @@ async fn renew(
     {
         Some(stored) => stored,
         None => {
-            let proposed = Authority::found(cluster)?.encode()?;
+            let proposed = Authority::generate(cluster)?.encode()?;
             let founded = node.coordinator.create_authority(proposed).await;
             founded.map_err(|e| e.to_string())?
         }

@@ -47,7 +47,7 @@ pub(crate) fn member(authority: &Authority, node: NodeId) -> Credentials {
 
 #[test]
 fn a_certificate_names_its_node_and_its_time() {
-    let authority = Authority::found(7).unwrap();
+    let authority = Authority::generate(7).unwrap();
     let held = held_until(&authority, NodeId(3), SystemTime::now() + NODE_LIFETIME);
     let name = NodeName {
         node: NodeId(3),
@@ -63,7 +63,10 @@ fn a_certificate_names_its_node_and_its_time() {
 
 #[test]
 fn mismatched_credentials_are_rejected() {
-    let (one, two) = (Authority::found(7).unwrap(), Authority::found(7).unwrap());
+    let (one, two) = (
+        Authority::generate(7).unwrap(),
+        Authority::generate(7).unwrap(),
+    );
     let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let certificate = one.certify(NodeId(3), &public(&key)).unwrap();
     let hold = |authority: &Authority, key: &KeyPair| {
@@ -85,7 +88,7 @@ fn mismatched_credentials_are_rejected() {
 
 #[test]
 fn an_authority_signs_after_it_was_kept() {
-    let authority = Authority::found(7).unwrap();
+    let authority = Authority::generate(7).unwrap();
     let stored = authority.encode().unwrap();
     let kept = Authority::decode(&stored).unwrap();
     assert_eq!(kept.certificate(), authority.certificate());
@@ -111,7 +114,7 @@ fn files_are_private_and_whole() {
         key.serialized_der()
     );
     assert!(directory.load().unwrap().is_none());
-    let authority = Authority::found(7).unwrap();
+    let authority = Authority::generate(7).unwrap();
     let certificate = authority.certify(NodeId(4), &public(&key)).unwrap();
     directory
         .save(&certificate, authority.certificate())

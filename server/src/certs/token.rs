@@ -32,7 +32,7 @@ impl JoinToken {
     ///
     /// # Errors
     /// A message, only if the system's random source fails.
-    pub(crate) fn draw(authority: &CertificateDer<'_>) -> Result<Self, String> {
+    pub(crate) fn generate(authority: &CertificateDer<'_>) -> Result<Self, String> {
         let mut secret = [0; SECRET_BYTES];
         SystemRandom::new()
             .fill(&mut secret)
@@ -130,14 +130,14 @@ mod tests {
     #[test]
     fn tokens_are_read_as_they_were_written() {
         let authority = CertificateDer::from(vec![1, 2, 3]);
-        let token = JoinToken::draw(&authority).unwrap();
+        let token = JoinToken::generate(&authority).unwrap();
         let text = token.to_string();
         assert_eq!(text.len(), 3 + 1 + 64 + 1 + 40);
         assert_eq!(text.parse(), Ok(token.clone()));
         assert_eq!(format!(" {text}\n").parse(), Ok(token.clone()));
         assert!(token.is_of(&authority));
         assert!(!token.is_of(&CertificateDer::from(vec![1, 2, 4])));
-        assert_ne!(JoinToken::draw(&authority).unwrap(), token);
+        assert_ne!(JoinToken::generate(&authority).unwrap(), token);
         for cut in 0..text.len() {
             let error = text[..cut].parse::<JoinToken>().unwrap_err();
             assert!(error.contains("pontoon node token"));
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn secrets_are_not_shown() {
-        let token = JoinToken::draw(&CertificateDer::from(vec![])).unwrap();
+        let token = JoinToken::generate(&CertificateDer::from(vec![])).unwrap();
         assert_eq!(format!("{token:?}"), "JoinToken(..)");
         assert_ne!(JoinToken::hash(token.secret()), JoinToken::hash(&[]));
     }

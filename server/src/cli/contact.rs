@@ -203,7 +203,7 @@ impl Contact {
             Ok(OperationResult::Reshaped(notices)) => {
                 notices
                     .iter()
-                    .for_each(|notice| say(&format!("{notice}\n")));
+                    .for_each(|notice| print_flushed(&format!("{notice}\n")));
                 Ok(())
             }
             Ok(_) => Err(self.unexpected_response()),
@@ -212,7 +212,7 @@ impl Contact {
     }
 
     /// Fetches the cluster overview.
-    pub(super) async fn look(&self) -> Result<Overview, Failure> {
+    pub(super) async fn fetch_overview(&self) -> Result<Overview, Failure> {
         match self.ask(Call::Overview).await? {
             Answer::Overview(overview) => Ok(overview),
             _ => Err(self.unexpected_response()),
@@ -239,7 +239,7 @@ pub(super) fn number(text: &str) -> Result<NodeId, Failure> {
 }
 
 /// Writes to standard output and flushes.
-pub(super) fn say(text: &str) {
+pub(super) fn print_flushed(text: &str) {
     let mut out = std::io::stdout().lock();
     // Ignore a closed standard output.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());

@@ -6,7 +6,7 @@ use pontoon_kv::cluster::{Answer, Call, NodeState, NodeStatus};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
-use super::contact::{Contact, POLL_INTERVAL, block_on, number, say};
+use super::contact::{Contact, POLL_INTERVAL, block_on, number, print_flushed};
 use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
@@ -19,18 +19,18 @@ pub(super) fn run(command: &NodeCommand) -> Result<(), Failure> {
 async fn execute(command: &NodeCommand) -> Result<(), Failure> {
     let asked = Contact::new(&command.contact)?;
     match &command.what {
-        NodeAction::Ls => match asked.look().await {
+        NodeAction::Ls => match asked.fetch_overview().await {
             Err(Failure::NoMajority(found)) => {
-                say(&cluster::nodes(&found.view));
+                print_flushed(&cluster::nodes(&found.view));
                 return Err(Failure::NoMajority(found));
             }
-            overview => say(&cluster::nodes(&overview?.view)),
+            overview => print_flushed(&cluster::nodes(&overview?.view)),
         },
         NodeAction::Status => asked.status().await?,
         NodeAction::Token { ttl } => asked.token(*ttl).await?,
         NodeAction::Drain => match asked.ask(Call::Drain).await? {
-            Answer::Drained(0) => say("the node leads nothing any more\n"),
-            Answer::Drained(left) => say(&format!(
+            Answer::Drained(0) => print_flushed("the node leads nothing any more\n"),
+            Answer::Drained(left) => print_flushed(&format!(
                 "the node leads {left} ranges yet: no other member of them is there to lead\n"
             )),
             _ => return Err(asked.unexpected_response()),
@@ -44,16 +44,16 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
 impl Contact {
     /// Prints the named node's diagnosis, the nodes and, if there is a coordinator, the ranges.
     async fn status(&self) -> Result<(), Failure> {
-        let overview = match self.look().await {
+        let overview = match self.fetch_overview().await {
             Err(Failure::NoMajority(found)) => {
-                say(&format!(
+                print_flushed(&format!(
                     "{}\n{}",
                     found.lines(),
                     cluster::nodes(&found.view)
                 ));
                 let ranges = found.unavailable.iter().map(|(range, _)| range.to_string());
                 let ranges: Vec<String> = ranges.collect();
-                say(&format!(
+                print_flushed(&format!(
                     "\nranges without a majority: {}\n",
                     ranges.join(", ")
                 ));
@@ -64,22 +64,22 @@ impl Contact {
         };
         let mut view = overview.view;
         if let Some(found) = self.diagnosis().await {
-            say(&format!("{}\n", found.lines()));
+            print_flushed(&format!("{}\n", found.lines()));
             // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
                 status.alive &= !found.silent.contains_key(&status.row.place.node);
             }
         }
-        say(&cluster::nodes(&view));
+        print_flushed(&cluster::nodes(&view));
         let spans = overview
             .ranges
             .iter()
             .map(|range| range.descriptor.span.clone());
         let (names, _) = self.names(spans.collect()).await;
-        say(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
-        say(&cluster::given_up(&view));
+        print_flushed(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
+        print_flushed(&cluster::vacating_nodes(&view));
         if !overview.stuck.is_empty() {
-            say(&format!("\n{}", cluster::stuck(&overview.stuck)));
+            print_flushed(&format!("\n{}", cluster::stuck(&overview.stuck)));
         }
         Ok(())
     }
@@ -89,13 +89,13 @@ impl Contact {
         let state = NodeState::Active;
         self.ask(Call::SetNodeState { node, state }).await?;
         // Only the node itself knows that it was drained.
-        let mut statuses = self.look().await?.view.nodes.into_iter();
+        let mut statuses = self.fetch_overview().await?.view.nodes.into_iter();
         let drained = statuses.find(|of| of.row.place.node == node && of.alive && of.stopping);
         if let Some(status) = drained {
             self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
                 .await?;
         }
-        say(&format!("{node} takes replicas again\n"));
+        print_flushed(&format!("{node} takes replicas again\n"));
         Ok(())
     }
 
@@ -108,13 +108,13 @@ impl Contact {
                     .to_owned(),
             )
         })?;
-        let token = JoinToken::draw(held.authority()).map_err(Failure::Usage)?;
+        let token = JoinToken::generate(held.authority()).map_err(Failure::Usage)?;
         let call = Call::StoreToken {
             hash: JoinToken::hash(token.secret()),
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         };
         match self.ask(call).await? {
-            Answer::Done => say(&format!("{token}\n")),
+            Answer::Done => print_flushed(&format!("{token}\n")),
             _ => return Err(self.unexpected_response()),
         }
         Ok(())
@@ -124,7 +124,7 @@ impl Contact {
     async fn decommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Leaving;
         self.ask(Call::SetNodeState { node, state }).await?;
-        let mut said = String::new();
+        let mut last_printed = String::new();
         loop {
             let overview = self.fetch_ranges().await?;
             let known = |status: &&NodeStatus| status.row.place.node == node;
@@ -134,9 +134,9 @@ impl Contact {
             let status = overview.view.nodes.iter().find(known);
             let Some(status) = status.filter(|_| is_whole) else {
                 let now = "not all nodes and ranges have been heard of yet\n";
-                if now != said {
-                    say(now);
-                    now.clone_into(&mut said);
+                if now != last_printed {
+                    print_flushed(now);
+                    now.clone_into(&mut last_printed);
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
@@ -156,15 +156,15 @@ impl Contact {
                     "Add a node that can hold them, or take this back: pontoon node recommission {node}\n"
                 ));
             }
-            if now != said {
-                say(&now);
-                said = now;
+            if now != last_printed {
+                print_flushed(&now);
+                last_printed = now;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let state = NodeState::Gone;
         self.ask(Call::SetNodeState { node, state }).await?;
-        say(&format!(
+        print_flushed(&format!(
             "{node} has left the cluster for good; its process ends, and its directory can be removed\n"
         ));
         Ok(())

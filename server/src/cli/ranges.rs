@@ -10,7 +10,7 @@ use pontoon_kv::cluster::{Answer, Call, OperatorAction, OperatorRequest, Overvie
 use pontoon_kv::{NodeId, Span, placement};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::contact::{Contact, POLL_INTERVAL, block_on, number, say};
+use super::contact::{Contact, POLL_INTERVAL, block_on, number, print_flushed};
 use super::range_args::{RangeAction, RangeCommand, Splittable};
 use crate::admin::ranges;
 use crate::node::Failure;
@@ -35,7 +35,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
         RangeAction::Status { range } => asked.show_range(*range).await,
         RangeAction::Split { of, at } => {
             asked.reshape(statement(of, "SPLIT AT", at)).await?;
-            say(&format!(
+            print_flushed(&format!(
                 "ranges begin there from now on: {}\n",
                 at.join("; ")
             ));
@@ -54,9 +54,9 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             let overview = asked.fetch_ranges().await?;
             let report = find(&overview, *range)?;
             asked
-                .want(&overview, report, OperatorAction::Lead(node))
+                .request_change(&overview, report, OperatorAction::Lead(node))
                 .await?;
-            say(&format!("{node} leads range {range}\n"));
+            print_flushed(&format!("{node} leads range {range}\n"));
             Ok(())
         }
     }
@@ -104,13 +104,13 @@ impl Contact {
     /// Fetches the cluster overview, retrying briefly while ranges are missing from it.
     pub(super) async fn fetch_ranges(&self) -> Result<Overview, Failure> {
         for _ in 1..POLLS_MAX {
-            let overview = self.look().await?;
+            let overview = self.fetch_overview().await?;
             if overview.gaps().is_empty() {
                 return Ok(overview);
             }
             tokio::time::sleep(POLL_DELAY).await;
         }
-        self.look().await
+        self.fetch_overview().await
     }
 
     async fn list_ranges(&self, table: Option<&str>) -> Result<(), Failure> {
@@ -125,7 +125,9 @@ impl Contact {
                 let message = format!("the node does not say where tables are: {reason}");
                 return Err(Failure::Usage(message));
             }
-            (None, Some(reason)) => say(&format!("names of tables are not known: {reason}\n\n")),
+            (None, Some(reason)) => {
+                print_flushed(&format!("names of tables are not known: {reason}\n\n"))
+            }
             (_, None) => {}
         }
         let wanted = |of: &NamedSpan| {
@@ -140,9 +142,9 @@ impl Contact {
                  (with their schemas, but for public)"
             )));
         }
-        say(&ranges::list(&overview, &shown));
+        print_flushed(&ranges::list(&overview, &shown));
         for NamedSpan { start, end, .. } in missing {
-            say(&format!(
+            print_flushed(&format!(
                 "\nno node leads the keys from {start} to {end}: too few of their replicas are \
                  there\n"
             ));
@@ -155,12 +157,12 @@ impl Contact {
         let report = find(&overview, range)?;
         let (named, _) = self.names(vec![report.descriptor.span.clone()]).await;
         let named = named.first().ok_or_else(|| self.unexpected_response())?;
-        say(&ranges::status(&overview, report, named));
+        print_flushed(&ranges::status(&overview, report, named));
         Ok(())
     }
 
     /// Asks the coordinator to change a range, provided that its membership is still that of `range`.
-    async fn want(
+    async fn request_change(
         &self,
         overview: &Overview,
         range: &RangeReport,
@@ -192,10 +194,10 @@ impl Contact {
                 false => format!("no node leads the range before range {range}"),
             })
         })?;
-        self.want(&overview, left, OperatorAction::Merge(range))
+        self.request_change(&overview, left, OperatorAction::Merge(range))
             .await?;
         let left = left.descriptor.range;
-        say(&format!("range {range} is a part of range {left}\n"));
+        print_flushed(&format!("range {range} is a part of range {left}\n"));
         Ok(())
     }
 
@@ -204,18 +206,18 @@ impl Contact {
         let overview = self.fetch_ranges().await?;
         let report = find(&overview, range)?;
         let wanted = OperatorAction::Move { from, to };
-        self.want(&overview, report, wanted).await?;
-        let mut said = String::new();
+        self.request_change(&overview, report, wanted).await?;
+        let mut last_printed = String::new();
         loop {
-            let overview = self.look().await?;
+            let overview = self.fetch_overview().await?;
             if let Ok(report) = find(&overview, range) {
                 if placement::is_fulfilled(report, (from, to)) {
                     break;
                 }
                 let now = ranges::progress(report, to);
-                if now != said {
-                    say(&now);
-                    said = now;
+                if now != last_printed {
+                    print_flushed(&now);
+                    last_printed = now;
                 }
                 if !overview.moves.iter().any(|begun| begun.range == range) {
                     return Err(Failure::Usage(format!(
@@ -227,7 +229,7 @@ impl Contact {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        say(&format!(
+        print_flushed(&format!(
             "range {range} has its replica on {to}, and none on {from} any more\n"
         ));
         Ok(())

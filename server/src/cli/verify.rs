@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use pontoon_sqllogictest::verify::{self, Level, Options, Verdict};
 use pontoon_sqllogictest::wire::{Address, WireError};
 
-use super::contact::say;
+use super::contact::print_flushed;
 use crate::node::Failure;
 
 /// How often the progress is printed.
@@ -83,7 +83,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
     };
     let (began, time) = (Instant::now(), Duration::from_secs(command.seconds));
     let name = level.name();
-    say(&format!(
+    print_flushed(&format!(
         "transactions at {name}, for {} s\n",
         command.seconds
     ));
@@ -91,13 +91,13 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
         while let Some(left) = time.checked_sub(began.elapsed()).filter(|l| !l.is_zero()) {
             std::thread::sleep(left.min(INTERVAL));
             let secs = began.elapsed().as_secs();
-            say(&format!("{secs:>5} s  {} committed\n", committed()));
+            print_flushed(&format!("{secs:>5} s  {} committed\n", committed()));
         }
-        say("judging\n");
+        print_flushed("judging\n");
     });
     let verdicts = verdicts.map_err(failed)?;
     for verdict in &verdicts {
-        say(&format!("{verdict}\n"));
+        print_flushed(&format!("{verdict}\n"));
     }
     let wrong = |verdict: &&Verdict| !verdict.anomalies.is_empty();
     match verdicts
@@ -107,7 +107,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
         .next()
     {
         None => {
-            say("nothing was seen that cannot be\n");
+            print_flushed("nothing was seen that cannot be\n");
             Ok(())
         }
         Some(about) => Err(Failure::Usage(format!(

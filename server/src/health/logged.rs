@@ -27,7 +27,7 @@ struct Kind {
 /// The last logged state, with the history for debouncing.
 #[derive(Debug, Default)]
 pub(super) struct Logged {
-    said: Kind,
+    last_logged: Kind,
     /// The latest state and the number of consecutive rounds that found it.
     found: (Kind, u32),
     /// Of each recent line about full disks: whether writes were refused, and its age in rounds.
@@ -37,7 +37,7 @@ pub(super) struct Logged {
 impl Logged {
     /// Whether the last line names a full disk.
     pub(super) fn names_full_disk(&self) -> bool {
-        !self.said.full.is_empty()
+        !self.last_logged.full.is_empty()
     }
 
     /// Takes the diagnosis of a round; true if it is to be logged.
@@ -58,17 +58,18 @@ impl Logged {
             *age += 1;
             *age < REPEATED_AFTER_ROUNDS
         });
-        let said = &self.said;
-        let is_urgent = kind.silent != said.silent || kind.lacks_majority != said.lacks_majority;
-        let is_due = rounds >= ROUNDS_MIN || (said.full.is_empty() && !kind.full.is_empty());
+        let last_logged = &self.last_logged;
+        let is_urgent =
+            kind.silent != last_logged.silent || kind.lacks_majority != last_logged.lacks_majority;
+        let is_due = rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !kind.full.is_empty());
         let repeats = !kind.full.is_empty()
             && self
                 .recent
                 .iter()
                 .any(|(refused, _)| *refused == kind.refuses_writes);
-        let is_change = is_urgent || (kind != *said && is_due && !repeats);
+        let is_change = is_urgent || (kind != *last_logged && is_due && !repeats);
         if is_change {
-            self.said = kind.clone();
+            self.last_logged = kind.clone();
             if !kind.full.is_empty() {
                 self.recent.push((kind.refuses_writes, 0));
             }

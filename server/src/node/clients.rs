@@ -25,7 +25,7 @@ const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Clients {
     address: SocketAddr,
     sessions: mpsc::Receiver<()>,
-    front: Arc<SqlListener>,
+    sql_listener: Arc<SqlListener>,
 }
 
 impl Clients {
@@ -43,7 +43,7 @@ impl Clients {
         let session_threads = SessionThreads::start(engine.long_threads())
             .map(Arc::new)
             .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
-        let front = Arc::new(SqlListener {
+        let sql_listener = Arc::new(SqlListener {
             engine: Arc::clone(engine),
             cancels: CancelRegistry::of(engine.node()),
             session_threads,
@@ -56,12 +56,12 @@ impl Clients {
             tls,
             shutdown,
         });
-        listener::start(listener, Arc::clone(&front), alive)
+        listener::start(listener, Arc::clone(&sql_listener), alive)
             .map_err(|e| Failure::Usage(format!("cannot accept connections: {e}")))?;
         Ok(Self {
             address,
             sessions,
-            front,
+            sql_listener,
         })
     }
 
@@ -75,7 +75,7 @@ impl Clients {
         // A session cancels its own statement, unless the statement blocks its task. Cancel repeatedly, since
         // a multi-statement query may continue with the next.
         loop {
-            self.front.cancels.cancel_all();
+            self.sql_listener.cancels.cancel_all();
             let ended = tokio::time::timeout(CANCEL_RETRY_DELAY, self.sessions.recv());
             if ended.await.is_ok() {
                 return;

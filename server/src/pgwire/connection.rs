@@ -26,7 +26,7 @@ use super::rows::RowEncoder;
 use crate::metrics::Metrics;
 
 /// How often an idle session checks that it still holds its advisory locks.
-const LOCKS_EVERY: Duration = Duration::from_secs(1);
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A longer statement is slow to parse and bind, so the session leaves its shared thread first.
 const LONG_STATEMENT_BYTES: usize = 4 << 10;
@@ -74,7 +74,7 @@ pub(crate) struct Connection<S> {
     pub(crate) session: Session,
     pub(crate) cancel: CancelHandle,
     pub(crate) metrics: Arc<Metrics>,
-    place: Arc<SessionSlot>,
+    slot: Arc<SessionSlot>,
     /// Portals by name; the unnamed one is by far the most used.
     pub(crate) unnamed: Option<Portal>,
     pub(crate) portals: HashMap<String, Portal>,
@@ -97,7 +97,7 @@ impl<S: Stream> Connection<S> {
     pub(crate) fn new(
         mut io: Io<S>,
         session: Session,
-        place: SessionSlot,
+        slot: SessionSlot,
         metrics: Arc<Metrics>,
     ) -> Self {
         let cancel = session.cancel_handle();
@@ -107,7 +107,7 @@ impl<S: Stream> Connection<S> {
             session,
             cancel,
             metrics,
-            place: Arc::new(place),
+            slot: Arc::new(slot),
             unnamed: None,
             portals: HashMap::new(),
             skipping: false,
@@ -122,7 +122,7 @@ impl<S: Stream> Connection<S> {
         self.io.flush().await;
         loop {
             scheduling::return_to_session_thread().await;
-            let woken = match self.place.is_reserved() {
+            let woken = match self.slot.is_reserved() {
                 false => self.wait().await,
                 true => Box::pin(self.wait_in_reserved_slot()).await,
             };
@@ -159,7 +159,7 @@ impl<S: Stream> Connection<S> {
             .map(|limit| Instant::now() + limit);
         loop {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let look = self.session.has_locks().then_some(LOCKS_EVERY);
+            let look = self.session.has_locks().then_some(LOCK_CHECK_INTERVAL);
             let woken = match left.into_iter().chain(look).min() {
                 None => Some(self.io.wait().await),
                 Some(limit) => tokio::time::timeout(limit, self.io.wait()).await.ok(),
@@ -167,7 +167,7 @@ impl<S: Stream> Connection<S> {
             let error = match (self.session.reason_to_end(), woken) {
                 (Some(reason), _) => reason,
                 (None, Some(woken)) => return woken,
-                (None, None) if left.is_some_and(|left| left <= LOCKS_EVERY) => {
+                (None, None) if left.is_some_and(|left| left <= LOCK_CHECK_INTERVAL) => {
                     self.session.idle_error()
                 }
                 (None, None) => continue,
@@ -182,11 +182,11 @@ impl<S: Stream> Connection<S> {
         if self.session.status() != TransactionStatus::Idle {
             return self.wait().await;
         }
-        let place = Arc::clone(&self.place);
+        let slot = Arc::clone(&self.slot);
         tokio::select! {
             biased;
             woken = self.wait() => woken,
-            () = place.taken_over() => {
+            () = slot.taken_over() => {
                 self.send_termination(
                     SqlError::new(
                         SqlState::IDLE_SESSION_TIMEOUT,

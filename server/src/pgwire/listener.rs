@@ -44,14 +44,14 @@ pub(crate) struct SqlListener {
 /// Starts the accept loop on a session thread, since long statements may occupy all pool threads.
 pub(crate) fn start(
     listener: TcpListener,
-    front: Arc<SqlListener>,
+    sql_listener: Arc<SqlListener>,
     alive: mpsc::Sender<()>,
 ) -> io::Result<()> {
     let listener = listener.into_std()?;
-    let session_threads = Arc::clone(&front.session_threads);
+    let session_threads = Arc::clone(&sql_listener.session_threads);
     session_threads.spawn(async move {
         match TcpListener::from_std(listener) {
-            Ok(listener) => serve(listener, front, alive).await,
+            Ok(listener) => serve(listener, sql_listener, alive).await,
             Err(error) => tracing::error!("this node cannot accept clients; restart it: {error}"),
         }
     });
@@ -59,8 +59,8 @@ pub(crate) fn start(
 }
 
 /// Accepts until shutdown. Every connection holds a clone of `alive`.
-async fn serve(listener: TcpListener, front: Arc<SqlListener>, alive: mpsc::Sender<()>) {
-    let mut shutdown = front.shutdown.clone();
+async fn serve(listener: TcpListener, sql_listener: Arc<SqlListener>, alive: mpsc::Sender<()>) {
+    let mut shutdown = sql_listener.shutdown.clone();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -75,18 +75,20 @@ async fn serve(listener: TcpListener, front: Arc<SqlListener>, alive: mpsc::Send
                 continue;
             }
         };
-        front.metrics.connections.add();
+        sql_listener.metrics.connections.add();
         configure(&socket);
-        let place = tokio::select! {
-            place = front.admission.starting() => place,
+        let slot = tokio::select! {
+            slot = sql_listener.admission.starting() => slot,
             _ = shutdown.wait_for(|down| *down) => return,
         };
-        let Some(place) = place else { return };
-        let (alive, admitted) = (alive.clone(), Arc::clone(&front));
-        front.session_threads.assign(socket, |socket| async move {
-            startup::serve(Socket::new(socket), place, &admitted).await;
-            drop(alive);
-        });
+        let Some(slot) = slot else { return };
+        let (alive, admitted) = (alive.clone(), Arc::clone(&sql_listener));
+        sql_listener
+            .session_threads
+            .assign(socket, |socket| async move {
+                startup::serve(Socket::new(socket), slot, &admitted).await;
+                drop(alive);
+            });
     }
 }
 

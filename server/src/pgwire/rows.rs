@@ -36,7 +36,7 @@ enum ColumnEncoding {
     Binary,
 }
 
-fn way(ty: PgType, format: Format) -> ColumnEncoding {
+fn column_encoding(ty: PgType, format: Format) -> ColumnEncoding {
     match (ty.oid, format) {
         (Oid::TEXT | Oid::VARCHAR | Oid::NAME | Oid::UNKNOWN | Oid::JSON, _)
         | (Oid::JSONB, Format::Text) => ColumnEncoding::Chars,
@@ -103,7 +103,7 @@ impl RowEncoder {
         let columns = columns
             .iter()
             .enumerate()
-            .map(|(i, c)| (way(c.ty, out::format_of(formats, i)), c.ty))
+            .map(|(i, c)| (column_encoding(c.ty, out::format_of(formats, i)), c.ty))
             .collect();
         Self { columns, context }
     }
@@ -185,7 +185,7 @@ impl RowEncoder {
                 (Typed::I32(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
                 (Typed::I64(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
                 (Typed::U32(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
-                (Typed::Bool(a), ColumnEncoding::BoolText) => value(out, truth(a.value(row)))?,
+                (Typed::Bool(a), ColumnEncoding::BoolText) => value(out, bool_text(a.value(row)))?,
                 (Typed::Bool(a), ColumnEncoding::Fixed) => value(out, &[u8::from(a.value(row))])?,
                 (Typed::I16(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
                 (Typed::I32(a), ColumnEncoding::Fixed) => value(out, &a.value(row).to_be_bytes())?,
@@ -222,7 +222,7 @@ fn too_large() -> SqlError {
     )
 }
 
-fn truth(b: bool) -> &'static [u8] {
+fn bool_text(b: bool) -> &'static [u8] {
     if b { b"t" } else { b"f" }
 }
 
@@ -288,7 +288,7 @@ fn datum(
         (ColumnEncoding::IntText, Datum::Int4(v)) => digits(out, *v),
         (ColumnEncoding::IntText, Datum::Int8(v)) => digits(out, *v),
         (ColumnEncoding::IntText, Datum::Oid(v)) => digits(out, v.0),
-        (ColumnEncoding::BoolText, Datum::Bool(b)) => value(out, truth(*b)),
+        (ColumnEncoding::BoolText, Datum::Bool(b)) => value(out, bool_text(*b)),
         (ColumnEncoding::Fixed, Datum::Bool(v)) => value(out, &[u8::from(*v)]),
         (ColumnEncoding::Fixed, Datum::Int2(v)) => value(out, &v.to_be_bytes()),
         (ColumnEncoding::Fixed, Datum::Int4(v)) => value(out, &v.to_be_bytes()),

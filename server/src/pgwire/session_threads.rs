@@ -92,7 +92,7 @@ impl SessionThreads {
         };
         SessionTask {
             place: Place::SessionThread,
-            stay: Some((slot, Box::pin(session))),
+            thread_slot: Some((slot, Box::pin(session))),
         }
         .run();
     }
@@ -171,13 +171,13 @@ impl Drop for ThreadSlot {
 struct SessionTask {
     place: Place,
     /// `None` when the session has moved.
-    stay: Option<(ThreadSlot, BoxFuture<'static, ()>)>,
+    thread_slot: Option<(ThreadSlot, BoxFuture<'static, ()>)>,
 }
 
 impl SessionTask {
     /// Starts the task.
     fn run(self) {
-        let Some((slot, _)) = &self.stay else {
+        let Some((slot, _)) = &self.thread_slot else {
             return;
         };
         match (self.place, slot.thread()) {
@@ -192,7 +192,7 @@ impl Future for SessionTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let here = self.place;
-        let Some((_, session)) = &mut self.stay else {
+        let Some((_, session)) = &mut self.thread_slot else {
             return Poll::Ready(());
         };
         let (polled, moves) = scheduling::poll(here, || session.as_mut().poll(cx));
@@ -201,8 +201,8 @@ impl Future for SessionTask {
                 Place::SessionThread => Place::Pool,
                 Place::Pool => Place::SessionThread,
             };
-            let stay = self.stay.take();
-            Self { place, stay }.run();
+            let thread_slot = self.thread_slot.take();
+            Self { place, thread_slot }.run();
             return Poll::Ready(());
         }
         polled

@@ -50,7 +50,7 @@ impl<S: Stream> Connection<S> {
         for (i, statement) in statements.iter().enumerate() {
             let last = i + 1 == statements.len();
             if self.io.closed {
-                return Err(gone());
+                return Err(connection_lost());
             }
             let began = Instant::now();
             let closing = self.statement(statement, last).await;
@@ -146,7 +146,7 @@ impl<S: Stream> Connection<S> {
                 if self.io.out.len() >= FLUSH_BYTES {
                     self.io.flush().await;
                     if self.io.closed {
-                        return Err(gone());
+                        return Err(connection_lost());
                     }
                 }
             }
@@ -160,7 +160,7 @@ impl<S: Stream> Connection<S> {
     }
 }
 
-fn gone() -> SqlError {
+fn connection_lost() -> SqlError {
     SqlError::new(
         pontoon_sql::SqlState::CONNECTION_FAILURE,
         "connection to client lost",

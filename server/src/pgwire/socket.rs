@@ -37,7 +37,7 @@ impl Socket {
     }
 
     /// The disconnect detector for this socket.
-    pub(crate) fn line(&self) -> DisconnectProbe {
+    pub(crate) fn disconnect_probe(&self) -> DisconnectProbe {
         DisconnectProbe(Arc::downgrade(&self.writer))
     }
 
@@ -120,7 +120,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();
         let mut socket = Socket::new(listener.accept().await.unwrap().0);
-        let line = socket.line();
+        let line = socket.disconnect_probe();
         client.write_all(b"words").await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), b'w');
         assert!(!line.is_hung_up());

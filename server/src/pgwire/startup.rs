@@ -35,19 +35,21 @@ const MINOR_MAX: u32 = 2;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
-pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, front: &SqlListener) {
+pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, sql_listener: &SqlListener) {
     let Ok(peer) = socket.peer() else { return };
     let client = Client {
         peer,
-        line: socket.line(),
+        line: socket.disconnect_probe(),
     };
     let mut input = BytesMut::with_capacity(1024);
-    let first = first(&mut socket, &mut input, front.tls.is_some());
+    let first = first(&mut socket, &mut input, sql_listener.tls.is_some());
     match within(&place, first).await {
         None => {}
-        Some(First::Packet(packet)) => session(socket, input, packet, client, place, front).await,
+        Some(First::Packet(packet)) => {
+            session(socket, input, packet, client, place, sql_listener).await
+        }
         Some(First::Tls { is_direct }) => {
-            let Some(tls) = &front.tls else { return };
+            let Some(tls) = &sql_listener.tls else { return };
             scheduling::leave().await;
             let secured = async {
                 let mut socket = tls.accept(socket).await.ok()?;
@@ -58,7 +60,7 @@ pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, front: &SqlLis
                 Some((socket, packet))
             };
             if let Some((socket, packet)) = within(&place, secured).await {
-                Box::pin(session(socket, input, packet, client, place, front)).await;
+                Box::pin(session(socket, input, packet, client, place, sql_listener)).await;
             }
         }
     }
@@ -188,37 +190,40 @@ async fn session<S: Stream>(
     packet: Packet,
     client: Client,
     starting: StartupSlot,
-    front: &SqlListener,
+    sql_listener: &SqlListener,
 ) {
     let Client { peer, line } = client;
     if packet.code == CANCEL {
         if let Some((pid, secret)) = packet.body.split_first_chunk::<4>() {
-            front.cancels.cancel(i32::from_be_bytes(*pid), secret);
+            sql_listener
+                .cancels
+                .cancel(i32::from_be_bytes(*pid), secret);
         }
         return;
     }
     if packet.code >> 16 == 2 {
         return;
     }
-    let mut io = Io::new(socket, input, front.shutdown.clone());
-    let pid = front.cancels.next_pid();
+    let mut io = Io::new(socket, input, sql_listener.shutdown.clone());
+    let pid = sql_listener.cancels.next_pid();
     let opened = match read_startup(&packet) {
-        Ok(startup) => open(startup, pid, peer, front, &mut io.out).await,
+        Ok(startup) => open(startup, pid, peer, sql_listener, &mut io.out).await,
         Err(e) => Err(e),
     };
     match opened {
         Ok((session, secret, place)) => {
             drop(starting);
-            front.metrics.sessions_started.add();
-            let connection = Connection::new(io, session, place, Arc::clone(&front.metrics));
+            sql_listener.metrics.sessions_started.add();
+            let connection = Connection::new(io, session, place, Arc::clone(&sql_listener.metrics));
             let hung_up = Box::new(move || line.is_hung_up());
             connection.cancel.watch_client(hung_up);
-            let registration = front
-                .cancels
-                .register(pid, secret, connection.cancel.clone());
+            let registration =
+                sql_listener
+                    .cancels
+                    .register(pid, secret, connection.cancel.clone());
             connection.serve().await;
             drop(registration);
-            front.metrics.sessions_ended.add();
+            sql_listener.metrics.sessions_ended.add();
         }
         Err(mut e) => {
             e.0.severity = Severity::Fatal;
@@ -234,7 +239,7 @@ async fn open(
     startup: Startup,
     pid: i32,
     peer: SocketAddr,
-    front: &SqlListener,
+    sql_listener: &SqlListener,
     answer: &mut Vec<u8>,
 ) -> Result<(Session, Vec<u8>, SessionSlot), SqlError> {
     let Startup {
@@ -246,7 +251,7 @@ async fn open(
         settings,
     } = startup;
     let host = peer.ip();
-    if !front.insecure && !host.to_canonical().is_loopback() {
+    if !sql_listener.insecure && !host.to_canonical().is_loopback() {
         return Err(SqlError::new(
             SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
             format!("connections from other machines are not allowed (host \"{host}\")"),
@@ -259,7 +264,7 @@ async fn open(
             format!("role \"{user}\" does not exist"),
         ));
     }
-    let place = front.admission.session(user == "postgres").await?;
+    let place = sql_listener.admission.session(user == "postgres").await?;
     if negotiate {
         let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
         out::negotiate(answer, (3 << 16) | minor, &unknown);
@@ -271,7 +276,7 @@ async fn open(
         pid,
         client: Some(peer),
     };
-    let session = Box::pin(front.engine.session(start)).await?;
+    let session = Box::pin(sql_listener.engine.session(start)).await?;
     answer.extend_from_slice(out::AUTHENTICATION_OK);
     for (name, value) in session.parameter_statuses() {
         out::parameter_status(answer, name, &value);

@@ -30,7 +30,7 @@ pub(super) enum Broken {
 
 /// Why a call is rejected before it is queued.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum NotTaken {
+pub(super) enum Rejected {
     /// Too many calls are pending.
     Full,
     /// The stream has ended, and the reason is not known yet.
@@ -74,20 +74,20 @@ impl Exchange {
     }
 
     /// Registers and queues a call.
-    pub(super) fn take(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, NotTaken> {
+    pub(super) fn take(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         if let Some(reason) = &waiting.down {
-            return Err(NotTaken::Down(Arc::clone(reason)));
+            return Err(Rejected::Down(Arc::clone(reason)));
         }
         if waiting.calls.len() >= UNANSWERED_MAX {
-            return Err(NotTaken::Full);
+            return Err(Rejected::Full);
         }
         // Under the lock, so that a message never reaches the stream before its call is noted.
         match self.outbox.push(id, message) {
             Ok(()) => {}
-            Err(Refused::Full) => return Err(NotTaken::Full),
-            Err(Refused::Ended) => return Err(NotTaken::Ended),
+            Err(Refused::Full) => return Err(Rejected::Full),
+            Err(Refused::Ended) => return Err(Rejected::Ended),
         }
         let call = Call {
             sent: false,
@@ -107,13 +107,13 @@ impl Exchange {
         let exchange = Arc::clone(self);
         Batches(Arc::clone(&self.outbox)).filter_map(move |batch| {
             // Only a server-side outbox ends with a status.
-            let frame = batch.ok().and_then(|batch| exchange.hand_over(batch));
+            let frame = batch.ok().and_then(|batch| exchange.take_frame(batch));
             future::ready(frame)
         })
     }
 
     /// Marks a batch as sent and builds its frame, omitting cancelled calls.
-    fn hand_over(&self, batch: Vec<Tagged<u64>>) -> Option<Frame> {
+    fn take_frame(&self, batch: Vec<Tagged<u64>>) -> Option<Frame> {
         let mut messages = Vec::with_capacity(batch.len());
         let mut waiting = self.waiting.lock();
         for (id, message) in batch {

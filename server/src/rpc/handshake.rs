@@ -13,7 +13,7 @@ use tonic::metadata::MetadataMap;
 
 use super::class::Class;
 use super::obstacle::Obstacle;
-use super::socket::Proof;
+use super::socket::PeerAuthentication;
 use crate::certs::Credentials;
 
 /// The version of the encoding. Nodes talk to each other only when theirs are the same.
@@ -183,7 +183,7 @@ impl Hello {
 /// A status that describes why the caller is rejected.
 pub(super) fn check_proof(
     hello: &Hello,
-    proof: Proof,
+    proof: PeerAuthentication,
     here: &Identity,
     view_cache: &ViewCache,
 ) -> Result<AccessLevel, Status> {
@@ -191,16 +191,18 @@ pub(super) fn check_proof(
         return Ok(AccessLevel::Member);
     }
     let name = match proof {
-        Proof::Node(name) => name,
+        PeerAuthentication::Node(name) => name,
         // Without a certificate or a node id, the caller may only ask to join.
-        Proof::Nothing if hello.from.0 == 0 => return Ok(AccessLevel::Unauthenticated),
-        Proof::Nothing => {
+        PeerAuthentication::Nothing if hello.from.0 == 0 => {
+            return Ok(AccessLevel::Unauthenticated);
+        }
+        PeerAuthentication::Nothing => {
             return Err(Status::unauthenticated(format!(
                 "the caller says that it is {}, and shows no certificate",
                 hello.from
             )));
         }
-        Proof::Plain => {
+        PeerAuthentication::Plain => {
             return Err(Obstacle::Mismatch.mark(Status::failed_precondition(
                 "this node talks to others by TLS only, and the caller was started with \
                  --insecure: start it without; a new node needs a join token, which \

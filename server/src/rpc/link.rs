@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 
 use super::class::{Class, Counters};
 use super::codec::{self, FrameReader};
-use super::exchange::{Broken, Exchange, NotTaken, Ticket};
+use super::exchange::{Broken, Exchange, Rejected, Ticket};
 use super::handshake::{Hello, Identity};
 use super::obstacle::{NotConnected, Obstacle};
 use super::socket;
@@ -89,7 +89,7 @@ pub(super) struct LinkContext {
 pub(super) struct Link {
     target: Target,
     class: Class,
-    here: LinkContext,
+    context: LinkContext,
     counters: Arc<Counters>,
     /// Failures since the last response.
     failures: AtomicU32,
@@ -124,13 +124,13 @@ impl Link {
     pub(super) fn new(
         target: Target,
         class: Class,
-        here: LinkContext,
+        context: LinkContext,
         counters: Arc<Counters>,
     ) -> Self {
         Self {
             target,
             class,
-            here,
+            context,
             counters,
             failures: AtomicU32::new(0),
             state: Mutex::new(State {
@@ -187,7 +187,7 @@ impl Link {
                 // Queue the call before the connection task can fail.
                 let taken = exchange.take(id, message);
                 let run = Arc::clone(self).run(exchange);
-                match &self.here.runtime {
+                match &self.context.runtime {
                     Some(runtime) => drop(runtime.spawn(run)),
                     None => drop(tokio::spawn(run)),
                 }
@@ -198,11 +198,11 @@ impl Link {
         taken.map_err(|error| self.unsent(error))
     }
 
-    fn unsent(&self, error: NotTaken) -> Broken {
+    fn unsent(&self, error: Rejected) -> Broken {
         Broken::Unsent(match error {
-            NotTaken::Full => format!("too many messages wait for {}", self.target).into(),
-            NotTaken::Ended => format!("{}: the connection has just ended", self.target).into(),
-            NotTaken::Down(reason) => reason,
+            Rejected::Full => format!("too many messages wait for {}", self.target).into(),
+            Rejected::Ended => format!("{}: the connection has just ended", self.target).into(),
+            Rejected::Down(reason) => reason,
         })
     }
 
@@ -253,7 +253,7 @@ impl Link {
             Err(failed) => return End::Broken(failed.reason),
         };
         exchange.open();
-        let mut idle_check = tokio::time::interval(self.here.idle_after / IDLE_CHECKS);
+        let mut idle_check = tokio::time::interval(self.context.idle_after / IDLE_CHECKS);
         loop {
             let answer = tokio::select! {
                 answer = answers.next() => answer,
@@ -283,7 +283,7 @@ impl Link {
     /// Ends an exchange after the idle timeout. Holds the lock, so that no call races with it.
     fn end_unused(&self, exchange: &Arc<Exchange>) -> bool {
         let mut state = self.state.lock();
-        if state.used.elapsed() < self.here.idle_after || !exchange.is_idle() {
+        if state.used.elapsed() < self.context.idle_after || !exchange.is_idle() {
             return false;
         }
         state.stage = Stage::Idle;
@@ -306,14 +306,14 @@ impl Link {
 
     async fn open(&self, exchange: &Arc<Exchange>) -> Result<FrameReader, NotConnected> {
         let (node, address) = match &self.target {
-            Target::Node(node) => (*node, self.here.view_cache.address(*node)),
+            Target::Node(node) => (*node, self.context.view_cache.address(*node)),
             Target::Address(address) => (NodeId(0), Some(address.clone())),
         };
         let address = address.ok_or("its address is not known")?;
-        let credentials = self.here.identity.credentials();
+        let credentials = self.context.identity.credentials();
         let mut channel = socket::connect(&address, node, credentials).await?;
         let mut metadata = MetadataMap::new();
-        Hello::new(&self.here.identity, node, self.class).write(&mut metadata);
+        Hello::new(&self.context.identity, node, self.class).write(&mut metadata);
         let request = codec::request(metadata, exchange.frames());
         let opening = async {
             let ready = poll_fn(|cx| channel.poll_ready(cx)).await;

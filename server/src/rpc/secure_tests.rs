@@ -40,7 +40,7 @@ fn serving(authority: &Authority, node: NodeId) -> Served {
 
 /// Credentials of a caller that pins the CA but has no certificate.
 fn stranger(authority: &Authority) -> Credentials {
-    let token = JoinToken::draw(authority.certificate()).unwrap();
+    let token = JoinToken::generate(authority.certificate()).unwrap();
     Credentials::Joining(Arc::new(Pin::new(token).unwrap()))
 }
 
@@ -58,7 +58,7 @@ fn rpc_request(call: Call) -> Vec<Bytes> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_talk() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let me = identity(member(&authority, ME), ME);
     let network = network_of(&peer.address, me);
@@ -70,7 +70,7 @@ async fn members_talk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let stranger = stranger(&authority);
 
@@ -118,7 +118,7 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_requires_a_cluster_certificate() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let watch = async |credentials: Credentials| {
         let topics = vec!["settings".to_owned()];
@@ -159,11 +159,11 @@ async fn a_watch_requires_a_cluster_certificate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_cluster_is_refused() {
     let (ours, theirs) = (
-        Authority::found(CLUSTER).unwrap(),
-        Authority::found(CLUSTER + 1).unwrap(),
+        Authority::generate(CLUSTER).unwrap(),
+        Authority::generate(CLUSTER + 1).unwrap(),
     );
     // A different CA with the same cluster id.
-    let forged = Authority::found(CLUSTER).unwrap();
+    let forged = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&ours, PEER);
     for other in [&theirs, &forged] {
         let me = identity(member(other, ME), ME);
@@ -218,7 +218,7 @@ async fn a_node_of_another_cluster_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_identifies_its_node() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     // The client rejects a server with another node's certificate.
     let other = serving(&authority, NodeId(3));
     let me = identity(member(&authority, ME), ME);
@@ -238,7 +238,7 @@ async fn a_certificate_identifies_its_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secure_and_insecure_nodes_tell_each_other_apart() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let secure = serving(&authority, PEER);
     let me = identity(Credentials::Insecure, ME);
     let error = reason(now(&network_of(&secure.address, me)).await.unwrap_err());
@@ -262,7 +262,7 @@ async fn secure_and_insecure_nodes_tell_each_other_apart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_that_have_expired_are_refused() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let expired = |node| member_until(&authority, node, an_hour_ago());
     let peer = Served::showing("127.0.0.1:0", identity(expired(PEER), PEER));
     let me = identity(member(&authority, ME), ME);
@@ -279,7 +279,7 @@ async fn certificates_that_have_expired_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_node_is_ignored() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let me = || identity(member(&authority, ME), ME);
     let network = network_of(&peer.address, me());
@@ -323,7 +323,7 @@ async fn a_removed_node_is_ignored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unfinished_handshake_blocks_no_connection() {
-    let authority = Authority::found(CLUSTER).unwrap();
+    let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let mut held = Vec::new();
     for begun in [
@@ -354,11 +354,11 @@ async fn an_unfinished_handshake_blocks_no_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_of_another_cluster_is_never_sent() {
     let (ours, theirs) = (
-        Authority::found(CLUSTER).unwrap(),
-        Authority::found(CLUSTER).unwrap(),
+        Authority::generate(CLUSTER).unwrap(),
+        Authority::generate(CLUSTER).unwrap(),
     );
     let peer = serving(&ours, PEER);
-    let token = JoinToken::draw(theirs.certificate()).unwrap();
+    let token = JoinToken::generate(theirs.certificate()).unwrap();
     let pin = Arc::new(Pin::new(token).unwrap());
     let me = identity(Credentials::Joining(Arc::clone(&pin)), NodeId(0));
     assert!(!pin.saw_other_authority());

@@ -31,7 +31,7 @@ use super::handshake::{self, AccessLevel, Hello};
 use super::message::{self, Answer, Operation, OperationResult, RpcRequest};
 use super::network::Network;
 use super::outbox::{Batches, Outbox, Refused};
-use super::socket::{self, Caller, Proof};
+use super::socket::{self, Caller, PeerAuthentication};
 use crate::certs::Credentials;
 
 /// Maximum in-flight requests per stream.
@@ -43,7 +43,7 @@ const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 << 10;
 /// Maximum concurrent metadata watches on this node.
 const WATCHERS_MAX: usize = 1_024;
 /// How often a stream checks whether its caller has been decommissioned.
-const LEFT_CHECK_EVERY: Duration = Duration::from_secs(1);
+const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The grace period for in-flight requests at shutdown.
 const SHUTDOWN_WORK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The additional time for sending their responses.
@@ -148,7 +148,8 @@ impl Service<http::Request<Body>> for NodeService {
 
 impl NodeService {
     fn frame_bytes_max(&self, caller: Option<Caller>) -> usize {
-        let proven = caller.is_some_and(|caller| matches!(caller.proof, Proof::Node(_)));
+        let proven =
+            caller.is_some_and(|caller| matches!(caller.proof, PeerAuthentication::Node(_)));
         match self.0.network.identity().credentials() {
             Credentials::Insecure => FRAME_BYTES_MAX,
             _ if proven => FRAME_BYTES_MAX,
@@ -165,7 +166,7 @@ impl NodeService {
         let (identity, view_cache) = (self.0.network.identity(), self.0.network.view_cache());
         let hello = Hello::read(metadata)?;
         // Authenticate first: later errors reveal this node's identity.
-        let proof = caller.map_or(Proof::Plain, |caller| caller.proof);
+        let proof = caller.map_or(PeerAuthentication::Plain, |caller| caller.proof);
         let standing = handshake::check_proof(&hello, proof, identity, view_cache)?;
         hello.check(identity)?;
         Ok((hello, standing))
@@ -200,7 +201,7 @@ impl NodeService {
             Ok(Frame(messages.collect()))
         });
         let conversation = AcceptedStream {
-            front: Arc::clone(&self.0),
+            sql_listener: Arc::clone(&self.0),
             hello,
             standing,
             outbox,
@@ -224,7 +225,7 @@ struct InFlight {
 
 /// A stream that has been accepted.
 struct AcceptedStream {
-    front: Arc<RpcListener>,
+    sql_listener: Arc<RpcListener>,
     hello: Hello,
     standing: AccessLevel,
     outbox: Answers,
@@ -238,8 +239,8 @@ impl AcceptedStream {
     async fn run(self, mut questions: FrameReader) {
         let status = tokio::select! {
             status = self.listen(&mut questions) => status,
-            () = self.left() => Some(handshake::gone(self.hello.from)),
-            () = wait_for(self.front.shutdown.clone()) => {
+            () = self.wait_for_decommission() => Some(handshake::gone(self.hello.from)),
+            () = wait_for(self.sql_listener.shutdown.clone()) => {
                 self.finish().await;
                 Some(Status::unavailable("the node shuts down"))
             }
@@ -248,12 +249,17 @@ impl AcceptedStream {
     }
 
     /// Completes when the caller is decommissioned; never in an insecure cluster.
-    async fn left(&self) {
-        if let Credentials::Insecure = self.front.network.identity().credentials() {
+    async fn wait_for_decommission(&self) {
+        if let Credentials::Insecure = self.sql_listener.network.identity().credentials() {
             return future::pending().await;
         }
-        while !self.front.network.view_cache().is_gone(self.hello.from) {
-            tokio::time::sleep(LEFT_CHECK_EVERY).await;
+        while !self
+            .sql_listener
+            .network
+            .view_cache()
+            .is_gone(self.hello.from)
+        {
+            tokio::time::sleep(DECOMMISSION_CHECK_INTERVAL).await;
         }
     }
 
@@ -313,12 +319,12 @@ impl AcceptedStream {
             id,
             in_flight: Some(in_flight),
         };
-        let (front, class) = (Arc::clone(&self.front), self.hello.class);
+        let (sql_listener, class) = (Arc::clone(&self.sql_listener), self.hello.class);
         let ended = self.ended.subscribe();
         tokio::spawn(async move {
             let RpcListener {
                 handler, network, ..
-            } = &*front;
+            } = &*sql_listener;
             // The handler is called inside the task, so that a panic ends only this task.
             reply.send(&match rpc_request {
                 RpcRequest::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),

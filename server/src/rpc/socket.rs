@@ -82,7 +82,9 @@ pub(super) async fn connect(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .max_frame_size(HTTP_FRAME_BYTES);
-    let connected = endpoint.connect_with_connector(Once(Some(socket))).await;
+    let connected = endpoint
+        .connect_with_connector(SingleUseConnector(Some(socket)))
+        .await;
     Ok(connected.map_err(|error| super::link::chain(error.source().unwrap_or(&error)))?)
 }
 
@@ -135,9 +137,9 @@ fn set_options(socket: &TcpStream) -> io::Result<()> {
 }
 
 /// A connector that yields one established socket. The link handles reconnects.
-struct Once(Option<Socket>);
+struct SingleUseConnector(Option<Socket>);
 
-impl Service<http::Uri> for Once {
+impl Service<http::Uri> for SingleUseConnector {
     type Response = TokioIo<Socket>;
     type Error = io::Error;
     type Future = future::Ready<io::Result<TokioIo<Socket>>>;
@@ -254,7 +256,7 @@ pub(super) enum Socket {
 
 /// The result of a caller's TLS authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Proof {
+pub(super) enum PeerAuthentication {
     /// It speaks no TLS.
     Plain,
     /// It has no certificate.
@@ -269,7 +271,7 @@ pub(super) struct Caller {
     /// Its socket address.
     pub(super) address: Option<SocketAddr>,
     /// Its authenticated identity, if any.
-    pub(super) proof: Proof,
+    pub(super) proof: PeerAuthentication,
 }
 
 impl Connected for Socket {
@@ -277,13 +279,16 @@ impl Connected for Socket {
 
     fn connect_info(&self) -> Caller {
         let (socket, proof) = match self {
-            Self::Plain(socket) => (socket, Proof::Plain),
+            Self::Plain(socket) => (socket, PeerAuthentication::Plain),
             Self::Tls(stream) => {
                 let (socket, session) = stream.get_ref();
                 let shown = session.peer_certificates().and_then(|chain| chain.first());
                 // A certificate without a node name counts as none.
                 let name = shown.and_then(NodeName::of);
-                (socket, name.map_or(Proof::Nothing, Proof::Node))
+                (
+                    socket,
+                    name.map_or(PeerAuthentication::Nothing, PeerAuthentication::Node),
+                )
             }
         };
         Caller {

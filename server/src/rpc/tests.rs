@@ -32,7 +32,7 @@ use tonic::{Code, Request, Status};
 use super::class::{Class, Counters};
 use super::codec::tests::FrameCodec;
 use super::codec::{FRAME_BYTES_MAX, Frame, PATH};
-use super::exchange::{Broken, Exchange, NotTaken};
+use super::exchange::{Broken, Exchange, Rejected};
 use super::handshake::{Hello, Identity, PROTOCOL};
 use super::message::{self, Answer, Malformed, RpcRequest};
 use super::outbox::{
@@ -821,7 +821,7 @@ fn calls_end_as_unsent_or_lost() {
     );
     assert!(exchange.is_idle());
     let refused = exchange.take(4, message).err();
-    assert_eq!(refused, Some(NotTaken::Down("gone".into())));
+    assert_eq!(refused, Some(Rejected::Down("gone".into())));
     assert!(frames.next().now_or_never().unwrap().is_none());
 }
 

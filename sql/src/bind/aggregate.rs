@@ -7,7 +7,7 @@ use super::coerce::comparable;
 use super::context::Binder;
 use super::names::{Clause, Level};
 use super::position_of;
-use super::resolve::{Found, Meaning, no_function};
+use super::resolve::{CandidateMatch, ResolvedCall, no_function};
 use super::same::same;
 use super::tree::{AggCall, Expr, SortKey};
 use super::walk::{is_volatile, used_columns};
@@ -27,21 +27,21 @@ impl Binder<'_> {
         keys: &[OrderByExpr],
         level: &Level<'_>,
     ) -> Result<Vec<SortKey>, SqlError> {
-        let mut out = self.unsettled_order(keys, level)?;
-        self.settle_keys(&mut out)?;
+        let mut out = self.unresolved_order(keys, level)?;
+        self.resolve_key_types(&mut out)?;
         Ok(out)
     }
 
-    fn settle_keys(&mut self, keys: &mut [SortKey]) -> Result<(), SqlError> {
+    fn resolve_key_types(&mut self, keys: &mut [SortKey]) -> Result<(), SqlError> {
         for key in keys {
             let expr = std::mem::replace(&mut key.expr, Expr::Row(Vec::new(), None));
-            key.expr = self.settle_unknown(expr)?;
+            key.expr = self.resolve_unknown(expr)?;
         }
         Ok(())
     }
 
     /// Like `plain_order`, but leaves unknown-typed literals unresolved.
-    fn unsettled_order(
+    fn unresolved_order(
         &mut self,
         keys: &[OrderByExpr],
         level: &Level<'_>,
@@ -66,7 +66,7 @@ impl Binder<'_> {
         options: &sqlparser::ast::OrderByOptions,
         position: usize,
     ) -> Result<SortKey, SqlError> {
-        self.must_order(expr.ty(), position)?;
+        self.require_ordering(expr.ty(), position)?;
         let expr = comparable(expr);
         let descending = options.asc == Some(false);
         Ok(SortKey {
@@ -77,7 +77,7 @@ impl Binder<'_> {
     }
 
     /// Fails for types without an order.
-    pub(crate) fn must_order(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
+    pub(crate) fn require_ordering(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
         crate::types::search::check_ordered(ty.oid)?;
         if matches!(ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
             return Err(SqlError::new(
@@ -94,7 +94,7 @@ impl Binder<'_> {
     }
 
     /// Fails for types without equality.
-    pub(crate) fn must_equal(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
+    pub(crate) fn require_equality(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
         if matches!(ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
@@ -121,7 +121,7 @@ impl Binder<'_> {
             _ => Clause::Aggregate,
         };
         let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
-        let home = level.home_of(&columns);
+        let home = level.owning_level(&columns);
         let clause = home.clause.get();
         let refuse =
             |message: String| Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
@@ -173,7 +173,7 @@ impl Binder<'_> {
         let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
         let mut positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         // PostgreSQL's order of errors: arguments, WITHIN GROUP, FILTER, the function, ORDER BY.
-        let mut order = self.unsettled_order(parts.within, level)?;
+        let mut order = self.unresolved_order(parts.within, level)?;
         let filter = level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
         let direct = args.len();
         if ordered_set {
@@ -189,13 +189,13 @@ impl Binder<'_> {
                 key.expr = arg.clone();
             }
         } else {
-            order = self.unsettled_order(parts.order, level)?;
+            order = self.unresolved_order(parts.order, level)?;
         }
         let mut args = args;
         if parts.distinct {
             args = args.into_iter().map(comparable).collect();
             for (a, p) in args.iter().zip(&positions) {
-                self.must_equal(a.ty(), *p)?;
+                self.require_equality(a.ty(), *p)?;
             }
             for (k, ast) in order.iter_mut().zip(parts.order) {
                 // The key may match an argument without its implicit cast. An unknown-typed literal never
@@ -217,7 +217,7 @@ impl Binder<'_> {
                 }
             }
         }
-        self.settle_keys(&mut order)?;
+        self.resolve_key_types(&mut order)?;
         let mut call = AggCall {
             function: found.function,
             args,
@@ -305,9 +305,9 @@ impl Binder<'_> {
         positions: &[usize],
         variadic: bool,
         position: usize,
-    ) -> Result<(Found, Vec<Expr>, PgType), SqlError> {
+    ) -> Result<(CandidateMatch, Vec<Expr>, PgType), SqlError> {
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
-        let Meaning::Function(found) = self.function(name, &types, variadic, position)? else {
+        let ResolvedCall::Function(found) = self.function(name, &types, variadic, position)? else {
             return Err(no_function(name, &types, position, self));
         };
         if !matches!(
@@ -339,7 +339,7 @@ impl Binder<'_> {
         }
         let (mut args, mut columns) = (self.bind_all(&parts.args, level)?, Vec::new());
         args.iter_mut().for_each(|e| used_columns(e, &mut columns));
-        let home = level.home_of(&columns);
+        let home = level.owning_level(&columns);
         if let Clause::Plain(what) = home.clause.get() {
             let message = format!("grouping operations are not allowed in {what}");
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));

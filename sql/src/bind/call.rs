@@ -10,7 +10,7 @@ use super::context::Binder;
 use super::from::name_parts;
 use super::names::{Clause, Level};
 use super::position_of;
-use super::resolve::Meaning;
+use super::resolve::ResolvedCall;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -262,7 +262,7 @@ impl Binder<'_> {
                     let (args, ty) = self.unify(args, "COALESCE", parts.position)?;
                     return Ok(Expr::Coalesce(args, ty));
                 }
-                "greatest" | "least" => return self.extreme(&parts, level),
+                "greatest" | "least" => return self.greatest_or_least(&parts, level),
                 "nullif" => return self.nullif(&parts, level),
                 "grouping" => return self.grouping(&parts, level),
                 _ => {}
@@ -346,17 +346,17 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         match self.function(name, &types, variadic, position)? {
-            Meaning::Cast(target) => {
+            ResolvedCall::Cast(target) => {
                 let Some(arg) = args.pop() else {
                     return Err(SqlError::internal("a cast without operand"));
                 };
                 let at = positions.first().copied().unwrap_or(position);
                 self.coerce(arg, PgType::new(target), Context::Explicit, at)
             }
-            Meaning::Function(found) => {
+            ResolvedCall::Function(found) => {
                 let (mut args, ty) = self.arguments(name, &found, args, positions, position)?;
                 if variadic {
-                    args = spread(args, position)?;
+                    args = expand_variadic(args, position)?;
                 }
                 match &found.function.body {
                     FunctionBody::Set { columns, .. } => {
@@ -480,7 +480,11 @@ impl Binder<'_> {
             .map(Some)
     }
 
-    fn extreme(&mut self, parts: &Parts<'_>, level: &Level<'_>) -> Result<Expr, SqlError> {
+    fn greatest_or_least(
+        &mut self,
+        parts: &Parts<'_>,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
         let greatest = parts.name == "greatest";
         let args = self.bind_all(&parts.args, level)?;
         let what = if greatest { "GREATEST" } else { "LEAST" };
@@ -524,7 +528,7 @@ impl Binder<'_> {
                 .operator("=", left_ty.oid, right_type, parts.position)?
                 .left
             {
-                any if is_polymorphic(any) => self.settle_unknown(left)?,
+                any if is_polymorphic(any) => self.resolve_unknown(left)?,
                 same if same == left_ty.oid => left,
                 taken => self.coerce(left, PgType::new(taken), Context::Implicit, pa)?,
             },
@@ -543,12 +547,12 @@ impl Binder<'_> {
 }
 
 /// Expands a trailing array literal into separate arguments.
-fn spread(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
+fn expand_variadic(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, SqlError> {
     match args.pop() {
         Some(Expr::Array { items, ty }) if items.iter().any(|item| item.ty().oid == ty.oid) => {
             for inner in items {
                 args.push(inner);
-                args = spread(args, position)?;
+                args = expand_variadic(args, position)?;
             }
         }
         Some(Expr::Array { items, .. }) => args.extend(items),

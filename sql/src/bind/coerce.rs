@@ -101,10 +101,10 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
 
 /// A cast to `bpchar` that removes trailing blanks, as the cast from it does: kernels, hashes and keys
 /// compare such values by their bytes.
-fn trimming(kind: CastKind) -> CastKind {
+fn trimming_cast(kind: CastKind) -> CastKind {
     match kind {
         CastKind::Binary => pathway(Oid::BPCHAR, Oid::TEXT, Context::Implicit).unwrap_or(kind),
-        CastKind::Array(element) => CastKind::Array(Box::new(trimming(*element))),
+        CastKind::Array(element) => CastKind::Array(Box::new(trimming_cast(*element))),
         other => other,
     }
 }
@@ -176,7 +176,7 @@ impl Binder<'_> {
                         Oid::BPCHAR | Oid::BPCHAR_ARRAY,
                         -1,
                         Context::Implicit | Context::Assignment,
-                    ) => self.cast(e, trimming(kind), target.oid, explicit),
+                    ) => self.cast(e, trimming_cast(kind), target.oid, explicit),
                     _ => self.cast(e, kind, target.oid, explicit),
                 }
             }
@@ -332,7 +332,7 @@ impl Binder<'_> {
     }
 
     /// Coerces an expression of unknown type to text.
-    pub(crate) fn settle_unknown(&mut self, e: Expr) -> Result<Expr, SqlError> {
+    pub(crate) fn resolve_unknown(&mut self, e: Expr) -> Result<Expr, SqlError> {
         if e.ty().oid == Oid::UNKNOWN {
             return self.coerce(e, PgType::new(Oid::TEXT), Context::Implicit, 0);
         }

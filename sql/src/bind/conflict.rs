@@ -8,7 +8,7 @@ use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::tree::{Column, ConflictUpdate, Expr, OnConflict};
-use super::write::seen_as;
+use super::write::scope_entry;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -46,8 +46,8 @@ impl Binder<'_> {
             .live_columns()
             .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
             .collect();
-        let mut ns = Namespace::of_table(seen_as(t, alias, &existing));
-        let mut excluded = seen_as(t, "excluded", columns);
+        let mut ns = Namespace::of_table(scope_entry(t, alias, &existing));
+        let mut excluded = scope_entry(t, "excluded", columns);
         excluded.schema = None;
         ns.add(Namespace::of_table(excluded))?;
         let level = Level::new(ns, None);
@@ -132,7 +132,10 @@ impl Binder<'_> {
                 }
                 positions.sort_unstable();
                 if let Some(filter) = filter {
-                    self.index_predicate(filter, Namespace::of_table(seen_as(t, alias, columns)))?;
+                    self.index_predicate(
+                        filter,
+                        Namespace::of_table(scope_entry(t, alias, columns)),
+                    )?;
                 }
                 let found: Vec<Arc<IndexDesc>> = t
                     .indexes
@@ -167,6 +170,6 @@ impl Binder<'_> {
             )
             .at(position_of(filter)));
         }
-        self.settle_unknown(bound).map(drop)
+        self.resolve_unknown(bound).map(drop)
     }
 }

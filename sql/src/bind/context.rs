@@ -202,7 +202,7 @@ impl<'a> Binder<'a> {
             let position = super::position_of(e);
             match target {
                 Some(t) => self.coerce_assign(bound, t, position, None),
-                None => self.settle_unknown(bound),
+                None => self.resolve_unknown(bound),
             }
         })
     }
@@ -222,7 +222,7 @@ impl<'a> Binder<'a> {
             let level = Level::new(ns, None);
             level.clause.set(super::names::Clause::Plain(clause));
             let bound = self.expr(e, &level)?;
-            self.settle_unknown(bound)
+            self.resolve_unknown(bound)
         })
     }
 

@@ -63,7 +63,7 @@ impl Binder<'_> {
             Ast::IsNull(inner) | Ast::IsNotNull(inner) => {
                 let negated = matches!(e, Ast::IsNotNull(_));
                 let arg = self.expr(inner, level)?;
-                let arg = Box::new(self.settle_unknown(arg)?);
+                let arg = Box::new(self.resolve_unknown(arg)?);
                 Ok(Expr::IsNull { arg, negated })
             }
             Ast::IsTrue(x) => self.is_bool(x, Some(true), false, "IS TRUE", level),
@@ -148,7 +148,7 @@ impl Binder<'_> {
                 let mut out = Vec::with_capacity(items.len());
                 for i in items {
                     let bound = self.expr(i, level)?;
-                    out.push(self.settle_unknown(bound)?);
+                    out.push(self.resolve_unknown(bound)?);
                 }
                 Ok(Expr::Row(out, None))
             }
@@ -304,7 +304,7 @@ impl Binder<'_> {
                     // IS NULL would test the fields of the record.
                     break;
                 }
-                let arg = Box::new(self.settle_unknown(other.clone())?);
+                let arg = Box::new(self.resolve_unknown(other.clone())?);
                 return Ok(Expr::IsNull {
                     arg,
                     negated: !negated,
@@ -386,7 +386,7 @@ impl Binder<'_> {
         let operand = match operand {
             Some(o) => {
                 let bound = self.expr(o, level)?;
-                let bound = self.settle_unknown(bound)?;
+                let bound = self.resolve_unknown(bound)?;
                 Some(self.computed_once(bound))
             }
             None => None,

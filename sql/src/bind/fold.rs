@@ -91,7 +91,7 @@ fn expr(e: &mut Expr) {
         if let Expr::Subquery(s) = e {
             rel(&mut s.rel);
         }
-        if let Some(folded) = decided(e) {
+        if let Some(folded) = simplify(e) {
             *e = folded;
         }
     });
@@ -118,7 +118,7 @@ fn known(e: &Expr) -> Option<Option<bool>> {
 }
 
 /// Simplifies an expression whose operands are already folded; `None` if it is unchanged.
-fn decided(e: &mut Expr) -> Option<Expr> {
+fn simplify(e: &mut Expr) -> Option<Expr> {
     match e {
         Expr::Call {
             function, args, ty, ..

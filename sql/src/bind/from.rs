@@ -46,7 +46,7 @@ pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), Sq
 }
 
 /// The enclosing level that is visible to a non-LATERAL query.
-fn outside<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
+fn non_lateral_level<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
     let mut at = level;
     let query = level.lateral;
     while query.is_some() && at.lateral == query {
@@ -67,7 +67,7 @@ impl Binder<'_> {
     }
 
     /// The other tables of an UPDATE or DELETE, joined.
-    pub(crate) fn beside_target(
+    pub(crate) fn additional_tables(
         &mut self,
         target: &Namespace,
         items: &[TableWithJoins],
@@ -167,7 +167,7 @@ impl Binder<'_> {
                 let mut ns = left.clone();
                 ns.add(right)?;
                 // FROM items before a parenthesized join are visible to LATERAL items only.
-                let level = Level::new(ns, outside(outer));
+                let level = Level::new(ns, non_lateral_level(outer));
                 level.clause.set(Clause::Plain("JOIN conditions"));
                 let bound = self.expr(e, &level)?;
                 let on = self.coerce_to_bool(bound, "JOIN/ON", position_of(e))?;
@@ -304,7 +304,7 @@ impl Binder<'_> {
                 let parent = if *lateral {
                     Some(outer)
                 } else {
-                    outside(outer)
+                    non_lateral_level(outer)
                 };
                 let name = alias.as_ref().map_or("", |alias| &alias.name.value);
                 let bound = self.item_query(subquery, name, parent)?;
@@ -330,7 +330,7 @@ impl Binder<'_> {
             } => self.function_item(name, args, *with_ordinality, alias.as_ref(), outer),
             TableFactor::TableFunction { expr, alias } => {
                 let bound = self.expr(expr, outer)?;
-                let bound = self.settle_unknown(bound)?;
+                let bound = self.resolve_unknown(bound)?;
                 let name = super::output_name::of(expr);
                 self.scalar_item(bound, &name, false, alias.as_ref())
             }
@@ -367,7 +367,7 @@ impl Binder<'_> {
             let checked = catalog.check_own_database([database, schema, &table.value]);
             checked.map_err(|error| error.at(first_at))?;
         }
-        let look = |schema: &str| -> Option<Result<Relation, SqlError>> {
+        let lookup = |schema: &str| -> Option<Result<Relation, SqlError>> {
             if let Some(v) = (self.cx.virtual_table)(schema, &table.value) {
                 *self.named.borrow_mut() = None;
                 return Some(Ok(Relation::Virtual(v)));
@@ -401,20 +401,20 @@ impl Binder<'_> {
             .at(first_at)
         };
         if let Some(schema) = schema {
-            return look(schema).unwrap_or_else(|| Err(missing()));
+            return lookup(schema).unwrap_or_else(|| Err(missing()));
         }
         if catalog.searches_temporary_first(self.cx.search_path)
-            && let Some(found) = look(TEMPORARY_ALIAS)
+            && let Some(found) = lookup(TEMPORARY_ALIAS)
         {
             return found;
         }
         if !self.cx.search_path.iter().any(|s| s == "pg_catalog")
-            && let Some(found) = look("pg_catalog")
+            && let Some(found) = lookup("pg_catalog")
         {
             return found;
         }
         for schema in self.cx.search_path {
-            if let Some(found) = look(schema) {
+            if let Some(found) = lookup(schema) {
                 return found;
             }
         }
@@ -479,7 +479,7 @@ impl Binder<'_> {
                     false,
                 )?;
                 if v.kind == 'r' {
-                    self.give_table_oid(&mut ns, v.oid, &columns);
+                    self.reserve_table_oid(&mut ns, v.oid, &columns);
                 }
                 Ok((Rel::Virtual { table: v, columns }, ns))
             }
@@ -494,7 +494,7 @@ impl Binder<'_> {
                     false,
                 )?;
                 if let Rel::Scan { columns, .. } = &rel {
-                    self.give_table_oid(&mut ns, t.oid, columns);
+                    self.reserve_table_oid(&mut ns, t.oid, columns);
                 }
                 if let Some(first) = ns.tables.first_mut() {
                     first.table = Some(t);
@@ -506,7 +506,7 @@ impl Binder<'_> {
     }
 
     /// Reserves `tableoid` for the single table of a namespace.
-    fn give_table_oid(&mut self, ns: &mut Namespace, table: Oid, columns: &[(usize, Column)]) {
+    fn reserve_table_oid(&mut self, ns: &mut Namespace, table: Oid, columns: &[(usize, Column)]) {
         let Some((_, first)) = columns.first() else {
             return;
         };

@@ -12,7 +12,7 @@ use super::context::Binder;
 use super::from::{Item, name_parts, named};
 use super::names::{Level, NamedColumn};
 use super::position_of;
-use super::resolve::Meaning;
+use super::resolve::ResolvedCall;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::error::SqlError;
 use crate::types::registry::{FunctionBody, registry};
@@ -109,7 +109,7 @@ impl Binder<'_> {
                 within_group: Vec::new(),
             });
             let bound = self.expr(&call, outer)?;
-            let bound = self.settle_unknown(bound)?;
+            let bound = self.resolve_unknown(bound)?;
             return self.scalar_item(bound, &label, ordinality, alias);
         }
         let positions: Vec<usize> = asts.iter().map(|e| position_of(e)).collect();
@@ -136,7 +136,7 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<(Rel, Vec<NamedColumn>, bool), SqlError> {
         let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
-        let Meaning::Function(found) = self.function(name, &types, false, position)? else {
+        let ResolvedCall::Function(found) = self.function(name, &types, false, position)? else {
             return Err(super::resolve::no_function(name, &types, position, self));
         };
         let (args, ty) = self.arguments(name, &found, args, positions, position)?;

@@ -6,7 +6,7 @@ use sqlparser::ast::Expr as Ast;
 
 use super::coerce::comparable;
 use super::context::Binder;
-use super::names::{Clause, Collected, Level};
+use super::names::{Clause, CollectedCalls, Level};
 use super::position::bare;
 use super::position_of;
 use super::query::output_position;
@@ -200,8 +200,8 @@ impl Binder<'_> {
         }
         let at = position_of(e);
         let (bound, item) = self.group_expr(e, items, level)?;
-        let bound = self.settle_listed(bound, items)?;
-        self.must_equal(bound.ty(), at)?;
+        let bound = self.resolve_listed_key(bound, items)?;
+        self.require_equality(bound.ty(), at)?;
         self.steps.steps(out.keys.len())?;
         let item = out
             .sets
@@ -299,7 +299,7 @@ impl Binder<'_> {
         &mut self,
         level: &Level<'_>,
         grouping: &mut Grouping,
-        collected: &mut Collected,
+        collected: &mut CollectedCalls,
         items: &mut [Item],
         order: &mut [(SortKey, usize)],
         on: &mut [Expr],
@@ -435,7 +435,7 @@ impl Binder<'_> {
     pub(crate) fn aggregate(
         input: Rel,
         grouping: Grouping,
-        collected: &mut Collected,
+        collected: &mut CollectedCalls,
     ) -> Result<Rel, SqlError> {
         let Grouping { keys, sets, .. } = grouping;
         let mut groupings = Vec::with_capacity(collected.groupings.len());

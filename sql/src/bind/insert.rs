@@ -8,7 +8,7 @@ use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::tree::{BoundInsert, Column, Expr, Rel};
-use super::write::{column, column_position, is_default, seen_as};
+use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -53,7 +53,7 @@ impl Binder<'_> {
             Some(c) => Some(self.on_conflict(&t, alias, &columns, c)?),
             None => None,
         };
-        let row = seen_as(&t, alias, &columns);
+        let row = scope_entry(&t, alias, &columns);
         let returning = self.returning(returning, Namespace::of_table(row))?;
         Ok(BoundInsert {
             table: t,

@@ -127,7 +127,7 @@ pub(crate) enum Clause {
 
 /// The aggregate, window and set-returning calls collected at one query level.
 #[derive(Default)]
-pub(crate) struct Collected {
+pub(crate) struct CollectedCalls {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
     pub(crate) windows: Vec<(WindowCall, Column)>,
     pub(crate) sets: Vec<(&'static Function, Vec<Expr>, Column)>,
@@ -135,7 +135,7 @@ pub(crate) struct Collected {
     pub(crate) groupings: Vec<(Vec<Expr>, Column, usize)>,
 }
 
-impl Collected {
+impl CollectedCalls {
     /// Whether one of the columns is the result of an aggregate or of GROUPING.
     pub(crate) fn aggregates_any(&self, columns: &[ColId]) -> bool {
         let aggregates = self.aggregates.iter().map(|(_, column)| column);
@@ -158,7 +158,7 @@ pub(crate) struct Level<'p> {
     pub(crate) ns: Namespace,
     pub(crate) parent: Option<&'p Level<'p>>,
     pub(crate) clause: Cell<Clause>,
-    pub(crate) collected: RefCell<Collected>,
+    pub(crate) collected: RefCell<CollectedCalls>,
     pub(crate) windows: &'p [NamedWindowDefinition],
     /// The columns of this level's FROM, as opposed to outer references.
     own: BTreeSet<ColId>,
@@ -214,7 +214,7 @@ impl<'p> Level<'p> {
 
     /// The innermost level that produces one of the columns, or else this one. An aggregate or GROUPING over
     /// these columns belongs to that level.
-    pub(crate) fn home_of(&self, columns: &[ColId]) -> &Level<'_> {
+    pub(crate) fn owning_level(&self, columns: &[ColId]) -> &Level<'_> {
         let mut levels = std::iter::successors(Some(self), |level| level.parent);
         let home = levels.find(|level| {
             columns.iter().any(|id| level.owns(*id))

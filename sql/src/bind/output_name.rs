@@ -13,7 +13,7 @@ const OF_COLUMN: &str = "\0";
 
 /// Derives the column name of an expression.
 pub(crate) fn of(e: &Expr) -> String {
-    figure(e).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
+    infer_name(e).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
 
 /// The name, once the expression is bound.
@@ -26,7 +26,7 @@ pub(crate) fn known(name: &str, bound: &Bound) -> Arc<str> {
 }
 
 /// The name and its strength (2: from the expression; 1: from a type).
-fn figure(e: &Expr) -> Option<(String, u8)> {
+fn infer_name(e: &Expr) -> Option<(String, u8)> {
     let own = |s: &str| Some((s.to_owned(), 2));
     match e {
         Expr::Identifier(i) => own(&i.value),
@@ -38,7 +38,7 @@ fn figure(e: &Expr) -> Option<(String, u8)> {
             });
             match field {
                 Some(name) => Some((name, 2)),
-                None => figure(root),
+                None => infer_name(root),
             }
         }
         Expr::Function(f) => match f.name.0.last().and_then(|p| p.as_ident()) {
@@ -50,13 +50,13 @@ fn figure(e: &Expr) -> Option<(String, u8)> {
         },
         Expr::Cast {
             expr, data_type, ..
-        } => match figure(expr) {
+        } => match infer_name(expr) {
             Some((name, 2)) => Some((name, 2)),
             _ => type_label(data_type).map(|n| (n, 1)),
         },
         Expr::TypedString(t) => type_label(&t.data_type).map(|n| (n, 1)),
-        Expr::Collate { expr, .. } | Expr::Nested(expr) => figure(expr),
-        Expr::Case { else_result, .. } => match else_result.as_deref().and_then(figure) {
+        Expr::Collate { expr, .. } | Expr::Nested(expr) => infer_name(expr),
+        Expr::Case { else_result, .. } => match else_result.as_deref().and_then(infer_name) {
             Some((name, 2)) => Some((name, 2)),
             _ => Some(("case".to_owned(), 1)),
         },

@@ -531,7 +531,7 @@ impl Binder<'_> {
                 }
             }
             if !all {
-                self.must_equal(PgType::new(common), 0)?;
+                self.require_equality(PgType::new(common), 0)?;
             }
             columns.push(self.new_column(l.name, PgType::with_typmod(common, typmod)));
         }

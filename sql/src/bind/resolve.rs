@@ -13,7 +13,7 @@ use crate::types::{Datum, Oid, PgType, call, format_type};
 
 /// A candidate function and how the arguments match it.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct CandidateMatch {
     pub(crate) function: &'static Function,
     /// The declared types, with a variadic parameter expanded to the number of arguments.
     pub(crate) declared: Vec<Oid>,
@@ -22,8 +22,8 @@ pub(crate) struct Found {
 }
 
 /// The result of resolving a call.
-pub(crate) enum Meaning {
-    Function(Found),
+pub(crate) enum ResolvedCall {
+    Function(CandidateMatch),
     /// `type(x)`: a cast.
     Cast(Oid),
 }
@@ -287,7 +287,7 @@ impl Binder<'_> {
         functions: &[&'static Function],
         nargs: usize,
         expanded_variadic: bool,
-    ) -> Vec<Found> {
+    ) -> Vec<CandidateMatch> {
         let mut out = Vec::new();
         for function in functions.iter().copied() {
             let fixed = function.args.len();
@@ -303,7 +303,7 @@ impl Binder<'_> {
                         };
                         let mut declared = function.args.to_vec();
                         declared.push(array);
-                        out.push(Found {
+                        out.push(CandidateMatch {
                             function,
                             declared,
                             spread: false,
@@ -312,7 +312,7 @@ impl Binder<'_> {
                 } else if nargs > fixed || (nargs == fixed && function.defaults > 0) {
                     let mut declared = function.args.to_vec();
                     declared.resize(nargs, element);
-                    out.push(Found {
+                    out.push(CandidateMatch {
                         function,
                         declared,
                         spread: true,
@@ -323,7 +323,7 @@ impl Binder<'_> {
             let least = fixed.saturating_sub(usize::from(function.defaults));
             if !expanded_variadic && (least..=fixed).contains(&nargs) {
                 let declared = function.args.iter().take(nargs).copied().collect();
-                out.push(Found {
+                out.push(CandidateMatch {
                     function,
                     declared,
                     spread: false,
@@ -347,11 +347,11 @@ impl Binder<'_> {
         types: &[Oid],
         variadic: bool,
         position: usize,
-    ) -> Result<Meaning, SqlError> {
+    ) -> Result<ResolvedCall, SqlError> {
         let functions = registry().functions_named(name);
         let all = Self::candidates(functions, types.len(), variadic);
         if let Some(exact) = all.iter().find(|f| f.declared == types) {
-            return Ok(Meaning::Function(exact.clone()));
+            return Ok(ResolvedCall::Function(exact.clone()));
         }
         // `type(x)` of an unknown literal or a type that the cast only relabels or prints.
         if let ([one], false) = (types, variadic)
@@ -373,11 +373,11 @@ impl Binder<'_> {
                             .is_some_and(|d| self.can_coerce(*one, *d, Context::Implicit))
                 });
                 if !beaten {
-                    return Ok(Meaning::Cast(target));
+                    return Ok(ResolvedCall::Cast(target));
                 }
             }
         }
-        let fitting: Vec<Found> = all
+        let fitting: Vec<CandidateMatch> = all
             .iter()
             .filter(|f| {
                 f.declared
@@ -392,7 +392,7 @@ impl Binder<'_> {
             return Err(no_function(name, types, position, self));
         }
         match self.best_candidate(types, fitting, |f| f.declared.clone()) {
-            Some(found) => Ok(Meaning::Function(found)),
+            Some(found) => Ok(ResolvedCall::Function(found)),
             None => Err(SqlError::new(
                 SqlState::AMBIGUOUS_FUNCTION,
                 format!("function {name}({}) is not unique", type_list(types, self)),
@@ -409,7 +409,7 @@ impl Binder<'_> {
     pub(crate) fn arguments(
         &mut self,
         name: &str,
-        found: &Found,
+        found: &CandidateMatch,
         args: Vec<Expr>,
         positions: &[usize],
         position: usize,
@@ -436,7 +436,7 @@ impl Binder<'_> {
             let keep = *target == Oid::ANY || (*target == Oid::RECORD && arg.ty().oid == *target);
             let shown = *target == arg.ty().oid && found.function.wants_text_of(arg.ty());
             let arg = if keep || shown {
-                self.settle_unknown(arg)?
+                self.resolve_unknown(arg)?
             } else {
                 self.coerce(arg, PgType::new(*target), Context::Implicit, at)?
             };
@@ -488,7 +488,7 @@ impl Binder<'_> {
         let l = left.as_ref().map_or(Oid::INVALID, |e| e.ty().oid);
         let r = right.ty().oid;
         let op = self.operator(name, l, r, at)?;
-        let found = Found {
+        let found = CandidateMatch {
             function: op.function,
             declared: if left.is_some() {
                 vec![op.left, op.right]

@@ -37,9 +37,9 @@ pub(crate) struct Item {
 
 impl Item {
     /// Coerces an unknown-typed literal to text and trims the trailing blanks of an `OWN_BLANKS` value.
-    fn settle(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
+    fn resolve_output_type(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
-        self.expr = comparable(binder.settle_unknown(expr)?);
+        self.expr = comparable(binder.resolve_unknown(expr)?);
         Ok(())
     }
 }
@@ -192,7 +192,7 @@ impl Binder<'_> {
         let is_distinct = matches!(s.distinct, Some(Distinct::Distinct));
         if is_distinct {
             for item in &mut items {
-                item.settle(self)?;
+                item.resolve_output_type(self)?;
             }
         }
         check_order(&items, &order, is_distinct, &on)?;
@@ -456,7 +456,7 @@ impl Binder<'_> {
     ) -> Result<Item, SqlError> {
         let mut expr = self.expr(e, level)?;
         if settle {
-            expr = self.settle_unknown(expr)?;
+            expr = self.resolve_unknown(expr)?;
         }
         let origin = match &expr {
             Expr::Column(id, _) => level
@@ -509,21 +509,21 @@ impl Binder<'_> {
             }
         }
         let bound = self.expr(e, level)?;
-        self.settle_unknown(bound)
+        self.resolve_unknown(bound)
     }
 
     /// Coerces an unknown-typed key to text, along with the matching output columns.
-    pub(crate) fn settle_listed(
+    pub(crate) fn resolve_listed_key(
         &mut self,
         key: Expr,
         items: &mut [Item],
     ) -> Result<Expr, SqlError> {
         if key.ty().oid == Oid::UNKNOWN {
             for item in items.iter_mut().filter(|item| same(&item.expr, &key)) {
-                item.settle(self)?;
+                item.resolve_output_type(self)?;
             }
         }
-        self.settle_unknown(key)
+        self.resolve_unknown(key)
     }
 
     fn order_by(
@@ -541,7 +541,7 @@ impl Binder<'_> {
         {
             let at = position_of(expr);
             let mut bound = self.output_expr(expr, items, level, "ORDER BY")?;
-            bound = self.settle_listed(bound, items)?;
+            bound = self.resolve_listed_key(bound, items)?;
             let key = self.sort_key(bound, options, at)?;
             if !out.iter().any(|(k, _)| same(&k.expr, &key.expr)) {
                 out.push((key, at));
@@ -560,7 +560,7 @@ impl Binder<'_> {
             .iter()
             .map(|e| {
                 let key = self.output_expr(e, items, level, "DISTINCT ON")?;
-                Ok(comparable(self.settle_listed(key, items)?))
+                Ok(comparable(self.resolve_listed_key(key, items)?))
             })
             .collect()
     }
@@ -583,7 +583,7 @@ impl Binder<'_> {
         let mut origins = Vec::with_capacity(items.len());
         for item in items {
             if is_distinct {
-                self.must_equal(item.expr.ty(), item.position)?;
+                self.require_equality(item.expr.ty(), item.position)?;
             }
             let column = self.new_column(item.name, item.expr.ty());
             self.name_fields(&item.expr, column.id);

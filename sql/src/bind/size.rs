@@ -48,7 +48,7 @@ impl Binder<'_> {
     /// Counts a copy of an expression.
     ///
     /// # Errors
-    /// `54001` beyond the limit; those of [`memory_limit::made`].
+    /// `54001` beyond the limit; those of [`memory_limit::track_allocation`].
     pub(crate) fn count_copy(&mut self, copy: &Expr) -> Result<(), SqlError> {
         let nodes = node_count(copy);
         if nodes >= COUNTED_NODES_MIN {
@@ -57,7 +57,7 @@ impl Binder<'_> {
         if self.size.nodes > COPIED_NODES_MAX {
             return Err(too_repetitive());
         }
-        memory_limit::made(nodes * size_of::<Expr>())
+        memory_limit::track_allocation(nodes * size_of::<Expr>())
     }
 
     /// Counts an expression that was bound: the definition of a window is bound for each use. Checks for

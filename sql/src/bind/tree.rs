@@ -673,7 +673,7 @@ impl Expr {
 
 impl Rel {
     /// Calls `f` for each column that the operator itself makes.
-    pub fn for_each_made(&self, f: &mut dyn FnMut(&Column)) {
+    pub fn for_each_produced(&self, f: &mut dyn FnMut(&Column)) {
         match self {
             Self::Unit
             | Self::Filter { .. }

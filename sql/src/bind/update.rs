@@ -11,7 +11,7 @@ use super::position::bare;
 use super::position_of;
 use super::presence::Presence;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel};
-use super::write::{column, column_position, is_default, seen_as};
+use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -135,7 +135,7 @@ impl Binder<'_> {
         let ctes = self.enter_with(with.as_ref(), None)?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
         let (scan, old) = self.target_scan(&t);
-        let target = seen_as(&t, alias, &old);
+        let target = scope_entry(&t, alias, &old);
         let mut rel = scan;
         let mut ns = Namespace::of_table(target);
         let mut others = Namespace::default();
@@ -155,7 +155,7 @@ impl Binder<'_> {
             .live_columns()
             .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
             .collect();
-        let mut ns = Namespace::of_table(seen_as(&t, alias, &returning_row));
+        let mut ns = Namespace::of_table(scope_entry(&t, alias, &returning_row));
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
         let mut values = self.assignments(&t, set, &level)?;
@@ -194,7 +194,7 @@ impl Binder<'_> {
         ns: &mut Namespace,
         items: &[TableWithJoins],
     ) -> Result<(Rel, Namespace), SqlError> {
-        let (right, others) = self.beside_target(ns, items)?;
+        let (right, others) = self.additional_tables(ns, items)?;
         ns.add(others.clone())?;
         let rel = Rel::Join {
             kind: JoinKind::Inner,
@@ -248,7 +248,7 @@ impl Binder<'_> {
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
         let (scan, old) = self.target_scan(&t);
         let mut rel = scan;
-        let mut ns = Namespace::of_table(seen_as(&t, alias, &old));
+        let mut ns = Namespace::of_table(scope_entry(&t, alias, &old));
         if !using.is_empty() {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }

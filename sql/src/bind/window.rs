@@ -27,7 +27,7 @@ struct Definition {
 }
 
 /// Whether OVER names an undefined window. This is reported at once; other window errors are deferred.
-fn names_nothing(over: &WindowType, level: &Level<'_>) -> bool {
+fn is_undefined_window(over: &WindowType, level: &Level<'_>) -> bool {
     let WindowType::NamedWindow(name) = over else {
         return false;
     };
@@ -93,8 +93,8 @@ impl Binder<'_> {
             let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
             let types: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
             let found = match self.function(&parts.name, &types, parts.variadic, position)? {
-                super::resolve::Meaning::Function(f) => f,
-                super::resolve::Meaning::Cast(_) => return Err(not_window(parts)),
+                super::resolve::ResolvedCall::Function(f) => f,
+                super::resolve::ResolvedCall::Cast(_) => return Err(not_window(parts)),
             };
             if !matches!(
                 found.function.body,
@@ -111,7 +111,9 @@ impl Binder<'_> {
                 .at(position));
             }
             let window = match self.window(over, level) {
-                Err(fault) if fault.state.0.starts_with(b"42") && !names_nothing(over, level) => {
+                Err(fault)
+                    if fault.state.0.starts_with(b"42") && !is_undefined_window(over, level) =>
+                {
                     level.in_window.borrow_mut().get_or_insert(fault);
                     Definition::default()
                 }
@@ -220,8 +222,8 @@ impl Binder<'_> {
         }
         for e in partition_by {
             let bound = self.expr(e, level)?;
-            let bound = self.settle_unknown(bound)?;
-            self.must_order(bound.ty(), position_of(e))?;
+            let bound = self.resolve_unknown(bound)?;
+            self.require_ordering(bound.ty(), position_of(e))?;
             out.partition.push(comparable(bound));
         }
         if !order_by.is_empty() {

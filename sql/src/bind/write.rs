@@ -57,7 +57,11 @@ fn substitute(e: &mut Expr, find: &dyn Fn(super::tree::ColId) -> Option<Expr>) {
 }
 
 /// The scope entry for a table under `alias`, over the caller's columns.
-pub(super) fn seen_as(t: &Arc<TableDesc>, alias: &str, columns: &[(usize, Column)]) -> NamedTable {
+pub(super) fn scope_entry(
+    t: &Arc<TableDesc>,
+    alias: &str,
+    columns: &[(usize, Column)],
+) -> NamedTable {
     NamedTable {
         alias: alias.to_owned(),
         schema: (alias == t.name).then(|| t.schema_name.clone()),
@@ -95,7 +99,7 @@ impl Binder<'_> {
                 if let Some(named) = self.named.borrow_mut().as_mut()
                     && t.has_late_checks()
                 {
-                    named.extend(self.cx.catalog.tied_to(&t));
+                    named.extend(self.cx.catalog.foreign_key_closure(&t));
                 }
                 Ok(t)
             }

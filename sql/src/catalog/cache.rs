@@ -88,7 +88,7 @@ pub struct CatalogCache {
 impl CatalogCache {
     /// The snapshot that the transaction sees.
     pub async fn load(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        if let Some(snapshot) = self.valid_snapshot.recall(txn) {
+        if let Some(snapshot) = self.valid_snapshot.get(txn) {
             return Ok(snapshot);
         }
         let snapshot = self.read(txn).await?;

@@ -58,7 +58,7 @@ impl CatalogSnapshot {
     }
 
     /// The tables that a write of `table` may read or write for foreign keys, and that table.
-    pub fn tied_to(&self, table: &TableDesc) -> BTreeSet<Oid> {
+    pub fn foreign_key_closure(&self, table: &TableDesc) -> BTreeSet<Oid> {
         let mut written = BTreeSet::from([table.oid]);
         let (mut tied, mut left) = (written.clone(), vec![table]);
         while let Some(table) = left.pop() {

@@ -42,7 +42,7 @@ pub(crate) fn visible_name(
 }
 
 /// Rewrites each relation name in the text that `search_path` resolves, using `spell`.
-fn respell(
+fn rewrite_names(
     text: &str,
     catalog: &CatalogSnapshot,
     search_path: &[String],
@@ -74,14 +74,14 @@ fn respell(
 
 /// Converts text printed under `search_path` to its stored form.
 pub(crate) fn to_store(text: &str, catalog: &CatalogSnapshot, search_path: &[String]) -> String {
-    respell(text, catalog, search_path, |r| {
+    rewrite_names(text, catalog, search_path, |r| {
         visible_name(catalog, &[], r.schema(), r.name())
     })
 }
 
 /// A stored text as a session with this search path sees it.
 pub(crate) fn to_show(text: &str, catalog: &CatalogSnapshot, search_path: &[String]) -> String {
-    respell(text, catalog, &["public".to_owned()], |r| {
+    rewrite_names(text, catalog, &["public".to_owned()], |r| {
         visible_name(catalog, search_path, r.schema(), r.name())
     })
 }
@@ -89,7 +89,7 @@ pub(crate) fn to_show(text: &str, catalog: &CatalogSnapshot, search_path: &[Stri
 /// The relations that a stored text names.
 pub(crate) fn named_in(text: &str, catalog: &CatalogSnapshot) -> Vec<Oid> {
     let mut found = Vec::new();
-    respell(text, catalog, &["public".to_owned()], |relation| {
+    rewrite_names(text, catalog, &["public".to_owned()], |relation| {
         found.push(relation.oid());
         String::new()
     });
@@ -97,7 +97,7 @@ pub(crate) fn named_in(text: &str, catalog: &CatalogSnapshot) -> Vec<Oid> {
 }
 
 /// Whether the default of a column uses a sequence.
-pub(crate) fn draws_from(
+pub(crate) fn uses_sequence(
     column: &ColumnDesc,
     sequence: &SequenceDesc,
     catalog: &CatalogSnapshot,
@@ -110,8 +110,12 @@ pub(crate) fn draws_from(
 }
 
 /// Updates stored text for a sequence that is about to get the name and schema of `moved`.
-pub(crate) fn following(text: &str, moved: &SequenceDesc, catalog: &CatalogSnapshot) -> String {
-    respell(text, catalog, &["public".to_owned()], |r| {
+pub(crate) fn after_sequence_move(
+    text: &str,
+    moved: &SequenceDesc,
+    catalog: &CatalogSnapshot,
+) -> String {
+    rewrite_names(text, catalog, &["public".to_owned()], |r| {
         match r.oid() == moved.oid {
             true => format!("{}.{}", quoted(&moved.schema_name), quoted(&moved.name)),
             false => visible_name(catalog, &[], r.schema(), r.name()),

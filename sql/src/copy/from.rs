@@ -480,7 +480,7 @@ pub(crate) fn copy_in(
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
     runner.shared.catalog.hold(&context.txn);
-    let tied = catalog.tied_to(&table).into_iter();
+    let tied = catalog.foreign_key_closure(&table).into_iter();
     let rows: Vec<_> = tied
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();

@@ -19,7 +19,7 @@ use crate::types::reference;
 use crate::types::registry::{CastContext, registry};
 use crate::types::{Oid, PgType, format_type};
 
-fn about(table: &TableDesc, name: &str, state: SqlState, what: &str) -> SqlError {
+fn column_error(table: &TableDesc, name: &str, state: SqlState, what: &str) -> SqlError {
     SqlError::new(
         state,
         format!("column \"{name}\" of relation \"{}\" {what}", table.name),
@@ -97,7 +97,7 @@ impl Ddl {
             return Err(SqlError::internal("a column vanished"));
         };
         if old.identity.is_some() {
-            let mut error = about(
+            let mut error = column_error(
                 table,
                 &name.value,
                 SqlState::SYNTAX_ERROR,
@@ -110,7 +110,7 @@ impl Ddl {
             return Err(error);
         }
         if old.generated.is_some() {
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 SqlState::SYNTAX_ERROR,
@@ -165,7 +165,7 @@ impl Ddl {
         }
         self.change_column(table, name, |table, column| {
             if column.identity.is_some() {
-                return Err(about(
+                return Err(column_error(
                     table,
                     &column.name,
                     SqlState::SYNTAX_ERROR,
@@ -277,7 +277,7 @@ impl Ddl {
         };
         let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         if old.identity.is_some() {
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 state,
@@ -285,7 +285,7 @@ impl Ddl {
             ));
         }
         if old.default.is_some() {
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 state,
@@ -293,7 +293,7 @@ impl Ddl {
             ));
         }
         if !old.not_null {
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 state,
@@ -326,7 +326,7 @@ impl Ddl {
         let position = column(table, name)?;
         let old = table.columns.get(position);
         let Some((sequence, identity)) = old.and_then(|c| c.sequence.zip(c.identity)) else {
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -364,7 +364,7 @@ impl Ddl {
                 );
                 return Ok(());
             }
-            return Err(about(
+            return Err(column_error(
                 table,
                 &name.value,
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -393,7 +393,7 @@ impl Ddl {
             .get(position)
             .is_none_or(|c| c.generated.is_none())
         {
-            let error = about(
+            let error = column_error(
                 table,
                 &name.value,
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,

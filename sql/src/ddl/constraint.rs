@@ -20,7 +20,7 @@ use crate::parse::statement::{Constraint, ConstraintKind};
 pub(crate) const PRIMARY_STORAGE: u32 = 1;
 
 /// `42710`.
-pub(crate) fn taken(table: &str, name: &str) -> SqlError {
+pub(crate) fn duplicate_constraint(table: &str, name: &str) -> SqlError {
     SqlError::new(
         SqlState::DUPLICATE_OBJECT,
         format!("constraint \"{name}\" for relation \"{table}\" already exists"),
@@ -99,7 +99,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let is_primary = |c: &&Constraint| matches!(c.kind, ConstraintKind::PrimaryKey { .. });
         if constraints.iter().filter(is_primary).count() > 1 {
-            return Err(many_primary(&table.name));
+            return Err(multiple_primary_keys(&table.name));
         }
         // PostgreSQL makes the primary key's index first.
         let (primary, others): (Vec<_>, Vec<_>) = constraints.iter().partition(is_primary);
@@ -170,7 +170,7 @@ impl Ddl {
         let existing = names::constraint_names(table);
         let name = match &constraint.name {
             Some(name) if existing.contains(&name.value.as_str()) => {
-                return Err(taken(&table.name, &name.value));
+                return Err(duplicate_constraint(&table.name, &name.value));
             }
             Some(name) => name.value.clone(),
             None => {
@@ -206,7 +206,7 @@ impl Ddl {
         let name = match &new.name {
             Some(name) => {
                 if names::constraint_names(table).contains(&name.as_str()) {
-                    return Err(taken(&table.name, name));
+                    return Err(duplicate_constraint(&table.name, name));
                 }
                 if used.contains(name) {
                     return Err(SqlError::new(
@@ -279,7 +279,7 @@ impl Ddl {
                 return Ok(());
             }
             ConstraintKind::PrimaryKey { .. } if table.primary_key().is_some() => {
-                return Err(many_primary(&table.name));
+                return Err(multiple_primary_keys(&table.name));
             }
             ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
                 new_key(table, constraint)?
@@ -404,7 +404,7 @@ impl Ddl {
             ));
         }
         if primary && table.primary_key().is_some() {
-            return Err(many_primary(&table.name));
+            return Err(multiple_primary_keys(&table.name));
         }
         let mut adopted = IndexDesc::clone(index);
         adopted.kind = if primary {
@@ -568,7 +568,7 @@ impl Ddl {
 }
 
 /// `42P16`.
-fn many_primary(table: &str) -> SqlError {
+fn multiple_primary_keys(table: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_TABLE_DEFINITION,
         format!("multiple primary keys for table \"{table}\" are not allowed"),

@@ -78,7 +78,7 @@ impl Ddl {
             table.is_unpopulated = !create.with_data;
         }
         let table = self.change.put_table(table)?;
-        self.warn_of_places(&table);
+        self.warn_if_unplaceable(&table);
         if !create.with_data {
             return Ok(tag.to_owned());
         }

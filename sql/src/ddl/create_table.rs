@@ -217,7 +217,7 @@ impl Ddl {
                 self.add_foreign_key(oid, constraint, def, false).await?;
             }
         }
-        self.warn_of_places(&table);
+        self.warn_if_unplaceable(&table);
         Ok(TAG)
     }
 

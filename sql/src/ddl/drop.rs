@@ -9,7 +9,7 @@ use crate::catalog::desc::{
     INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
-use crate::catalog::named_relations::draws_from;
+use crate::catalog::named_relations::uses_sequence;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -165,7 +165,7 @@ impl Ddl {
                 for table in self.catalog().tables.values() {
                     for (_, column) in table.live_columns() {
                         if !gone.contains(&table.oid)
-                            && draws_from(column, sequence, self.catalog())
+                            && uses_sequence(column, sequence, self.catalog())
                         {
                             let shown = self.shown(&Relation::Table(Arc::clone(table)));
                             lines.push((

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
-use super::constraint::{no_constraint, taken};
+use super::constraint::{duplicate_constraint, no_constraint};
 use super::execute::Ddl;
 use super::temporary::check_same_lifetime;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
@@ -201,7 +201,7 @@ impl Ddl {
         let has = |table: &TableDesc, name: &str| table.constraints().any(|(_, n, _)| n == name);
         if let Some(Ident { value: name, .. }) = &constraint.name {
             return match has(table, name) {
-                true => Err(taken(&table.name, name)),
+                true => Err(duplicate_constraint(&table.name, name)),
                 false => Ok(name.clone()),
             };
         }

@@ -5,7 +5,7 @@
 //! `retention` form a placement rule ([`crate::catalog::placement`]).
 
 use pontoon_kv::cluster::{Constraint, RETENTION_MIN_MS};
-use pontoon_kv::placement::lacking;
+use pontoon_kv::placement::unsatisfiable_reason;
 
 use super::execute::Ddl;
 use crate::catalog::desc::{Relation, TableDesc};
@@ -167,7 +167,7 @@ fn check(options: &[StorageOption], known: &[(&str, Kind)]) -> Result<(), SqlErr
         }
         let plain = of_toast.unwrap_or(name);
         let kind = known.iter().find(|(known, _)| *known == plain);
-        let kind = kind.filter(|_| of_toast.is_none_or(of_toast_too));
+        let kind = kind.filter(|_| of_toast.is_none_or(is_toast_option));
         let Some((_, kind)) = kind else {
             return Err(invalid(format!("unrecognized parameter \"{plain}\"")));
         };
@@ -181,7 +181,7 @@ fn check(options: &[StorageOption], known: &[(&str, Kind)]) -> Result<(), SqlErr
     Ok(())
 }
 
-fn of_toast_too(name: &str) -> bool {
+fn is_toast_option(name: &str) -> bool {
     name.contains("vacuum") && !name.contains("analyze")
 }
 
@@ -263,7 +263,7 @@ impl Ddl {
                 let ruled = rule_of(&new) != rule_of(table);
                 let table = self.change.put_table(new)?;
                 if ruled {
-                    self.warn_of_places(&table);
+                    self.warn_if_unplaceable(&table);
                 }
                 Ok(())
             }
@@ -296,11 +296,11 @@ impl Ddl {
     }
 
     /// Warns if the current nodes cannot satisfy a table's placement rule; suitable nodes may join later.
-    pub(crate) fn warn_of_places(&mut self, table: &TableDesc) {
+    pub(crate) fn warn_if_unplaceable(&mut self, table: &TableDesc) {
         let nodes = self.engine().db.node().router.view().nodes;
-        let lacking = rule_of(table).and_then(|rule| lacking(&rule, &nodes));
+        let reason = rule_of(table).and_then(|rule| unsatisfiable_reason(&rule, &nodes));
         // The cluster view of a node is empty right after startup.
-        let Some(lacking) = lacking.filter(|_| !nodes.is_empty()) else {
+        let Some(reason) = reason.filter(|_| !nodes.is_empty()) else {
             return;
         };
         let message = format!(
@@ -311,7 +311,7 @@ impl Ddl {
         let warning = SqlError::notice(Severity::Warning, state, message);
         self.notices.push(
             warning
-                .with_detail(format!("{lacking}."))
+                .with_detail(format!("{reason}."))
                 .with_hint("It is followed as soon as there are nodes for it."),
         );
     }

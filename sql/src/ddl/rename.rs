@@ -10,7 +10,7 @@ use super::create_table::check_column_name;
 use super::execute::Ddl;
 use super::expression::{nextval, rename_in_text};
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
-use crate::catalog::named_relations::following;
+use crate::catalog::named_relations::after_sequence_move;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -59,7 +59,7 @@ impl Ddl {
         self.change_defaults_of(sequence.oid, |column, catalog| {
             column.default = column.default.as_ref().map(|text| match column.sequence {
                 Some(own) if own == sequence.oid => nextval(&sequence.schema_name, &sequence.name),
-                _ => following(text, &sequence, catalog),
+                _ => after_sequence_move(text, &sequence, catalog),
             });
         })?;
         self.change.put_sequence(sequence)

@@ -5,7 +5,7 @@ use super::execute::Ddl;
 use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
-use crate::catalog::named_relations::draws_from;
+use crate::catalog::named_relations::uses_sequence;
 use crate::catalog::temporary::storage_in;
 use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
@@ -197,7 +197,7 @@ impl Ddl {
         let Some(sequence) = catalog.sequences.get(&sequence) else {
             return Ok(());
         };
-        let draws = |column: &ColumnDesc| draws_from(column, sequence, catalog);
+        let draws = |column: &ColumnDesc| uses_sequence(column, sequence, catalog);
         let mut changed = Vec::new();
         for table in catalog
             .tables

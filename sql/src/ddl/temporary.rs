@@ -115,7 +115,7 @@ impl Ddl {
     }
 
     /// [`creation_target`] for a view, which is temporary if it reads something temporary.
-    pub(crate) fn place_of_view(
+    pub(crate) fn view_creation_target(
         &mut self,
         written: &Name,
         reads: &[Oid],

@@ -21,7 +21,7 @@ impl Ddl {
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE VIEW";
         let mut depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
-        let (schema, schema_name, name) = self.place_of_view(&create.name, &depends)?;
+        let (schema, schema_name, name) = self.view_creation_target(&create.name, &depends)?;
         let replaced = self.replaced_view(create, schema, &name)?;
         let catalog = self.change.published();
         let query = Statement::Query(create.query.clone());

@@ -21,16 +21,16 @@ use crate::error::{Severity, SqlError, SqlState};
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 /// Maximum locks per session, and calls per transaction.
-const MOST: usize = 10_000;
+const LOCKS_MAX: usize = 10_000;
 
 /// Session-level hold counts.
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct HoldCounts {
     exclusive: u32,
     shared: u32,
 }
 
-impl Counts {
+impl HoldCounts {
     fn of(&mut self, shared: bool) -> &mut u32 {
         if shared {
             &mut self.shared
@@ -46,7 +46,7 @@ impl Counts {
 
 struct HeldLock {
     lock: Arc<SessionLock>,
-    for_session: Counts,
+    for_session: HoldCounts,
     /// Transaction-level hold count.
     for_transaction: u32,
 }
@@ -63,9 +63,9 @@ struct State {
     /// Transaction-level locks, in acquisition order.
     in_transaction: Vec<AdvisoryLock>,
     /// The open transaction's calls and their results.
-    done: Vec<(AdvisoryCall, bool)>,
+    calls: Vec<(AdvisoryCall, bool)>,
     /// Calls and results of the previous attempt.
-    before: VecDeque<(AdvisoryCall, bool)>,
+    previous_calls: VecDeque<(AdvisoryCall, bool)>,
     /// A lock was acquired after the transaction took its read timestamp.
     is_behind: bool,
 }
@@ -78,7 +78,7 @@ impl State {
     }
 
     /// Drops the transaction-level holds from index `from` on; returns the locks to release.
-    fn leave(&mut self, from: usize) -> Vec<Arc<SessionLock>> {
+    fn drop_holds_from(&mut self, from: usize) -> Vec<Arc<SessionLock>> {
         let from = from.min(self.in_transaction.len());
         let mut free = Vec::new();
         for lock in self.in_transaction.split_off(from) {
@@ -97,7 +97,7 @@ pub(crate) struct AdvisoryLocks {
     /// Whether the session has ever used an advisory lock; most never do.
     used: AtomicBool,
     /// Serializes concurrent calls within a statement.
-    turn: tokio::sync::Mutex<()>,
+    call_mutex: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
@@ -106,7 +106,7 @@ impl AdvisoryLocks {
         self.used.load(Ordering::Acquire).then(|| self.state.lock())
     }
 
-    async fn answer(
+    async fn execute(
         &self,
         shared: &Arc<SharedSession>,
         call: AdvisoryCall,
@@ -114,7 +114,7 @@ impl AdvisoryLocks {
         match call {
             AdvisoryCall::Take {
                 lock,
-                shared: together,
+                shared: is_shared,
                 in_transaction,
                 waits,
             } => {
@@ -123,34 +123,34 @@ impl AdvisoryLocks {
                     true => LockWait::Wait((ms > 0).then_some(ms)),
                     false => LockWait::NoWait,
                 };
-                let Some(taken) = self.take(shared, lock, together, wait).boxed().await? else {
+                let Some(taken) = self.take(shared, lock, is_shared, wait).boxed().await? else {
                     return Ok(false);
                 };
                 let mut state = self.state.lock();
                 let held = state.held.entry(lock).or_insert_with(|| HeldLock {
                     lock: taken,
-                    for_session: Counts::default(),
+                    for_session: HoldCounts::default(),
                     for_transaction: 0,
                 });
                 if in_transaction {
                     held.for_transaction += 1;
                     state.in_transaction.push(lock);
                 } else {
-                    *held.for_session.of(together) += 1;
+                    *held.for_session.of(is_shared) += 1;
                 }
                 state.is_behind = true;
                 Ok(true)
             }
             AdvisoryCall::Unlock {
                 lock,
-                shared: together,
+                shared: is_shared,
             } => {
                 let free = {
                     let mut state = self.state.lock();
                     let held = state.held.get_mut(&lock);
-                    let count = held.map(|held| held.for_session.of(together));
+                    let count = held.map(|held| held.for_session.of(is_shared));
                     let Some(count) = count.filter(|count| **count > 0) else {
-                        let mode = if together {
+                        let mode = if is_shared {
                             "ShareLock"
                         } else {
                             "ExclusiveLock"
@@ -185,7 +185,7 @@ impl AdvisoryLocks {
     ) -> Result<Option<Arc<SessionLock>>, SqlError> {
         let known = {
             let state = self.state.lock();
-            if state.held.len() >= MOST && !state.held.contains_key(&lock) {
+            if state.held.len() >= LOCKS_MAX && !state.held.contains_key(&lock) {
                 return Err(too_many("a session cannot have more advisory locks"));
             }
             state.held.get(&lock).map(|held| Arc::clone(&held.lock))
@@ -217,7 +217,7 @@ impl AdvisoryLocks {
                 return;
             };
             for held in state.held.values_mut() {
-                held.for_session = Counts::default();
+                held.for_session = HoldCounts::default();
             }
             let free = state.held.iter().filter(|(_, held)| held.is_free());
             let free: Vec<AdvisoryLock> = free.map(|(lock, _)| *lock).collect();
@@ -232,35 +232,35 @@ impl AdvisoryLocks {
         let Some(mut state) = self.state() else {
             return Vec::new();
         };
-        state.done.clear();
-        state.before.clear();
+        state.calls.clear();
+        state.previous_calls.clear();
         state.is_behind = false;
-        state.leave(0)
+        state.drop_holds_from(0)
     }
 
-    /// How many locks were taken for the transaction, for [`Self::return_to`].
+    /// How many locks were taken for the transaction, for [`Self::truncate_holds`].
     pub(crate) fn in_transaction(&self) -> usize {
         self.state().map_or(0, |state| state.in_transaction.len())
     }
 
     /// Drops the transaction-level holds after the first `count`; returns the locks to release.
-    pub(crate) fn return_to(&self, count: usize) -> Vec<Arc<SessionLock>> {
+    pub(crate) fn truncate_holds(&self, count: usize) -> Vec<Arc<SessionLock>> {
         self.state()
-            .map_or_else(Vec::new, |mut state| state.leave(count))
+            .map_or_else(Vec::new, |mut state| state.drop_holds_from(count))
     }
 
     /// Number of calls the transaction has made, for [`Self::begin_retry`].
-    pub(crate) fn asked(&self) -> usize {
-        self.state().map_or(0, |state| state.done.len())
+    pub(crate) fn call_count(&self) -> usize {
+        self.state().map_or(0, |state| state.calls.len())
     }
 
     /// Prepares to replay the transaction's calls from index `from` on.
     pub(crate) fn begin_retry(&self, from: usize) {
         if let Some(mut state) = self.state() {
-            let from = from.min(state.done.len());
-            let asked = state.done.split_off(from);
-            let rest = std::mem::take(&mut state.before);
-            state.before = asked.into_iter().chain(rest).collect();
+            let from = from.min(state.calls.len());
+            let asked = state.calls.split_off(from);
+            let rest = std::mem::take(&mut state.previous_calls);
+            state.previous_calls = asked.into_iter().chain(rest).collect();
         }
     }
 
@@ -272,12 +272,12 @@ impl AdvisoryLocks {
     }
 
     /// Whether the session holds any lock.
-    pub(crate) fn is_any(&self) -> bool {
+    pub(crate) fn holds_any(&self) -> bool {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
     /// Whether a lock was lost, so that another session may hold it.
-    pub(crate) fn is_one_lost(&self) -> bool {
+    pub(crate) fn has_lost_lock(&self) -> bool {
         self.state()
             .is_some_and(|state| state.held.values().any(|held| !held.lock.is_held()))
     }
@@ -290,23 +290,26 @@ pub(crate) async fn call(
 ) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
-    let _turn = locks.turn.lock().await;
+    let _turn = locks.call_mutex.lock().await;
     {
         let mut state = locks.state.lock();
-        if let Some(at) = state.before.iter().position(|(before, _)| *before == call)
-            && let Some(before) = state.before.remove(at)
+        if let Some(at) = state
+            .previous_calls
+            .iter()
+            .position(|(previous_calls, _)| *previous_calls == call)
+            && let Some(previous_calls) = state.previous_calls.remove(at)
         {
-            state.done.push(before);
-            return Ok(before.1);
+            state.calls.push(previous_calls);
+            return Ok(previous_calls.1);
         }
-        if state.done.len() >= MOST {
+        if state.calls.len() >= LOCKS_MAX {
             return Err(too_many(
                 "a transaction cannot ask for advisory locks more often",
             ));
         }
     }
-    let answer = locks.answer(shared, call).await?;
-    locks.state.lock().done.push((call, answer));
+    let answer = locks.execute(shared, call).await?;
+    locks.state.lock().calls.push((call, answer));
     Ok(answer)
 }
 
@@ -319,5 +322,5 @@ pub(crate) async fn unlock(locks: impl IntoIterator<Item = Arc<SessionLock>>) {
 
 fn too_many(detail: &'static str) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of shared memory")
-        .with_detail(format!("At {MOST}, {detail}."))
+        .with_detail(format!("At {LOCKS_MAX}, {detail}."))
 }

@@ -69,7 +69,7 @@ struct TakenValues {
     /// In this transaction, in order.
     in_transaction: Vec<(Oid, i64)>,
     /// Values for a transaction replay to reuse.
-    again: BTreeMap<Oid, VecDeque<i64>>,
+    replay_values: BTreeMap<Oid, VecDeque<i64>>,
 }
 
 /// Maximum number of sequence values recorded for replay.
@@ -86,7 +86,7 @@ impl TakenValues {
 
     /// The next recorded value to reuse during replay.
     fn taken_before(&mut self, sequence: Oid) -> Option<i64> {
-        self.again.get_mut(&sequence)?.pop_front()
+        self.replay_values.get_mut(&sequence)?.pop_front()
     }
 }
 
@@ -193,15 +193,19 @@ impl SharedSession {
     fn forget_taken(&self) {
         let mut taken = self.sequences.lock();
         taken.in_transaction.clear();
-        taken.again.clear();
+        taken.replay_values.clear();
     }
 
     /// Prepares a transaction replay. Returns the number of queued client messages.
     pub(crate) fn begin_retry(&self) -> usize {
         let mut taken = self.sequences.lock();
-        taken.again.clear();
+        taken.replay_values.clear();
         for (sequence, value) in std::mem::take(&mut taken.in_transaction) {
-            taken.again.entry(sequence).or_default().push_back(value);
+            taken
+                .replay_values
+                .entry(sequence)
+                .or_default()
+                .push_back(value);
         }
         self.messages.lock().len()
     }

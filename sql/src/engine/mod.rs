@@ -1,4 +1,4 @@
-//! What sessions share, and what one statement runs with.
+//! The state that a node's sessions share, and the context of one statement.
 //!
 //! [`Engine`] holds a node's catalog cache, sequences and query runtime. `run` binds a statement and builds its
 //! execution context, and `context` answers the SQL functions that depend on the session. Transactions, portals

@@ -90,7 +90,7 @@ impl Runner {
             fast_path: self.values.fast_path,
             distribute: self.values.distribute,
             broadcast_max: self.values.broadcast_max,
-            account: None,
+            fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
             events: None,
         }

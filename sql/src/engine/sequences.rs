@@ -135,7 +135,7 @@ impl Sequences {
     pub(crate) fn next(&self, db: &Db, sequence: &SequenceDesc) -> Result<i64, SqlError> {
         let block = self.block(sequence.storage);
         // The guard must be gone before the refill takes it.
-        let ready = give(&mut block.ready.lock(), sequence);
+        let ready = take_value(&mut block.ready.lock(), sequence);
         match ready {
             Some(value) => Ok(value),
             None => wait(refill(db, &block, sequence)),
@@ -220,7 +220,7 @@ impl Sequences {
     }
 }
 
-fn give(ready: &mut Ready, sequence: &SequenceDesc) -> Option<i64> {
+fn take_value(ready: &mut Ready, sequence: &SequenceDesc) -> Option<i64> {
     if ready.left == 0 {
         return None;
     }
@@ -234,7 +234,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
     let _refill = block.refill.lock().await;
     let wanted = {
         let mut ready = block.ready.lock();
-        if let Some(value) = give(&mut ready, sequence) {
+        if let Some(value) = take_value(&mut ready, sequence) {
             return Ok(value);
         }
         let busy = ready.filled.is_some_and(|at| at.elapsed() < BUSY);
@@ -258,7 +258,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         filled: Some(Instant::now()),
         end: Some(end),
     };
-    give(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
+    take_value(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
 }
 
 async fn stored(txn: &Txn, sequence: &SequenceDesc) -> Result<Option<Position>, SqlError> {

@@ -24,7 +24,7 @@ pub(crate) struct TemporaryObjects {
 
 impl TemporaryObjects {
     /// Attaches the committed state to a new transaction.
-    pub(crate) fn lend(&self, txn: &Txn) {
+    pub(crate) fn attach(&self, txn: &Txn) {
         let committed = self.committed.lock();
         if !committed.is_empty() {
             txn.set_private_rows(&committed);

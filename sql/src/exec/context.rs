@@ -46,7 +46,7 @@ pub struct ExecContext {
     /// Maximum size of a broadcast join input, in bytes.
     pub broadcast_max: usize,
     /// Collects fragment statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<FragmentStats>>,
+    pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
     /// Events to check at the end of the statement; `None` if there are no such checks.
@@ -88,7 +88,7 @@ pub struct BoundCheck {
 
 /// Cached state derived from one version of a table.
 #[derive(Clone)]
-struct Derived {
+struct TableCache {
     version: u32,
     columns: Arc<[ColumnDesc]>,
     layout: Arc<Layout>,
@@ -97,7 +97,7 @@ struct Derived {
     checks: Option<Arc<[BoundCheck]>>,
 }
 
-impl Derived {
+impl TableCache {
     /// A rolled-back and a committed `ALTER TABLE` make descriptors of the same version, so the contents
     /// are compared too.
     fn is_of(&self, table: &TableDesc) -> bool {
@@ -125,7 +125,7 @@ pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
     /// Keyed by storage id, because databases copied from one template share table OIDs.
-    tables: Mutex<HashMap<u32, Derived>>,
+    tables: Mutex<HashMap<u32, TableCache>>,
     /// Row count estimates by storage id: the last full scan plus later inserts.
     sizes: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
@@ -264,8 +264,8 @@ impl Runtime {
         Ok(self.derived(table, eval)?.layout)
     }
 
-    fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<Derived, SqlError> {
-        let fits = |derived: &&Derived| derived.is_of(table);
+    fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<TableCache, SqlError> {
+        let fits = |derived: &&TableCache| derived.is_of(table);
         if let Some(found) = self.tables.lock().get(&table.storage).filter(fits) {
             return Ok(found.clone());
         }
@@ -276,7 +276,7 @@ impl Runtime {
             Some(known) => known.layout,
             None => Arc::new(Layout::new(table, eval)?),
         };
-        let derived = Derived {
+        let derived = TableCache {
             version: table.version,
             columns: table.columns.clone().into(),
             layout,

@@ -55,7 +55,7 @@ pub async fn explain(
     settings: Option<String>,
 ) -> Result<Vec<String>, SqlError> {
     if options.dist {
-        cx.account = Some(FragmentStats::new(!options.analyze));
+        cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
         cx.txn.count_requests();
     }
     let mut out = Printer {
@@ -77,7 +77,7 @@ pub async fn explain(
     };
     let plan = build::plan(rel, &wanted, &|storage| cx.runtime.rows_of(storage))?;
     let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
-    out.learn(&plan);
+    out.collect_names(&plan);
     let mut depth = 0;
     if let (Some(verb), Some(table)) = (verb, table) {
         out.lines.push(format!("{verb} on {}", table.name));
@@ -90,15 +90,19 @@ pub async fn explain(
     if options.summary {
         lines.push(format!("Planning Time: {planning_ms:.3} ms"));
     }
-    let alone = explain_dist::alone(&cx);
+    let local_reason = explain_dist::local_reason(&cx);
     if options.analyze {
         analyze(executable, &cx, options, &mut lines).await?;
     }
-    if let Some(account) = &cx.account {
+    if let Some(fragment_stats) = &cx.fragment_stats {
         if !options.analyze {
             place(&Executor::new(cx.clone()), &plan)?;
         }
-        lines.extend(explain_dist::lines(&DistReport::of(&cx, account, alone)));
+        lines.extend(explain_dist::lines(&DistReport::of(
+            &cx,
+            fragment_stats,
+            local_reason,
+        )));
     }
     Ok(lines)
 }
@@ -149,14 +153,14 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    fn learn(&mut self, plan: &Plan) {
+    fn collect_names(&mut self, plan: &Plan) {
         for column in &plan.columns {
             self.names
                 .entry(column.id)
                 .or_insert_with(|| column.name.to_string());
         }
         for child in children(plan) {
-            self.learn(child);
+            self.collect_names(child);
         }
     }
 

@@ -23,10 +23,10 @@ pub(super) struct DistReport {
     me: Option<NodeId>,
     /// The statement was executed.
     analyzed: bool,
-    spreads: Vec<DistOperator>,
+    operators: Vec<DistOperator>,
     asked: Vec<RequestStats>,
     /// Why the statement is not distributed.
-    alone: Option<&'static str>,
+    local_reason: Option<&'static str>,
 }
 
 /// A distributed scan or aggregate.
@@ -48,21 +48,25 @@ impl DistReport {
     /// Collects the fragment statistics and the ranges that the transaction sent requests to.
     pub(super) fn of(
         cx: &ExecContext,
-        account: &FragmentStats,
-        alone: Option<&'static str>,
+        fragment_stats: &FragmentStats,
+        local_reason: Option<&'static str>,
     ) -> Self {
         Self {
             me: cx.runtime.sql_peers().map(|sql_peers| sql_peers.me),
-            analyzed: !account.planned,
-            spreads: account.spreads().iter().map(DistOperator::of).collect(),
+            analyzed: !fragment_stats.planned,
+            operators: fragment_stats
+                .distributions()
+                .iter()
+                .map(DistOperator::of)
+                .collect(),
             asked: cx.txn.take_request_stats(),
-            alone,
+            local_reason,
         }
     }
 }
 
 /// Why a statement that is about to run cannot be distributed, if so.
-pub(super) fn alone(cx: &ExecContext) -> Option<&'static str> {
+pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
     if cx.runtime.sql_peers().is_none() {
         Some("there is no other node")
     } else if !cx.distribute {
@@ -94,11 +98,11 @@ impl DistOperator {
 /// Formats the DIST section.
 pub(super) fn lines(told: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
-    for spread in &told.spreads {
+    for spread in &told.operators {
         lines.push(format!("  {}", spread.what));
         let shown = spread.parts.iter().take(LINES_MAX);
         lines.extend(shown.map(|part| format!("    {}", part_line(part, told.analyzed))));
-        lines.extend(more(spread.parts.len(), "parts"));
+        lines.extend(omitted_line(spread.parts.len(), "parts"));
         if !spread.here.is_empty() || (told.analyzed && spread.read_here > 0) {
             let mut line = format!("    {} (this node): {}", spread.me, ranges(&spread.here));
             if told.analyzed {
@@ -107,8 +111,8 @@ pub(super) fn lines(told: &DistReport) -> Vec<String> {
             lines.push(line);
         }
     }
-    if told.spreads.is_empty() {
-        let why = told.alone.map(|why| format!(", as {why}"));
+    if told.operators.is_empty() {
+        let why = told.local_reason.map(|why| format!(", as {why}"));
         lines.push(format!("  No parts{}", why.unwrap_or_default()));
     }
     if told.analyzed {
@@ -126,7 +130,7 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
         last,
         read,
         shuffled,
-        instead,
+        fallback,
     } = &part.measured;
     let mut line = match part.ranges.is_empty() {
         true => format!("{}: rows shuffled to it", part.node),
@@ -135,7 +139,7 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
     if !analyzed {
         return line;
     }
-    if let Some(reason) = instead {
+    if let Some(reason) = fallback {
         let _ = write!(line, "; done by this node instead: {reason}");
         return line;
     }
@@ -176,8 +180,9 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
 fn request_lines(told: &DistReport) -> Vec<String> {
     let own = |asked: &RequestStats| {
-        let mut spreads = told.spreads.iter();
-        spreads.any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
+        let mut operators = told.operators.iter();
+        operators
+            .any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
     };
     let asked: Vec<&RequestStats> = told.asked.iter().filter(|asked| !own(asked)).collect();
     if asked.is_empty() {
@@ -198,11 +203,11 @@ fn request_lines(told: &DistReport) -> Vec<String> {
         }
         lines.push(line);
     }
-    lines.extend(more(asked.len(), "ranges"));
+    lines.extend(omitted_line(asked.len(), "ranges"));
     lines
 }
 
-fn more(all: usize, what: &str) -> Option<String> {
+fn omitted_line(all: usize, what: &str) -> Option<String> {
     let left = all.checked_sub(LINES_MAX).filter(|left| *left > 0)?;
     Some(format!("    and {left} more {what}"))
 }
@@ -255,7 +260,7 @@ mod tests {
             last: Some(Duration::from_micros(7_921)),
             read: Some(5_000),
             shuffled: None,
-            instead: None,
+            fallback: None,
         };
         let left = Measured {
             pages: 1,
@@ -266,7 +271,7 @@ mod tests {
             ..came.clone()
         };
         let refused = Measured {
-            instead: Some("it runs too many parts of queries".to_owned()),
+            fallback: Some("it runs too many parts of queries".to_owned()),
             ..Measured::default()
         };
         let many: Vec<u64> = (20..31).collect();
@@ -292,9 +297,9 @@ mod tests {
         DistReport {
             me: Some(NodeId(1)),
             analyzed,
-            spreads: vec![spread],
+            operators: vec![spread],
             asked: vec![asked(2, 1, 0), asked(3, 2, 3), asked(7, 1, 0)],
-            alone: None,
+            local_reason: None,
         }
     }
 
@@ -334,10 +339,10 @@ mod tests {
     #[test]
     fn a_plan_without_fragments_is_reported() {
         let mut told = told(true);
-        told.spreads.clear();
+        told.operators.clear();
         told.asked.truncate(1);
         told.me = None;
-        told.alone = Some("there is no other node");
+        told.local_reason = Some("there is no other node");
         let expected = [
             "Distribution:",
             "  No parts, as there is no other node",
@@ -345,7 +350,7 @@ mod tests {
             "    range 2 on this node: 1 request",
         ];
         assert_eq!(lines(&told), expected);
-        told.spreads.clear();
+        told.operators.clear();
         told.asked = vec![RequestStats::default(); LINES_MAX + 2];
         assert_eq!(
             lines(&told).last().map(String::as_str),

@@ -25,7 +25,7 @@ pub struct Executable {
     pub statement: BoundStatement,
     point: OnceLock<Option<PointPlan>>,
     plan: OnceLock<Arc<Plan>>,
-    /// Whether the statement searches arrays built from parameters ([`made_by_params`]).
+    /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
     has_arrays: OnceLock<bool>,
 }
 
@@ -80,7 +80,7 @@ impl Executable {
 
 /// Whether an array is built from parameters alone, as in `x IN ($1, $2, ...)` and `x = ANY ($1::int[])`. A
 /// bare parameter needs no folding.
-fn made_by_params(array: &Expr) -> bool {
+fn is_parameter_array(array: &Expr) -> bool {
     fn depends_on_rows(expr: &Expr) -> bool {
         let mut found = matches!(expr, Expr::Column(..) | Expr::Subquery(_));
         expr.for_each_child(&mut |child| found = found || depends_on_rows(child));
@@ -102,7 +102,7 @@ fn with_constant_arrays(rel: &Rel, cx: &ExecContext) -> Option<Rel> {
         let Expr::ArrayCompare { array, .. } = expr else {
             return;
         };
-        if !made_by_params(array) {
+        if !is_parameter_array(array) {
             return;
         }
         // An error ignored here recurs on the first row, if there is one.
@@ -120,7 +120,7 @@ fn with_constant_arrays(rel: &Rel, cx: &ExecContext) -> Option<Rel> {
 fn has_arrays(rel: &Rel) -> bool {
     any_expr(
         rel,
-        &|expr| matches!(expr, Expr::ArrayCompare { array, .. } if made_by_params(array)),
+        &|expr| matches!(expr, Expr::ArrayCompare { array, .. } if is_parameter_array(array)),
     )
 }
 

@@ -94,11 +94,11 @@ pub fn is_scan(plan: &Plan) -> bool {
 }
 
 /// Rows that the operators of a plan may touch together for the plan to count as short.
-const LIGHT: f64 = 1_000.0;
+const SHORT_PLAN_ROWS_MAX: f64 = 1_000.0;
 
 /// Estimates the total rows that a plan's operators process.
-fn work_of(plan: &Plan) -> f64 {
-    let below: f64 = children(plan).into_iter().map(work_of).sum();
+fn estimated_rows(plan: &Plan) -> f64 {
+    let below: f64 = children(plan).into_iter().map(estimated_rows).sum();
     let own = match &plan.op {
         // No estimate is available.
         Op::Virtual { .. } | Op::Function { .. } | Op::ProjectSet { .. } | Op::With { .. } => {
@@ -193,7 +193,7 @@ pub async fn collect_by_rows(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if work_of(plan) > LIGHT {
+    if estimated_rows(plan) > SHORT_PLAN_ROWS_MAX {
         scheduling::leave().await;
     }
     let executor = Executor::new(cx.clone());

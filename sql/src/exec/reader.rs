@@ -61,7 +61,7 @@ pub struct RowReader {
     get_rows: usize,
     spans: VecDeque<Span>,
     running: Option<Scan>,
-    met_newer: bool,
+    saw_newer_version: bool,
     options: ScanOptions,
 }
 
@@ -95,14 +95,14 @@ impl RowReader {
             get_rows: FIRST_GET_ROWS,
             spans,
             running: None,
-            met_newer: false,
+            saw_newer_version: false,
             options,
         }
     }
 
     /// Whether any key scanned so far has a version newer than the read timestamp.
-    pub fn met_newer(&self) -> bool {
-        self.met_newer
+    pub fn saw_newer_version(&self) -> bool {
+        self.saw_newer_version
     }
 
     /// The next rows, `None` at the end. A block may be empty.
@@ -122,7 +122,7 @@ impl RowReader {
             }
             if let Some(scan) = &mut self.running {
                 let batch = scan.next_batch().await?;
-                self.met_newer |= scan.met_newer();
+                self.saw_newer_version |= scan.saw_newer_version();
                 if let Some(batch) = batch {
                     if !self.through_index {
                         return Ok(Some(Block::Batch(batch)));
@@ -172,7 +172,7 @@ impl RowReader {
         let keys: Vec<Key> = self.rows.drain(..count).collect();
         let values = self.get(&keys).await?;
         let bytes: usize = values.iter().map(|value| value.len()).sum();
-        memory_limit::made(bytes)?;
+        memory_limit::track_allocation(bytes)?;
         self.get_rows = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
         Ok(Block::Values(values))
     }

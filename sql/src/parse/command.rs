@@ -101,7 +101,7 @@ fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
         Token::LParen => p.parens(|p| p.commas(super::type_name::type_name))?,
         _ => Vec::new(),
     };
-    p.need(&["as"])?;
+    p.expect_words(&["as"])?;
     let start = p.index();
     let inner = p.nested(statement)?;
     let text = p.text_since(start);
@@ -118,18 +118,18 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     p.advance();
     Ok(Some(match word {
         "begin" => {
-            utility::work(p);
+            utility::skip_work_keyword(p);
             Statement::Begin(utility::modes(p)?, "BEGIN")
         }
         "start" => {
-            p.need(&["transaction"])?;
+            p.expect_words(&["transaction"])?;
             Statement::Begin(utility::modes(p)?, "START TRANSACTION")
         }
         "commit" | "end" => {
             if p.at(&["prepared"]) {
                 return Ok(Some(rest(p, "COMMIT PREPARED")));
             }
-            utility::work(p);
+            utility::skip_work_keyword(p);
             Statement::Commit {
                 chain: utility::chain(p)?,
             }
@@ -182,7 +182,7 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
             return p.unexpected();
         }),
         "undrop" => {
-            p.need(&["table"])?;
+            p.expect_words(&["table"])?;
             Statement::Ddl(SchemaChange::Undrop(p.qualified()?))
         }
         "lock" => utility::lock_table(p)?,
@@ -211,9 +211,9 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
 
 /// The extension exists in every database, so its options have no effect, as in PostgreSQL.
 fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["extension"])?;
+    p.expect_words(&["extension"])?;
     let if_not_exists = p.eat(&["if", "not", "exists"]);
-    p.need(&["pg_stat_statements"])?;
+    p.expect_words(&["pg_stat_statements"])?;
     p.eat(&["with"]);
     while !p.finished() {
         if p.eat(&["schema"]) {
@@ -223,14 +223,14 @@ fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
                 p.column_id()?;
             }
         } else {
-            p.need(&["cascade"])?;
+            p.expect_words(&["cascade"])?;
         }
     }
     Ok(Statement::CreateStatementsExtension { if_not_exists })
 }
 
 fn create(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["create"])?;
+    p.expect_words(&["create"])?;
     if p.eat(&["database"]) {
         return database::create(p);
     }
@@ -313,7 +313,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["drop"])?;
+    p.expect_words(&["drop"])?;
     if p.eat(&["database"]) {
         return database::drop(p);
     }
@@ -349,7 +349,7 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["alter"])?;
+    p.expect_words(&["alter"])?;
     if p.eat(&["database"]) {
         return database::alter(p);
     }
@@ -394,7 +394,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
                     p.label()?.value,
                 )));
             }
-            p.need(&["rename", "to"])?;
+            p.expect_words(&["rename", "to"])?;
             return Ok(Statement::Ddl(SchemaChange::RenameSchema {
                 name,
                 to: p.column_id()?,
@@ -408,7 +408,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         "default" => "ALTER DEFAULT PRIVILEGES",
         "trigger" | "event" => "ALTER TRIGGER",
         "materialized" => {
-            p.need(&["materialized", "view"])?;
+            p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);
         }
         "aggregate" | "operator" | "collation" | "conversion" | "foreign" | "language"

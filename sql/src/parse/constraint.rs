@@ -106,10 +106,10 @@ fn action(p: &mut Parser<'_>) -> Parse<(ReferentialAction, Vec<Ident>)> {
     } else if p.eat(&["set", "null"]) {
         (ReferentialAction::SetNull, optional_columns(p)?)
     } else if p.eat(&["set"]) {
-        p.need(&["default"])?;
+        p.expect_words(&["default"])?;
         (ReferentialAction::SetDefault, optional_columns(p)?)
     } else {
-        p.need(&["no", "action"])?;
+        p.expect_words(&["no", "action"])?;
         (ReferentialAction::NoAction, Vec::new())
     })
 }
@@ -250,7 +250,7 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
         ConstraintKind::Check(Box::new(p.parens(expr)?))
     } else if p.eat(&["foreign", "key"]) {
         let columns = p.column_list()?;
-        p.need(&["references"])?;
+        p.expect_words(&["references"])?;
         references(p, columns)?
     } else if p.at(&["exclude"]) {
         return refuse(p, "EXCLUDE");

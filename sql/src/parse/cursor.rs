@@ -185,7 +185,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes these words or fails.
-    pub(super) fn need(&mut self, words: &[&str]) -> Parse<()> {
+    pub(super) fn expect_words(&mut self, words: &[&str]) -> Parse<()> {
         for w in words {
             if !self.eat(&[w]) {
                 return self.unexpected();

@@ -78,7 +78,7 @@ pub(super) fn drop(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
     let force = p.eat(&["with"]) || !p.finished();
     if force {
-        p.parens(|p| p.commas(|p| p.need(&["force"])))?;
+        p.parens(|p| p.commas(|p| p.expect_words(&["force"])))?;
     }
     statement(name, DatabaseCommand::Drop { if_exists, force })
 }

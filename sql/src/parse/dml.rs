@@ -49,7 +49,7 @@ fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
 
 /// Parses INSERT after its WITH clause.
 pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
-    p.need(&["insert", "into"])?;
+    p.expect_words(&["insert", "into"])?;
     let table = p.qualified()?;
     let alias = if p.eat(&["as"]) {
         Some(p.column_id()?)
@@ -64,10 +64,10 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         let which = if p.eat(&["system"]) {
             Overriding::System
         } else {
-            p.need(&["user"])?;
+            p.expect_words(&["user"])?;
             Overriding::User
         };
-        p.need(&["value"])?;
+        p.expect_words(&["value"])?;
         Some(which)
     } else {
         None
@@ -97,7 +97,7 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 
 fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
     let position = p.position();
-    p.need(&["on", "conflict"])?;
+    p.expect_words(&["on", "conflict"])?;
     let target = if p.eat(&["on", "constraint"]) {
         Some(ConflictTarget::Constraint(p.column_id()?))
     } else if matches!(p.peek().token, Token::LParen) {
@@ -123,7 +123,7 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
     } else {
         None
     };
-    p.need(&["do"])?;
+    p.expect_words(&["do"])?;
     if p.eat(&["nothing"]) {
         return Ok(OnConflict {
             target,
@@ -131,7 +131,7 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
             position,
         });
     }
-    p.need(&["update", "set"])?;
+    p.expect_words(&["update", "set"])?;
     let set = p.commas(set_clause)?;
     let filter = if p.eat(&["where"]) {
         Some(expr(p)?)
@@ -174,12 +174,12 @@ fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
 
 /// Parses UPDATE after its WITH clause.
 pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
-    p.need(&["update"])?;
+    p.expect_words(&["update"])?;
     p.eat(&["only"]);
     let table = p.qualified()?;
     let _ = p.eat_token(&Token::Mul);
     let alias = alias(p, &["set"])?;
-    p.need(&["set"])?;
+    p.expect_words(&["set"])?;
     let set = p.commas(set_clause)?;
     let from = if p.eat(&["from"]) {
         table_list(p)?
@@ -201,7 +201,7 @@ pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 
 /// Parses DELETE after its WITH clause.
 pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
-    p.need(&["delete", "from"])?;
+    p.expect_words(&["delete", "from"])?;
     p.eat(&["only"]);
     let table = p.qualified()?;
     let _ = p.eat_token(&Token::Mul);

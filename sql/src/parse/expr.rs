@@ -107,7 +107,7 @@ const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> {
     with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
-        crate::memory_limit::made(EXPR_BYTES)?;
+        crate::memory_limit::track_allocation(EXPR_BYTES)?;
         let mut left = prefix(p, narrow)?;
         // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
         let mut ceiling = u8::MAX;
@@ -173,7 +173,7 @@ fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
     if let Token::Word(w) = &token.token
         && w.value != "operator"
     {
-        return worded(p, left, &w.value.clone(), position, min, narrow);
+        return keyword_operator(p, left, &w.value.clone(), position, min, narrow);
     }
     let name = match &token.token {
         Token::Word(_) => operator_name(p)?,
@@ -235,7 +235,7 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
 
 /// `OPERATOR(schema.op)`
 fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
-    p.need(&["operator"])?;
+    p.expect_words(&["operator"])?;
     p.parens(|p| {
         let mut schema = None;
         while matches!(p.ahead(1), Token::Period) {
@@ -270,7 +270,7 @@ fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
 }
 
 /// Infix and postfix forms that start with a word.
-fn worded(
+fn keyword_operator(
     p: &mut Parser<'_>,
     left: Expr,
     word: &str,
@@ -304,7 +304,7 @@ fn worded(
         "is" => is(p, left, narrow),
         "at" => {
             let span = p.peek().span;
-            p.need(&["at", "time", "zone"])?;
+            p.expect_words(&["at", "time", "zone"])?;
             let zone = subexpr(p, min, narrow)?;
             Ok(system_call("timezone", span, vec![zone, left]))
         }
@@ -353,7 +353,7 @@ fn worded(
 }
 
 fn is(p: &mut Parser<'_>, left: Expr, narrow: bool) -> Parse<Expr> {
-    p.need(&["is"])?;
+    p.expect_words(&["is"])?;
     let negated = p.eat(&["not"]);
     let e = Box::new(left);
     if p.eat(&["distinct", "from"]) {
@@ -387,13 +387,13 @@ fn is(p: &mut Parser<'_>, left: Expr, narrow: bool) -> Parse<Expr> {
 
 fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
     let position = p.position();
-    p.need(&["between"])?;
+    p.expect_words(&["between"])?;
     let symmetric = p.eat(&["symmetric"]);
     if !symmetric {
         p.eat(&["asymmetric"]);
     }
     let low = b_expr(p)?;
-    p.need(&["and"])?;
+    p.expect_words(&["and"])?;
     let high = subexpr(p, power::BETWEEN, false)?;
     if !symmetric {
         return Ok(Expr::Between {
@@ -429,13 +429,13 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
 /// already consist of copies.
 fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
     /// Operands up to this length may always be copied.
-    const LETTERS_MAX: usize = 64 << 10;
+    const COPIED_LENGTH_MAX: usize = 64 << 10;
     let letters: usize = operands.iter().map(|e| e.to_string().len()).sum();
     let copied = letters.saturating_sub(position.saturating_mul(8));
-    if copied > LETTERS_MAX {
+    if copied > COPIED_LENGTH_MAX {
         return Err(super::depth::too_repetitive());
     }
-    crate::memory_limit::made(letters.min(LETTERS_MAX) * size_of::<Expr>())
+    crate::memory_limit::track_allocation(letters.min(COPIED_LENGTH_MAX) * size_of::<Expr>())
 }
 
 fn in_list(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
@@ -471,7 +471,7 @@ fn matching(
         ("ilike", false) => "~~*",
         ("ilike", true) => "!~~*",
         (_, negated) => {
-            p.need(&["to"])?;
+            p.expect_words(&["to"])?;
             if negated { "!~" } else { "~" }
         }
     };

@@ -92,7 +92,7 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
         _ if natural => return p.unexpected(),
         _ => return Ok(None),
     };
-    p.need(&["join"])?;
+    p.expect_words(&["join"])?;
     let mut relation = factor(p)?;
     if natural {
         return Ok(Some(plain(relation, make(JoinConstraint::Natural))));
@@ -117,7 +117,7 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
     let constraint = if p.eat(&["on"]) {
         JoinConstraint::On(expr(p)?)
     } else {
-        p.need(&["using"])?;
+        p.expect_words(&["using"])?;
         let columns = p.column_list()?;
         if p.at(&["as"]) {
             return Err(SqlError::unsupported("an alias of JOIN USING")

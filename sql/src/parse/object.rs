@@ -60,7 +60,7 @@ pub(super) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
             } else if p.eat(&["maxvalue"]) {
                 out.max = Some(None);
             } else {
-                p.need(&["cycle"])?;
+                p.expect_words(&["cycle"])?;
                 out.cycle = Some(false);
             }
         }
@@ -73,14 +73,14 @@ pub(super) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> 
             out.cycle = Some(true);
         }
         Some("owned") => {
-            p.need(&["owned", "by"])?;
+            p.expect_words(&["owned", "by"])?;
             let name = p.qualified()?;
             let parts = super::query::parts(&name);
             let none = parts.len() == 1 && parts.first().is_some_and(|i| i.value == "none");
             out.owned_by = Some(if none { None } else { Some(name) });
         }
         Some("sequence") => {
-            p.need(&["sequence", "name"])?;
+            p.expect_words(&["sequence", "name"])?;
             out.name = Some(p.qualified()?);
         }
         _ => return Ok(false),
@@ -153,7 +153,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parse<Statement>
             .at(p.position())
             .into());
     }
-    p.need(&["as"])?;
+    p.expect_words(&["as"])?;
     let start = p.index();
     let query = query(p)?;
     let query_text = p.text_since(start);
@@ -182,7 +182,7 @@ pub(super) fn with_data(p: &mut Parser<'_>) -> bool {
 pub(super) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let (name, columns, options) = (p.qualified()?, optional_columns(p)?, storage_options(p)?);
-    p.need(&["as"])?;
+    p.expect_words(&["as"])?;
     let start = p.index();
     Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
         CreateTableAs {
@@ -201,7 +201,7 @@ pub(super) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// REFRESH MATERIALIZED VIEW.
 pub(super) fn refresh(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["refresh", "materialized", "view"])?;
+    p.expect_words(&["refresh", "materialized", "view"])?;
     Ok(Statement::Ddl(SchemaChange::Refresh(Refresh {
         concurrently: p.eat(&["concurrently"]),
         name: p.qualified()?,
@@ -275,7 +275,7 @@ pub(super) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statem
 
 /// TRUNCATE.
 pub(super) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["truncate"])?;
+    p.expect_words(&["truncate"])?;
     p.eat(&["table"]);
     let tables = p.commas(|p| {
         p.eat(&["only"]);
@@ -300,12 +300,12 @@ pub(super) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
 
 /// COMMENT ON.
 pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.need(&["comment", "on"])?;
+    p.expect_words(&["comment", "on"])?;
     let target = if p.eat(&["column"]) {
         CommentTarget::Column(p.qualified()?)
     } else if p.eat(&["constraint"]) {
         let name: Ident = p.column_id()?;
-        p.need(&["on"])?;
+        p.expect_words(&["on"])?;
         if p.eat(&["domain"]) {
             while !p.finished() {
                 p.advance();
@@ -326,7 +326,7 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
             }
         }
     };
-    p.need(&["is"])?;
+    p.expect_words(&["is"])?;
     let text = if p.eat(&["null"]) {
         None
     } else {

@@ -324,16 +324,16 @@ pub(super) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
         within_group: Vec::new(),
     };
     if p.at(&["within", "group"]) && matches!(p.ahead(2), Token::LParen) {
-        p.need(&["within", "group"])?;
+        p.expect_words(&["within", "group"])?;
         out.within_group = p.parens(|p| {
-            p.need(&["order", "by"])?;
+            p.expect_words(&["order", "by"])?;
             order_by_list(p)
         })?;
     }
     if p.at(&["filter"]) && matches!(p.ahead(1), Token::LParen) {
         p.advance();
         out.filter = Some(Box::new(p.parens(|p| {
-            p.need(&["where"])?;
+            p.expect_words(&["where"])?;
             expr(p)
         })?));
     }
@@ -372,7 +372,7 @@ pub(super) fn case(p: &mut Parser<'_>) -> Parse<Expr> {
     let mut conditions = Vec::new();
     while p.eat(&["when"]) {
         let condition = expr(p)?;
-        p.need(&["then"])?;
+        p.expect_words(&["then"])?;
         conditions.push(CaseWhen {
             condition,
             result: expr(p)?,

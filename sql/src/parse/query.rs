@@ -135,7 +135,7 @@ fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
         Token::LParen => p.column_list()?,
         _ => Vec::new(),
     };
-    p.need(&["as"])?;
+    p.expect_words(&["as"])?;
     let materialized = if p.eat(&["materialized"]) {
         Some(CteAsMaterialized::Materialized)
     } else if p.eat(&["not", "materialized"]) {
@@ -249,19 +249,19 @@ pub(super) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<
 
 fn fetch(p: &mut Parser<'_>) -> Parse<Fetch> {
     if !p.eat(&["first"]) {
-        p.need(&["next"])?;
+        p.expect_words(&["next"])?;
     }
     let quantity = match p.word() {
         Some("row" | "rows") => None,
         _ => Some(super::expr::b_expr(p)?),
     };
     if !p.eat(&["rows"]) {
-        p.need(&["row"])?;
+        p.expect_words(&["row"])?;
     }
     let with_ties = if p.eat(&["with", "ties"]) {
         true
     } else {
-        p.need(&["only"])?;
+        p.expect_words(&["only"])?;
         false
     };
     Ok(Fetch {
@@ -452,7 +452,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
     if p.eat(&["window"]) {
         out.named_window = p.commas(|p| {
             let name = p.column_id()?;
-            p.need(&["as"])?;
+            p.expect_words(&["as"])?;
             let spec = p.parens(window_body)?;
             Ok(NamedWindowDefinition(
                 name,
@@ -640,7 +640,7 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
         Some(units) => {
             let (start_bound, end_bound) = if p.eat(&["between"]) {
                 let start = frame_bound(p)?;
-                p.need(&["and"])?;
+                p.expect_words(&["and"])?;
                 (start, Some(frame_bound(p)?))
             } else {
                 (frame_bound(p)?, None)
@@ -678,7 +678,7 @@ fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {
     if p.eat(&["preceding"]) {
         return Ok(WindowFrameBound::Preceding(offset));
     }
-    p.need(&["following"])?;
+    p.expect_words(&["following"])?;
     Ok(WindowFrameBound::Following(offset))
 }
 

@@ -64,7 +64,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             p.advance();
             Some(p.parens(|p| {
                 let e = expr(p)?;
-                p.need(&["as"])?;
+                p.expect_words(&["as"])?;
                 let data_type = type_name(p)?;
                 Ok(Expr::Cast {
                     kind: CastKind::Cast,
@@ -137,7 +137,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                     _ => return p.unexpected(),
                 };
                 p.advance();
-                p.need(&["from"])?;
+                p.expect_words(&["from"])?;
                 Ok(vec![string_value(&field, token.span), expr(p)?])
             })?;
             Some(system_call("extract", span, args))
@@ -146,7 +146,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
             p.advance();
             let args = p.parens(|p| {
                 let what = b_expr(p)?;
-                p.need(&["in"])?;
+                p.expect_words(&["in"])?;
                 let text = b_expr(p)?;
                 Ok(vec![text, what])
             })?;
@@ -162,7 +162,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                 let mut args = vec![expr(p)?];
                 if p.eat(&["placing"]) {
                     args.push(expr(p)?);
-                    p.need(&["from"])?;
+                    p.expect_words(&["from"])?;
                     args.push(expr(p)?);
                     if p.eat(&["for"]) {
                         args.push(expr(p)?);
@@ -206,7 +206,7 @@ fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
         let mut args = vec![expr(p)?];
         if p.eat(&["similar"]) {
             args.push(expr(p)?);
-            p.need(&["escape"])?;
+            p.expect_words(&["escape"])?;
             args.push(expr(p)?);
             return Ok(system_call("substring", span, args));
         }

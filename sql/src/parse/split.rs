@@ -38,7 +38,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
                 "too many statements in one query string",
             ));
         }
-        memory_limit::made(size_of::<Parsed>())?;
+        memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
         let past = past::take(sql, part)?;
         let tokens = past.as_ref().map_or(part, |(rest, _)| rest);

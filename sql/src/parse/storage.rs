@@ -45,7 +45,7 @@ pub(super) fn on_commit(p: &mut Parser<'_>) -> Parse<Option<OnCommit>> {
     } else if p.eat(&["delete", "rows"]) {
         Some(OnCommit::DeleteRows)
     } else {
-        p.need(&["preserve", "rows"])?;
+        p.expect_words(&["preserve", "rows"])?;
         Some(OnCommit::PreserveRows)
     })
 }

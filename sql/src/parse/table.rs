@@ -43,7 +43,7 @@ pub(super) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
             Vec::new()
         };
         let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
-        p.need(&["as"])?;
+        p.expect_words(&["as"])?;
         if p.at(&["execute"]) {
             return refuse(p, "CREATE TABLE AS EXECUTE");
         }
@@ -249,9 +249,9 @@ fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
 fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     let always = p.eat(&["always"]);
     if !always {
-        p.need(&["by", "default"])?;
+        p.expect_words(&["by", "default"])?;
     }
-    p.need(&["as"])?;
+    p.expect_words(&["as"])?;
     if p.eat(&["identity"]) {
         let options = match p.peek().token {
             Token::LParen => p.parens(sequence_options)?,
@@ -268,7 +268,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
         )
         .into());
     }
-    p.need(&["stored"])?;
+    p.expect_words(&["stored"])?;
     out.generated = Some(e);
     Ok(())
 }
@@ -282,7 +282,7 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement>
     } else {
         Some(p.column_id()?)
     };
-    p.need(&["on"])?;
+    p.expect_words(&["on"])?;
     p.eat(&["only"]);
     let table = p.qualified()?;
     let method = if p.eat(&["using"]) {
@@ -455,12 +455,12 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             }
             if p.eat(&["constraint"]) {
                 let old = p.column_id()?;
-                p.need(&["to"])?;
+                p.expect_words(&["to"])?;
                 return Ok(AlterAction::RenameConstraint(old, p.column_id()?));
             }
             p.eat(&["column"]);
             let old = p.column_id()?;
-            p.need(&["to"])?;
+            p.expect_words(&["to"])?;
             Ok(AlterAction::RenameColumn(old, p.column_id()?))
         }
         Some("alter") => {
@@ -474,11 +474,11 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             alter_column(p, name)
         }
         Some("owner") => {
-            p.need(&["owner", "to"])?;
+            p.expect_words(&["owner", "to"])?;
             Ok(AlterAction::Owner(p.label()?.value))
         }
         Some("validate") => {
-            p.need(&["validate", "constraint"])?;
+            p.expect_words(&["validate", "constraint"])?;
             Ok(AlterAction::ValidateConstraint(p.column_id()?))
         }
         Some("set") => {
@@ -499,7 +499,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             Ok(AlterAction::ResetOptions(parenthesized(p)?))
         }
         Some("cluster") => {
-            p.need(&["cluster", "on"])?;
+            p.expect_words(&["cluster", "on"])?;
             p.column_id()?;
             Ok(AlterAction::Storage)
         }
@@ -562,9 +562,9 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
     if p.eat(&["add", "generated"]) {
         let always = p.eat(&["always"]);
         if !always {
-            p.need(&["by", "default"])?;
+            p.expect_words(&["by", "default"])?;
         }
-        p.need(&["as", "identity"])?;
+        p.expect_words(&["as", "identity"])?;
         let options = match p.peek().token {
             Token::LParen => p.parens(sequence_options)?,
             _ => SequenceOptions::default(),
@@ -592,7 +592,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         if p.eat(&["set", "generated"]) {
             let a = p.eat(&["always"]);
             if !a {
-                p.need(&["by", "default"])?;
+                p.expect_words(&["by", "default"])?;
             }
             always = Some(a);
         } else if p.at(&["restart"]) {

@@ -56,11 +56,11 @@ fn modifier(p: &mut Parser<'_>) -> Parse<String> {
 /// WITH / WITHOUT TIME ZONE.
 fn with_zone(p: &mut Parser<'_>) -> Parse<bool> {
     if p.at(&["with", "time"]) {
-        p.need(&["with", "time", "zone"])?;
+        p.expect_words(&["with", "time", "zone"])?;
         return Ok(true);
     }
     if p.at(&["without", "time"]) {
-        p.need(&["without", "time", "zone"])?;
+        p.expect_words(&["without", "time", "zone"])?;
     }
     Ok(false)
 }
@@ -110,7 +110,7 @@ pub(super) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
         }
         match w.value.as_str() {
             "double" if p.word_at(1) == Some("precision") => {
-                p.need(&["double", "precision"])?;
+                p.expect_words(&["double", "precision"])?;
                 return Ok(named("float8", &first, Vec::new()));
             }
             "float" => {

@@ -61,7 +61,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         })
     } else if p.eat(&["rename", "value"]) {
         let old = p.string()?;
-        p.need(&["to"])?;
+        p.expect_words(&["to"])?;
         AlterType::RenameValue(old, p.string()?)
     } else if p.eat(&["rename", "to"]) {
         AlterType::Rename(p.column_id()?.value)

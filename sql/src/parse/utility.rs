@@ -22,7 +22,7 @@ pub(super) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
             } else if p.eat(&["repeatable", "read"]) {
                 Isolation::RepeatableRead
             } else {
-                p.need(&["serializable"])?;
+                p.expect_words(&["serializable"])?;
                 Isolation::Serializable
             });
         } else if p.eat(&["read", "only"]) {
@@ -43,7 +43,7 @@ pub(super) fn modes(p: &mut Parser<'_>) -> Parse<TransactionModes> {
 }
 
 /// WORK or TRANSACTION.
-pub(super) fn work(p: &mut Parser<'_>) {
+pub(super) fn skip_work_keyword(p: &mut Parser<'_>) {
     if !p.eat(&["work"]) {
         p.eat(&["transaction"]);
     }
@@ -55,7 +55,7 @@ pub(super) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
         return Ok(false);
     }
     let no = p.eat(&["no"]);
-    p.need(&["chain"])?;
+    p.expect_words(&["chain"])?;
     Ok(!no)
 }
 
@@ -64,7 +64,7 @@ pub(super) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.at(&["prepared"]) {
         return Ok(Statement::Unsupported("ROLLBACK PREPARED"));
     }
-    work(p);
+    skip_work_keyword(p);
     if p.eat(&["to"]) {
         p.eat(&["savepoint"]);
         return Ok(Statement::RollbackTo(p.column_id()?.value));
@@ -81,7 +81,7 @@ fn variable(p: &mut Parser<'_>) -> Parse<String> {
     Ok(name)
 }
 
-fn one(name: &str, local: bool, value: Option<SetValue>) -> Statement {
+fn set_statement(name: &str, local: bool, value: Option<SetValue>) -> Statement {
     Statement::Set(Set {
         name: name.to_owned(),
         local,
@@ -113,7 +113,7 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         };
         let deferred = p.eat(&["deferred"]);
         if !deferred {
-            p.need(&["immediate"])?;
+            p.expect_words(&["immediate"])?;
         }
         return Ok(Statement::SetConstraints { names, deferred });
     }
@@ -127,7 +127,7 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         } else {
             Some(set_value(p)?)
         };
-        return Ok(one("session_authorization", local, value));
+        return Ok(set_statement("session_authorization", local, value));
     }
     if p.eat(&["time", "zone"]) {
         let value = if p.eat(&["default"]) || p.eat(&["local"]) {
@@ -142,7 +142,7 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         } else {
             Some(set_value(p)?)
         };
-        return Ok(one("timezone", local, value));
+        return Ok(set_statement("timezone", local, value));
     }
     if p.eat(&["names"]) {
         let value = if p.finished() || p.eat(&["default"]) {
@@ -150,18 +150,18 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         } else {
             Some(set_value(p)?)
         };
-        return Ok(one("client_encoding", local, value));
+        return Ok(set_statement("client_encoding", local, value));
     }
     if p.eat(&["schema"]) {
         let value = SetValue::String(p.string()?);
-        return Ok(one("search_path", local, Some(value)));
+        return Ok(set_statement("search_path", local, Some(value)));
     }
     if p.eat(&["role"]) {
-        return Ok(one("role", local, Some(set_value(p)?)));
+        return Ok(set_statement("role", local, Some(set_value(p)?)));
     }
     let name = variable(p)?;
     if !p.eat_token(&Token::Eq) {
-        p.need(&["to"])?;
+        p.expect_words(&["to"])?;
     }
     if p.eat(&["default"]) {
         return Ok(Statement::Set(Set {
@@ -258,14 +258,14 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parse<Statement> {
             break;
         }
     }
-    p.need(&["cursor"])?;
+    p.expect_words(&["cursor"])?;
     let hold = if p.eat(&["with", "hold"]) {
         true
     } else {
         p.eat(&["without", "hold"]);
         false
     };
-    p.need(&["for"])?;
+    p.expect_words(&["for"])?;
     let start = p.index();
     let query = super::query::query(p)?;
     let text = p.text_since(start);
@@ -367,7 +367,7 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
     };
     let from = p.eat(&["from"]);
     if !from {
-        p.need(&["to"])?;
+        p.expect_words(&["to"])?;
     }
     let file = if p.eat(&["stdin"]) || p.eat(&["stdout"]) {
         None
@@ -440,7 +440,7 @@ fn copy_options_old(p: &mut Parser<'_>, options: &mut Vec<(String, CopyOption)>)
                 } else if p.eat(&["not", "null"]) {
                     "force_not_null"
                 } else {
-                    p.need(&["null"])?;
+                    p.expect_words(&["null"])?;
                     "force_null"
                 };
                 let value = if p.eat_token(&Token::Mul) {
@@ -537,7 +537,7 @@ pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
         while !p.at(&["mode"]) {
             words.push(p.label()?.value);
         }
-        p.need(&["mode"])?;
+        p.expect_words(&["mode"])?;
         mode = words.join(" ");
     }
     let nowait = p.eat(&["nowait"]);

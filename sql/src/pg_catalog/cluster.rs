@@ -44,7 +44,7 @@ pub(super) fn rows(name: &str) -> Option<OfCluster> {
 }
 
 /// Text, or NULL when there is none.
-fn told(text: &str) -> Datum {
+fn text_or_null(text: &str) -> Datum {
     t_or_null((!text.is_empty()).then_some(text))
 }
 
@@ -65,12 +65,12 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
             number(row.place.node.0),
             b(status.alive),
             t(state),
-            told(&row.roles.to_string()),
-            told(&locality.collect::<Vec<_>>().join(",")),
-            told(&row.rpc),
-            told(&row.sql),
-            told(&row.admin),
-            told(&row.version),
+            text_or_null(&row.roles.to_string()),
+            text_or_null(&locality.collect::<Vec<_>>().join(",")),
+            text_or_null(&row.rpc),
+            text_or_null(&row.sql),
+            text_or_null(&row.admin),
+            text_or_null(&row.version),
             number(status.replicas),
             number(status.leads),
             of_disk(usage.disk_bytes),
@@ -83,37 +83,37 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
 }
 
 /// A reported range, or a span for which no node reports a range.
-enum Stretch<'a> {
+enum SpanReport<'a> {
     Range(&'a RangeReport),
     Gap(&'a [u8], &'a [u8]),
 }
 
-fn stretches(overview: &Overview) -> Vec<Stretch<'_>> {
+fn span_reports(overview: &Overview) -> Vec<SpanReport<'_>> {
     let mut all = Vec::with_capacity(overview.ranges.len());
     let mut from = keys::SYSTEM_MIN;
     for range in &overview.ranges {
         let span = &range.descriptor.span;
         if span.start.as_ref() > from {
-            all.push(Stretch::Gap(from, &span.start));
+            all.push(SpanReport::Gap(from, &span.start));
         }
         from = from.max(span.end.as_ref());
-        all.push(Stretch::Range(range));
+        all.push(SpanReport::Range(range));
     }
     if from < keys::END {
-        all.push(Stretch::Gap(from, keys::END));
+        all.push(SpanReport::Gap(from, keys::END));
     }
     all
 }
 
 fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext) -> Rows {
     let storages = Storages::of(catalog);
-    let row = |stretch: Stretch<'_>| {
+    let row = |stretch: SpanReport<'_>| {
         let (start, end, range) = match stretch {
-            Stretch::Range(range) => {
+            SpanReport::Range(range) => {
                 let span = &range.descriptor.span;
                 (span.start.as_ref(), span.end.as_ref(), Some(range))
             }
-            Stretch::Gap(start, end) => (start, end, None),
+            SpanReport::Gap(start, end) => (start, end, None),
         };
         let table = storages.table(start);
         let of = |value: fn(&RangeReport) -> Datum| range.map_or(NULL, value);
@@ -135,7 +135,7 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
             of(|range| b(range.settled)),
         ]
     };
-    Ok(stretches(overview).into_iter().map(row).collect())
+    Ok(span_reports(overview).into_iter().map(row).collect())
 }
 
 fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -197,8 +197,8 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
     for (range, why) in &overview.stuck {
         add(*range, "stuck".to_owned(), why.clone());
     }
-    for stretch in stretches(overview) {
-        if let Stretch::Gap(start, end) = stretch {
+    for stretch in span_reports(overview) {
+        if let SpanReport::Gap(start, end) = stretch {
             let keys = [start, end].map(|key| storages.text(key, eval));
             let [start, end] = keys;
             let why = format!("no leader reports the keys from {start} to {end}");
@@ -209,7 +209,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
 }
 
 fn placement_rules(overview: &Overview, catalog: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let told =
+    let constraint_text =
         |constraint: &Option<Constraint>| t_or_null(constraint.as_ref().map(|c| c.to_string()));
     let row = |table: &Arc<TableDesc>| {
         let rule = rule_of(table)?;
@@ -218,8 +218,8 @@ fn placement_rules(overview: &Overview, catalog: &CatalogSnapshot, _: &dyn EvalC
             t(table.schema_name.as_str()),
             t(table.name.as_str()),
             rule.replicas.map_or(NULL, |replicas| i4(replicas.into())),
-            told(&rule.constraint),
-            told(&rule.leaders),
+            constraint_text(&rule.constraint),
+            constraint_text(&rule.leaders),
             b(why.is_none()),
             t_or_null(why),
         ])

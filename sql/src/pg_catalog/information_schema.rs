@@ -356,13 +356,17 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 /// Catalog, schema and name of an object in the schema of a table.
-fn three(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
+fn qualified_name(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
     [catalog(s), t(table.schema_name.as_str()), t(name)]
 }
 
 /// Catalog, schema and name of a constraint, then of its table.
-fn six(s: &CatalogSnapshot, table: &TableDesc, constraint: &str) -> Row {
-    [three(s, table, constraint), three(s, table, &table.name)].concat()
+fn constraint_and_table_names(s: &CatalogSnapshot, table: &TableDesc, constraint: &str) -> Row {
+    [
+        qualified_name(s, table, constraint),
+        qualified_name(s, table, &table.name),
+    ]
+    .concat()
 }
 
 /// PostgreSQL shows NOT NULL as a CHECK of this name.
@@ -381,7 +385,7 @@ fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
         let mut add = |name: &str, kind: &str, deferral: Deferral, distinct: Datum| {
-            let mut row = six(s, table, name);
+            let mut row = constraint_and_table_names(s, table, name);
             let deferred = yes(deferral == Deferral::InitiallyDeferred);
             row.extend([t(kind), yes(deferral.is_deferrable()), deferred]);
             row.extend([yes(true), distinct]);
@@ -433,7 +437,7 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for (index, _) in key_constraints(table) {
             let names = column_names(table, &key_attnums(table, index));
             for (ordinal, column) in (1..).zip(names) {
-                let mut row = six(s, table, &index.name);
+                let mut row = constraint_and_table_names(s, table, &index.name);
                 row.extend([t(column), i4(ordinal), NULL]);
                 rows.push(row);
             }
@@ -444,7 +448,7 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             let pairs = table.columns_at(&key.columns).zip(&key.parent_columns);
             for (ordinal, (column, referenced)) in (1..).zip(pairs) {
                 let place = (1..).zip(&unique).find(|(_, c)| *c == referenced);
-                let mut row = six(s, table, &key.name);
+                let mut row = constraint_and_table_names(s, table, &key.name);
                 row.extend([
                     t(&*column.name),
                     i4(ordinal),
@@ -499,12 +503,18 @@ fn constraint_table_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
         for (index, _) in key_constraints(table) {
-            let mut row = six(s, table, &index.name);
+            let mut row = constraint_and_table_names(s, table, &index.name);
             row.rotate_left(3);
             rows.push(row);
         }
         for (key, parent) in foreign_keys(s, table) {
-            rows.push([three(s, parent, &parent.name), three(s, table, &key.name)].concat());
+            rows.push(
+                [
+                    qualified_name(s, parent, &parent.name),
+                    qualified_name(s, table, &key.name),
+                ]
+                .concat(),
+            );
         }
     }
     Ok(rows)
@@ -515,10 +525,12 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     for table in s.tables.values() {
         for (key, parent) in foreign_keys(s, table) {
             let unique = key_constraints(parent).find(|(index, _)| index.oid == key.parent_index);
-            let unique = unique.map_or([NULL; 3], |(index, _)| three(s, parent, &index.name));
+            let unique = unique.map_or([NULL; 3], |(index, _)| {
+                qualified_name(s, parent, &index.name)
+            });
             let matching = if key.match_full { "FULL" } else { "NONE" };
             let rules = [matching, key.on_update.words(), key.on_delete.words()].map(t);
-            rows.push([three(s, table, &key.name), unique, rules].concat());
+            rows.push([qualified_name(s, table, &key.name), unique, rules].concat());
         }
     }
     Ok(rows)

@@ -33,7 +33,7 @@ pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 /// # Errors
 /// Those of [`interrupt::check`]: ordering hundreds of joins takes seconds.
 pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, SqlError> {
-    let mut plan = interrupt::caught(|| build(rel, Vec::new(), sizes))?;
+    let mut plan = interrupt::catch_interrupt(|| build(rel, Vec::new(), sizes))?;
     empty::remove_empty_joins(&mut plan);
     let needed = wanted.iter().map(|c| c.id).collect();
     prune::prune(&mut plan, &needed);
@@ -158,7 +158,7 @@ fn over(op: Op, columns: Vec<Column>, rows: f64, conditions: Vec<Expr>, sizes: &
 
 /// Builds `rel` with `conditions` applied; they name columns of `rel` or of enclosing rows.
 pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
-    interrupt::look();
+    interrupt::checkpoint();
     with_stack(|| built(rel, conditions, sizes))
 }
 
@@ -184,7 +184,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     match rel {
         Rel::Unit => over(Op::Unit, Vec::new(), 1.0, conditions, sizes),
         Rel::Scan { table, columns } => {
-            table.check_populated().unwrap_or_else(interrupt::leave);
+            table.check_populated().unwrap_or_else(interrupt::unwind);
             table_scan(table, columns, conditions, sizes)
         }
         Rel::Virtual { table, columns } => {

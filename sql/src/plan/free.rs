@@ -35,7 +35,7 @@ impl Usage {
 
     /// Adds what a relation uses and produces.
     pub fn rel(&mut self, rel: &Rel) {
-        rel.for_each_made(&mut |c| {
+        rel.for_each_produced(&mut |c| {
             self.produced.insert(c.id);
         });
         with_stack(|| parts(rel, &mut |e| self.expr(e), &mut |_| {}));

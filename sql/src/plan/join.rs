@@ -64,7 +64,7 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
     };
     let mut have = outputs.get(first).cloned().unwrap_or_default();
     while left.iter().any(Option::is_some) {
-        interrupt::look();
+        interrupt::checkpoint();
         let mut best: Option<(bool, f64, usize)> = None;
         for (i, entry) in left.iter().enumerate() {
             let (Some(_), Some(output)) = (entry, outputs.get(i)) else {
@@ -182,7 +182,7 @@ fn add_transitive(pending: &mut Vec<(Expr, BTreeSet<ColId>)>) {
         let [Expr::Column(id, ty), Expr::Const(..) | Expr::Param(..)] = args.as_slice() else {
             continue;
         };
-        interrupt::look();
+        interrupt::checkpoint();
         for (other, both) in pending.iter() {
             let Some((a, b)) = columns(other) else {
                 continue;

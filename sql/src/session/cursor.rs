@@ -31,7 +31,7 @@ pub(crate) struct Cursor {
 impl Cursor {
     /// Whether it was declared after the open transaction set the savepoint of that number; 0 stands for
     /// the beginning of the transaction.
-    pub(super) fn follows(&self, savepoint: u64) -> bool {
+    pub(super) fn is_declared_after(&self, savepoint: u64) -> bool {
         self.savepoints_before.is_some_and(|set| set >= savepoint)
     }
 
@@ -86,7 +86,7 @@ impl Cursor {
         .with_hint("Declare it with SCROLL option to enable backward scan."))
     }
 
-    async fn go(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
+    async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         let mut out = Vec::new();
         match direction {
             FetchDirection::Relative(n) if n > 0 => {
@@ -206,7 +206,7 @@ impl Session {
         let Some(cursor) = self.cursors.get_mut(&fetch.cursor) else {
             return Err(no_cursor(&fetch.cursor));
         };
-        let rows = bounds.run(cursor.go(fetch.direction)).await?;
+        let rows = bounds.run(cursor.move_by(fetch.direction)).await?;
         if fetch.moves {
             return Ok(Outcome::Done(format!("MOVE {}", rows.len())));
         }

@@ -50,7 +50,7 @@ enum Step {
 
 /// An executed query or write.
 struct Done {
-    what: What,
+    what: StepKind,
     params: Arc<[Datum]>,
     /// The variables at the time of execution.
     values: Arc<Values>,
@@ -59,7 +59,7 @@ struct Done {
     told: Arc<ResultDigest>,
 }
 
-enum What {
+enum StepKind {
     Text(Arc<str>),
     Prepared(Arc<Prepared>),
 }
@@ -203,8 +203,8 @@ impl Session {
         log.statements += 1;
         log.steps.push(Step::Statement(Done {
             what: match work {
-                Work::Fresh(_) => What::Text(Arc::clone(text)),
-                Work::Prepared(prepared) => What::Prepared(Arc::clone(prepared)),
+                Work::Fresh(_) => StepKind::Text(Arc::clone(text)),
+                Work::Prepared(prepared) => StepKind::Prepared(Arc::clone(prepared)),
             },
             params,
             values: Arc::clone(values),
@@ -248,7 +248,7 @@ impl Session {
         attempt: u32,
     ) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
-            let settles = self.may_settle(&conflict);
+            let settles = self.may_succeed_on_retry(&conflict);
             let Some(tx) = self.transaction.as_mut().filter(|_| settles) else {
                 return Err(conflict);
             };
@@ -305,11 +305,11 @@ impl Session {
         self.statement_time = done.time;
         let params = Arc::clone(&done.params);
         let outcome = match &done.what {
-            What::Prepared(prepared) => {
+            StepKind::Prepared(prepared) => {
                 let work = Work::Prepared(Arc::clone(prepared));
-                self.settled(&work, params, false).await?
+                self.run_with_retries(&work, params, false).await?
             }
-            What::Text(text) => {
+            StepKind::Text(text) => {
                 let parsed = parse::split(text)?;
                 // COPY and cursors run queries too.
                 let [one] = parsed.as_slice() else {
@@ -319,7 +319,7 @@ impl Session {
                     return Ok(false);
                 }
                 let work = Work::Fresh(&one.statement);
-                self.settled(&work, params, false).await?
+                self.run_with_retries(&work, params, false).await?
             }
         };
         Ok(Digest::of(outcome).await? == told)

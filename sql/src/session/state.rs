@@ -351,7 +351,7 @@ impl Session {
 
     /// Whether a statement that failed with `error` may be retried in a new transaction.
     fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
-        self.may_settle(error)
+        self.may_succeed_on_retry(error)
             && attempt < RERUNS_MAX
             && self.bounds().check().is_ok()
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
@@ -359,9 +359,9 @@ impl Session {
 
     /// Whether a retry could succeed. Advisory locks are held across retries, so a session that holds any
     /// would hit the same deadlock.
-    pub(super) fn may_settle(&self, error: &SqlError) -> bool {
+    pub(super) fn may_succeed_on_retry(&self, error: &SqlError) -> bool {
         let is_deadlock = error.state == SqlState::DEADLOCK_DETECTED;
-        is_conflict(error) && !(is_deadlock && self.shared.advisory.is_any())
+        is_conflict(error) && !(is_deadlock && self.shared.advisory.holds_any())
     }
 
     /// The error that must end the session, if any: it was terminated, or its node was partitioned from the
@@ -370,7 +370,7 @@ impl Session {
         if let Some(error) = self.shared.termination.error() {
             return Some(error);
         }
-        self.shared.advisory.is_one_lost().then(|| {
+        self.shared.advisory.has_lost_lock().then(|| {
             let message = "terminating connection because its advisory locks were lost";
             SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
                 .with_detail("The node had no contact with the others for several seconds.")
@@ -380,7 +380,8 @@ impl Session {
 
     /// Whether it holds advisory or catalog locks. If so, [`Self::reason_to_end`] also applies while idle.
     pub fn has_locks(&self) -> bool {
-        self.shared.advisory.is_any() || self.transaction.as_ref().is_some_and(|tx| tx.own_catalog)
+        self.shared.advisory.holds_any()
+            || self.transaction.as_ref().is_some_and(|tx| tx.own_catalog)
     }
 
     /// Backs off exponentially, with jitter, before the next attempt.
@@ -412,7 +413,10 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         let mut attempt = 0;
         loop {
-            match self.settled(work, Arc::clone(&params), alone).await {
+            match self
+                .run_with_retries(work, Arc::clone(&params), alone)
+                .await
+            {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) if self.may_restart(&error, attempt) => {
                     self.restart_work(&error);
@@ -425,13 +429,13 @@ impl Session {
     }
 
     /// Runs a query or a write, retrying each time its transaction moves to a new snapshot.
-    pub(super) async fn settled(
+    pub(super) async fn run_with_retries(
         &mut self,
         work: &Work<'_>,
         params: Arc<[Datum]>,
         alone: bool,
     ) -> Result<Outcome, SqlError> {
-        let asked = self.shared.advisory.asked();
+        let asked = self.shared.advisory.call_count();
         for _ in 0..RERUNS_MAX {
             match self.try_bound(work, Arc::clone(&params), alone).await {
                 Err(error) if exec::is_rerun(&error) => {
@@ -576,7 +580,7 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let begun = async {
             let txn = shared.engine.begin_reading().await?;
-            shared.temporary.lend(&txn);
+            shared.temporary.attach(&txn);
             let catalog = shared.load_catalog(&txn).await?;
             let catalog = shared.temporary.merge(catalog, &txn).await?;
             Ok((txn, catalog))
@@ -608,7 +612,8 @@ impl Session {
     /// Closes all portals, and the cursors that do not outlive the transaction.
     pub(crate) fn drop_portals(&mut self) {
         self.portals.clear();
-        self.cursors.retain(|_, cursor| !cursor.follows(0));
+        self.cursors
+            .retain(|_, cursor| !cursor.is_declared_after(0));
     }
 }
 

@@ -181,7 +181,7 @@ impl Session {
                     Some(before) => before.begin_retry().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
-                shared.temporary.lend(&txn);
+                shared.temporary.attach(&txn);
                 tx.txn = Some(txn.clone());
                 txn
             }
@@ -535,7 +535,7 @@ impl Session {
         }
         let mut locks = Vec::new();
         if let Some(entry) = tx.savepoints.get(position) {
-            locks = shared.advisory.return_to(entry.advisory);
+            locks = shared.advisory.truncate_holds(entry.advisory);
         }
         if let (Some(entry), Some(txn)) = (tx.savepoints.get(position), &tx.txn)
             && let Some(point) = entry.point
@@ -550,7 +550,8 @@ impl Session {
         // The log does not track rolled-back statements, so replay is disabled.
         (tx.failed, tx.log) = (false, None);
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
-            self.cursors.retain(|_, cursor| !cursor.follows(number));
+            self.cursors
+                .retain(|_, cursor| !cursor.is_declared_after(number));
         }
         advisory::unlock(locks).boxed().await;
         Ok(())

@@ -17,7 +17,7 @@ pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64
 /// which is copied per item when the whole is stored, compared or sent.
 ///
 /// # Errors
-/// `54000` beyond PostgreSQL's limit; those of [`memory_limit::made`].
+/// `54000` beyond PostgreSQL's limit; those of [`memory_limit::track_allocation`].
 pub(crate) fn check_items<'a>(items: impl IntoIterator<Item = &'a Datum>) -> Result<(), SqlError> {
     let mut bytes = 0;
     for item in items {
@@ -28,7 +28,7 @@ pub(crate) fn check_items<'a>(items: impl IntoIterator<Item = &'a Datum>) -> Res
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
     }
-    memory_limit::made(bytes)
+    memory_limit::track_allocation(bytes)
 }
 
 /// Refuses more dimensions than PostgreSQL's arrays have.

@@ -313,7 +313,7 @@ fn write_level(
     out.push('{');
     let mut written = Written::to(out);
     for i in 0..*length {
-        written.look(out);
+        written.checkpoint(out);
         if i > 0 {
             out.push(',');
         }
@@ -404,7 +404,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs {
             // Each level of nesting doubles the quotes.
-            let _room = memory_limit::take(text.len() * 4).map_err(interrupt::leave);
+            let _room = memory_limit::take(text.len() * 4).map_err(interrupt::unwind);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));
             push_escaped(text, escape, &mut escaped);

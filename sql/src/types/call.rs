@@ -4,14 +4,14 @@ use super::array::check_items;
 use super::datum::Datum;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
-use crate::interrupt::caught;
+use crate::interrupt::catch_interrupt;
 use crate::memory_limit::{self, Reservation};
 
 /// Calls a scalar function on values. A long call is cancelled with its statement, and memory is reserved for
 /// the result.
 ///
 /// # Errors
-/// Those of the function, of [`caught`] and of [`memory_limit::take`].
+/// Those of the function, of [`catch_interrupt`] and of [`memory_limit::take`].
 pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     if function.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
@@ -25,15 +25,15 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     let value = if args.iter().any(is_large) {
         cx.check_cancelled()?;
         let _room = reserve_result(function, args)?;
-        caught(|| eval(cx, args))??
+        catch_interrupt(|| eval(cx, args))??
     } else if function.is_long {
-        caught(|| eval(cx, args))??
+        catch_interrupt(|| eval(cx, args))??
     } else {
         eval(cx, args)?
     };
     match &value {
         Datum::Array(array) => check_items(&array.items)?,
-        other => memory_limit::made(other.shallow_memory())?,
+        other => memory_limit::track_allocation(other.shallow_memory())?,
     }
     Ok(value)
 }

@@ -68,12 +68,12 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
     /// The column.
     ///
     /// # Errors
-    /// Those of [`memory_limit::made`]: a statement may hold many columns.
+    /// Those of [`memory_limit::track_allocation`]: a statement may hold many columns.
     pub(crate) fn finish(mut self) -> Result<ArrayRef, SqlError> {
         self.room = None;
         let bytes = self.values.values_slice().len();
         if bytes >= COUNTED_BYTES_MIN {
-            memory_limit::made(bytes)?;
+            memory_limit::track_allocation(bytes)?;
         }
         Ok(Arc::new(self.values.finish()))
     }

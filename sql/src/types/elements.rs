@@ -13,7 +13,7 @@ use crate::error::SqlError;
 use crate::interrupt::Steps;
 
 /// Arrays up to this length are searched linearly.
-const FEW: usize = 8;
+const LINEAR_SEARCH_MAX: usize = 8;
 
 /// Caches the element set of an array expression. A clone starts empty.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl Elements {
         ty: Oid,
         array: &Arc<ArrayValue>,
     ) -> Result<Option<Arc<ElementSet>>, SqlError> {
-        if array.items.len() <= FEW {
+        if array.items.len() <= LINEAR_SEARCH_MAX {
             return Ok(None);
         }
         let mut kept = self.0.lock();
@@ -81,14 +81,14 @@ impl Elements {
 }
 
 /// Whether key equality matches value equality between these types.
-pub fn are_alike(a: Oid, b: Oid) -> bool {
+pub fn are_hash_compatible(a: Oid, b: Oid) -> bool {
     let is_integer = |ty| matches!(ty, Oid::INT2 | Oid::INT4 | Oid::INT8);
     a == b || is_integer(a) && is_integer(b)
 }
 
 /// Whether this many elements justify a hash set.
-pub fn are_many(elements: usize) -> bool {
-    elements > FEW
+pub fn is_worth_hashing(elements: usize) -> bool {
+    elements > LINEAR_SEARCH_MAX
 }
 
 impl ElementSet {

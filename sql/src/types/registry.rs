@@ -276,7 +276,7 @@ pub struct Function {
 }
 
 /// Functions that print arguments of any type as text, and those sensitive to `char(n)` padding.
-const SHOWS: &[&str] = &[
+const TEXT_SENSITIVE: &[&str] = &[
     "anytextcat",
     "bpchariclike",
     "bpcharicnlike",
@@ -325,7 +325,7 @@ impl Function {
             | Oid::OIDVECTOR => true,
             _ => false,
         };
-        untold && SHOWS.contains(&self.name)
+        untold && TEXT_SENSITIVE.contains(&self.name)
     }
 
     /// Whether the binder appends the type of the first argument to a call, since that argument may be NULL.

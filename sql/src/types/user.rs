@@ -1,4 +1,4 @@
-//! User-defined types: their descriptors, and OIDs that tell how values are held.
+//! User-defined types: their descriptors, and OIDs that encode the representation of their values.
 //!
 //! ```text
 //! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)

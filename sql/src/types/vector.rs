@@ -133,7 +133,7 @@ divisions! {
 }
 
 /// Rejects an infinite result unless an operand was infinite.
-fn sound(v: f64, a: f64, b: f64) -> Result<f64, SqlError> {
+fn check_overflow(v: f64, a: f64, b: f64) -> Result<f64, SqlError> {
     if v.is_infinite() && !a.is_infinite() && !b.is_infinite() {
         Err(float_overflow())
     } else {
@@ -150,10 +150,10 @@ fn float_kernel(
 }
 
 fn float_add(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
-    float_kernel(c, rows, |a, b| sound(a + b, a, b))
+    float_kernel(c, rows, |a, b| check_overflow(a + b, a, b))
 }
 fn float_sub(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
-    float_kernel(c, rows, |a, b| sound(a - b, a, b))
+    float_kernel(c, rows, |a, b| check_overflow(a - b, a, b))
 }
 fn float_mul(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     float_kernel(c, rows, |a, b| {
@@ -161,7 +161,7 @@ fn float_mul(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
         if v == 0.0 && a != 0.0 && b != 0.0 {
             return Err(float_underflow());
         }
-        sound(v, a, b)
+        check_overflow(v, a, b)
     })
 }
 fn float_div(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
@@ -173,7 +173,7 @@ fn float_div(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
         if v == 0.0 && a != 0.0 && !b.is_infinite() {
             return Err(float_underflow());
         }
-        sound(v, a, b)
+        check_overflow(v, a, b)
     })
 }
 
@@ -274,8 +274,8 @@ fn concat(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
 
 fn days_between(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     binary::<Date32Type, Date32Type, Int32Type>(column(c, 0)?, column(c, 1)?, rows, |a, b| {
-        let endless = |v: i32| v == i32::MAX || v == i32::MIN;
-        if endless(a) || endless(b) {
+        let is_infinite = |v: i32| v == i32::MAX || v == i32::MIN;
+        if is_infinite(a) || is_infinite(b) {
             return Err(SqlError::new(
                 SqlState::DATETIME_FIELD_OVERFLOW,
                 "cannot subtract infinite dates",

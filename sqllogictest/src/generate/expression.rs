@@ -6,7 +6,7 @@ use super::tree::{Role, Tree};
 use super::types::{Expression, TYPES, Type};
 
 /// Below this many rows a subquery has nothing to read.
-const SUBQUERY_ROOM_MIN: u64 = 10;
+const SUBQUERY_ROW_BUDGET_MIN: u64 = 10;
 
 impl Generator<'_> {
     /// An expression of this type.
@@ -15,7 +15,7 @@ impl Generator<'_> {
             return self.leaf(ty);
         }
         let depth = depth - 1;
-        match self.dice.below(100) {
+        match self.random.below(100) {
             0..30 => self.leaf(ty),
             30..65 => self.operation(ty, depth),
             65..80 => self.special(ty, depth),
@@ -27,7 +27,7 @@ impl Generator<'_> {
 
     /// A random type; comparable where asked for.
     pub(super) fn any_type(&mut self, is_comparable: bool) -> Type {
-        let ty = self.dice.one(TYPES);
+        let ty = self.random.one(TYPES);
         if is_comparable && !ty.is_comparable() {
             return Type::Int4;
         }
@@ -42,8 +42,8 @@ impl Generator<'_> {
             .map(|leaf| leaf.ty)
             .filter(|ty| !is_comparable || ty.is_comparable())
             .collect();
-        match self.dice.pick(&types) {
-            Some(&ty) if self.dice.chance(80) => ty,
+        match self.random.pick(&types) {
+            Some(&ty) if self.random.chance(80) => ty,
             _ => self.any_type(is_comparable),
         }
     }
@@ -53,7 +53,7 @@ impl Generator<'_> {
             .iter()
             .filter(|(_, result, _)| *result == ty)
             .collect();
-        let Some(&&(form, _, arguments)) = self.dice.pick(&fitting) else {
+        let Some(&&(form, _, arguments)) = self.random.pick(&fitting) else {
             return self.leaf(ty);
         };
         let arguments = arguments
@@ -77,7 +77,7 @@ impl Generator<'_> {
         let left = self.value(ty, depth);
         let right = self.value(ty, depth);
         let (a, b) = (left.bits, right.bits);
-        let (form, bits) = match self.dice.below(10) {
+        let (form, bits) = match self.random.below(10) {
             0..3 => ("({} + {})", a.max(b) + 1),
             3..5 => ("({} - {})", a.max(b) + 1),
             5..7 => ("({} * {})", a + b),
@@ -88,7 +88,7 @@ impl Generator<'_> {
         if bits <= ty.bits() {
             return Expression::form(ty, form, vec![left.tree, right.tree]).with_bits(bits);
         }
-        match self.dice.below(4) {
+        match self.random.below(4) {
             0 => Expression::form(ty, "({} | {})", vec![left.tree, right.tree]),
             1 => {
                 let form = format!("({{}} % 10)::{}", ty.sql());
@@ -104,12 +104,12 @@ impl Generator<'_> {
 
     /// A truth value: comparisons, tests, lists and subqueries.
     pub(super) fn predicate(&mut self, depth: usize) -> Expression {
-        if self.room >= SUBQUERY_ROOM_MIN && self.dice.chance(30) {
+        if self.row_budget >= SUBQUERY_ROW_BUDGET_MIN && self.random.chance(30) {
             return self.subquery_predicate(depth);
         }
         let ty = self.near_type(true);
         let left = self.value(ty, depth).tree;
-        let form = match self.dice.below(14) {
+        let form = match self.random.below(14) {
             0..3 => "({} = {})",
             3 => "({} <> {})",
             4 => "({} < {})",
@@ -121,16 +121,16 @@ impl Generator<'_> {
             10 => return Expression::form(Type::Bool, "({} IS NOT NULL)", vec![left]),
             11 => {
                 let bounds = vec![left, self.leaf(ty).tree, self.leaf(ty).tree];
-                let form = self.dice.one([
+                let form = self.random.one([
                     "({} BETWEEN {} AND {})",
                     "({} NOT BETWEEN SYMMETRIC {} AND {})",
                 ]);
                 return Expression::form(Type::Bool, form, bounds);
             }
             _ => {
-                let count = 1 + self.dice.below(4);
+                let count = 1 + self.random.below(4);
                 let list = (0..count).map(|_| self.leaf(ty).tree).collect();
-                let form = self.dice.one(["({} IN ({}))", "({} NOT IN ({}))"]);
+                let form = self.random.one(["({} IN ({}))", "({} NOT IN ({}))"]);
                 return Expression::form(Type::Bool, form, vec![left, Tree::list(", ", 1, list)]);
             }
         };
@@ -141,7 +141,7 @@ impl Generator<'_> {
     /// An element of an array, or the array that a subquery makes.
     fn element(&mut self, ty: Type, depth: usize) -> Expression {
         if let Some(element) = ty.element()
-            && self.room >= SUBQUERY_ROOM_MIN
+            && self.row_budget >= SUBQUERY_ROW_BUDGET_MIN
         {
             let column = self.ordered_column(element, depth);
             return Expression::form(ty, "ARRAY({})", vec![column]);
@@ -159,7 +159,7 @@ impl Generator<'_> {
     fn case(&mut self, ty: Type, depth: usize) -> Expression {
         let mut bits = 0;
         let mut branches = Vec::new();
-        for _ in 0..1 + self.dice.below(2) {
+        for _ in 0..1 + self.random.below(2) {
             let condition = self.value(Type::Bool, depth).tree;
             let result = self.value(ty, depth);
             bits = bits.max(result.bits);
@@ -191,14 +191,14 @@ impl Generator<'_> {
             "least({}, {})",
         ];
         let form = match ty.is_comparable() {
-            true => self.dice.one(forms),
+            true => self.random.one(forms),
             false => forms[0],
         };
         Expression::form(ty, form, vec![left.tree, right.tree]).with_bits(bits)
     }
 
     fn scalar_subquery(&mut self, ty: Type, depth: usize) -> Expression {
-        if self.room < SUBQUERY_ROOM_MIN {
+        if self.row_budget < SUBQUERY_ROW_BUDGET_MIN {
             return self.operation(ty, depth);
         }
         let query = self.one_value(ty, depth);
@@ -207,7 +207,7 @@ impl Generator<'_> {
 
     fn subquery_predicate(&mut self, depth: usize) -> Expression {
         let ty = self.near_type(true);
-        let (form, arguments) = match self.dice.below(10) {
+        let (form, arguments) = match self.random.below(10) {
             0..3 => ("EXISTS ({})", Vec::new()),
             3..5 => ("(NOT EXISTS ({}))", Vec::new()),
             5 => ("({} IN ({}))", vec![ty]),

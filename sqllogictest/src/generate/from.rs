@@ -13,13 +13,13 @@ impl Generator<'_> {
     /// The FROM list of a query: one member, or several joined or side by side.
     pub(super) fn from(&mut self, depth: usize) -> Relation {
         let mut whole = self.joined(depth);
-        if self.dice.chance(15) {
+        if self.random.chance(15) {
             let other = self.beside(&whole, depth);
             let form = match other.1 {
                 true => "{}, LATERAL {}",
                 false => "{}, {}",
             };
-            whole = together(form, whole, other.0, Vec::new());
+            whole = combine_sides(form, whole, other.0, Vec::new());
         }
         whole
     }
@@ -27,8 +27,8 @@ impl Generator<'_> {
     fn joined(&mut self, depth: usize) -> Relation {
         let mut whole = self.member(depth);
         let joins = match depth {
-            0 => self.dice.below(2),
-            _ => self.dice.one([0, 0, 0, 1, 1, 1, 2, 2, 3]),
+            0 => self.random.below(2),
+            _ => self.random.one([0, 0, 0, 1, 1, 1, 2, 2, 3]),
         };
         for _ in 0..joins {
             whole = self.join(whole, depth);
@@ -39,7 +39,7 @@ impl Generator<'_> {
     /// A single member that multiplies the rows no further than there is room; true where it names
     /// columns of `left`.
     fn beside(&mut self, left: &Relation, depth: usize) -> (Relation, bool) {
-        let is_lateral = depth > 0 && self.dice.chance(35);
+        let is_lateral = depth > 0 && self.random.chance(35);
         let depth = depth.saturating_sub(1);
         let right = self.for_each_of(left.rows, |generator| {
             if !is_lateral {
@@ -54,7 +54,7 @@ impl Generator<'_> {
     }
 
     fn join(&mut self, left: Relation, depth: usize) -> Relation {
-        if self.dice.chance(12) && depth > 0 {
+        if self.random.chance(12) && depth > 0 {
             // A join in parentheses on the right side.
             let right = self.for_each_of(left.rows, |generator| generator.joined(depth - 1));
             let is_join = right.tree.children().count() > 1;
@@ -66,18 +66,18 @@ impl Generator<'_> {
             return self.join_on(left, right, false);
         }
         let by_key = if left.rows > SMALL_ROWS { 50 } else { 5 };
-        if self.dice.chance(by_key)
+        if self.random.chance(by_key)
             && let Some(key) = key_of(&left)
         {
             return self.join_by_key(left, key);
         }
-        let kind = self.dice.below(10);
+        let kind = self.random.below(10);
         let (right, is_lateral) = self.beside(&left, depth);
         if is_lateral {
             return self.join_on(left, right, true);
         }
         match kind {
-            0 => together("{} CROSS JOIN {}", left, right, Vec::new()),
+            0 => combine_sides("{} CROSS JOIN {}", left, right, Vec::new()),
             1..4 => self.join_using(left, right),
             _ => self.join_on(left, right, false),
         }
@@ -86,27 +86,27 @@ impl Generator<'_> {
     /// Joins a table of any size by its key, which adds no rows to those of either side.
     fn join_by_key(&mut self, left: Relation, key: Tree) -> Relation {
         let tables = self.tables;
-        let Some(table) = self.dice.pick(tables) else {
+        let Some(table) = self.random.pick(tables) else {
             return left;
         };
         let right = self.target(table);
         let rows = left.rows.saturating_add(right.rows);
         let keys = key_of(&right).unwrap_or_else(|| key.clone());
         let kind = self
-            .dice
+            .random
             .one(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
         // In one piece: without this condition every row would meet every other.
         let form = format!("{{}} {kind} {{}} ON {} = {}", key.sql(), keys.sql());
         Relation {
             rows,
-            ..together(&form, left, right, Vec::new())
+            ..combine_sides(&form, left, right, Vec::new())
         }
     }
 
     fn join_on(&mut self, left: Relation, right: Relation, is_lateral: bool) -> Relation {
         let kind = match is_lateral {
-            true => self.dice.one(["JOIN LATERAL", "LEFT JOIN LATERAL"]),
-            false => self.dice.one([
+            true => self.random.one(["JOIN LATERAL", "LEFT JOIN LATERAL"]),
+            false => self.random.one([
                 "JOIN",
                 "JOIN",
                 "LEFT JOIN",
@@ -118,9 +118,9 @@ impl Generator<'_> {
         let equality = self.equality(&left, &right);
         let condition = match equality {
             // FULL JOIN takes nothing but equalities.
-            Some(equality) if kind == "FULL JOIN" || self.dice.chance(60) => equality,
+            Some(equality) if kind == "FULL JOIN" || self.random.chance(60) => equality,
             None if kind == "FULL JOIN" => {
-                return together("{} CROSS JOIN {}", left, right, Vec::new());
+                return combine_sides("{} CROSS JOIN {}", left, right, Vec::new());
             }
             equality => {
                 let scope = [qualified(&left.fields), qualified(&right.fields)].concat();
@@ -140,7 +140,7 @@ impl Generator<'_> {
                 }
             }
         };
-        together(
+        combine_sides(
             &format!("{{}} {kind} {{}} ON {{}}"),
             left,
             right,
@@ -158,32 +158,32 @@ impl Generator<'_> {
                 }
             }
         }
-        let (a, b) = self.dice.pick(&pairs)?.clone();
+        let (a, b) = self.random.pick(&pairs)?.clone();
         Some(Tree::form(Role::Value(Type::Bool), "({} = {})", vec![a, b]))
     }
 
     /// USING or NATURAL, where the sides have columns of the same name; else as by ON.
     fn join_using(&mut self, left: Relation, right: Relation) -> Relation {
         let common: Vec<String> = shared_names(&left, &right);
-        let is_natural = self.dice.chance(35) && is_unambiguous(&left, &right, &common);
+        let is_natural = self.random.chance(35) && is_unambiguous(&left, &right, &common);
         let mut names: Vec<String> = common
             .into_iter()
-            .filter(|name| is_once(&left, name) && is_once(&right, name))
+            .filter(|name| is_unique_name(&left, name) && is_unique_name(&right, name))
             .collect();
         if names.is_empty() {
             return self.join_on(left, right, false);
         }
         if !is_natural {
-            names.truncate(1 + self.dice.below(2));
+            names.truncate(1 + self.random.below(2));
         }
         let kind = self
-            .dice
+            .random
             .one(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
         let form = match is_natural {
             true => format!("{{}} NATURAL {kind} {{}}"),
             false => format!("{{}} {kind} {{}} USING ({})", names.join(", ")),
         };
-        let mut whole = together(&form, left, right, Vec::new());
+        let mut whole = combine_sides(&form, left, right, Vec::new());
         let mut merged = Vec::new();
         for name in names {
             let mut sides = whole
@@ -208,24 +208,28 @@ impl Generator<'_> {
 
     /// A table, a CTE, a subquery, VALUES or a function.
     fn member(&mut self, depth: usize) -> Relation {
-        let room = self.room;
-        if self.dice.chance(25) {
-            let near: Vec<&Relation> = self.ctes.iter().filter(|cte| cte.rows <= room).collect();
-            if let Some(&cte) = self.dice.pick(&near) {
+        let row_budget = self.row_budget;
+        if self.random.chance(25) {
+            let near: Vec<&Relation> = self
+                .ctes
+                .iter()
+                .filter(|cte| cte.rows <= row_budget)
+                .collect();
+            if let Some(&cte) = self.random.pick(&near) {
                 let cte = cte.clone();
                 return self.under_alias(cte);
             }
         }
-        if depth > 0 && self.dice.chance(22) {
+        if depth > 0 && self.random.chance(22) {
             return self.derived(depth - 1);
         }
         let tables: Vec<&Table> = self
             .tables
             .iter()
-            .filter(|table| table.rows.len() as u64 <= room)
+            .filter(|table| table.rows.len() as u64 <= row_budget)
             .collect();
-        match self.dice.pick(&tables) {
-            Some(&table) if self.dice.chance(93) => {
+        match self.random.pick(&tables) {
+            Some(&table) if self.random.chance(93) => {
                 let fields = table.columns.iter().map(|column| Field {
                     name: column.name.to_owned(),
                     expression: column.expression(column.name.to_owned()),
@@ -284,7 +288,7 @@ impl Generator<'_> {
 
     fn series(&mut self) -> Relation {
         let alias = self.name('q');
-        let (call, ty) = self.dice.one([
+        let (call, ty) = self.random.one([
             ("generate_series(1, 4)", Type::Int4),
             ("generate_series(3, -1, -2)", Type::Int4),
             ("unnest('{1,2,2,NULL}'::int4[])", Type::Int4),
@@ -361,7 +365,7 @@ fn qualified(fields: &[Field]) -> Vec<Expression> {
 }
 
 /// Both sides under a form with a `{}` for each, and for what follows.
-fn together(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -> Relation {
+fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -> Relation {
     let names = |relation: &Relation| -> Vec<String> {
         let shown = relation.fields.iter().filter(|field| !field.is_hidden);
         shown.map(|field| field.name.clone()).collect()
@@ -396,7 +400,7 @@ fn merged_field(name: String, of: Expression) -> Field {
             tree,
             // Inside of a subquery the bare name could be another column's.
             is_column: false,
-            is_settled: !of.ty.is_loose(),
+            is_canonical: !of.ty.has_multiple_forms(),
             ..of
         },
         is_hidden: false,
@@ -423,7 +427,7 @@ fn shared_names(left: &Relation, right: &Relation) -> Vec<String> {
     names
 }
 
-fn is_once(relation: &Relation, name: &str) -> bool {
+fn is_unique_name(relation: &Relation, name: &str) -> bool {
     relation
         .fields
         .iter()
@@ -443,5 +447,5 @@ fn is_unambiguous(left: &Relation, right: &Relation, common: &[String]) -> bool 
     !(has_json(left) && has_json(right))
         && common
             .iter()
-            .all(|name| is_once(left, name) && is_once(right, name))
+            .all(|name| is_unique_name(left, name) && is_unique_name(right, name))
 }

@@ -1,7 +1,7 @@
 //! The state of the statement generator: the tables, the names in scope, and how many rows a subquery may still
 //! read.
 
-use super::dice::Dice;
+use super::random::Random;
 use super::table::Table;
 use super::tree::{Role, Tree};
 use super::types::{Expression, Type, literal, quoted};
@@ -16,7 +16,7 @@ pub(super) const DEPTHS: [usize; 6] = [1, 1, 2, 2, 2, 3];
 /// Writes one statement over given tables.
 #[derive(Debug)]
 pub(super) struct Generator<'a> {
-    pub(super) dice: Dice,
+    pub(super) random: Random,
     pub(super) tables: &'a [Table],
     /// The common table expressions in scope.
     pub(super) ctes: Vec<Relation>,
@@ -26,7 +26,7 @@ pub(super) struct Generator<'a> {
     /// outer query alone, or the aggregate belongs to that one.
     pub(super) floor: usize,
     /// Rows that a relation may have here.
-    pub(super) room: u64,
+    pub(super) row_budget: u64,
     /// The types of the statement's parameters; `None` where it has none.
     pub(super) parameters: Option<Vec<Type>>,
     names: usize,
@@ -57,12 +57,12 @@ pub(super) struct Field {
 impl<'a> Generator<'a> {
     pub(super) fn new(tables: &'a [Table], seed: u64) -> Self {
         Self {
-            dice: Dice::new(seed),
+            random: Random::new(seed),
             tables,
             ctes: Vec::new(),
             scopes: Vec::new(),
             floor: 0,
-            room: ROWS_MAX,
+            row_budget: ROWS_MAX,
             parameters: None,
             names: 0,
             has_large_keys: false,
@@ -77,17 +77,17 @@ impl<'a> Generator<'a> {
 
     /// Runs `write` to generate an expression that is evaluated for `rows` rows.
     pub(super) fn for_each_of<T>(&mut self, rows: u64, write: impl FnOnce(&mut Self) -> T) -> T {
-        let room = self.room;
-        self.room = room / rows.max(1);
+        let row_budget = self.row_budget;
+        self.row_budget = row_budget / rows.max(1);
         let written = write(self);
-        self.room = room;
+        self.row_budget = row_budget;
         written
     }
 
     /// A column in scope, or a constant.
     pub(super) fn leaf(&mut self, ty: Type) -> Expression {
         let innermost = self.scopes.len().saturating_sub(1).max(self.floor);
-        let from_outside = self.dice.chance(25);
+        let from_outside = self.random.chance(25);
         let mut found: Vec<&Expression> = Vec::new();
         for (level, scope) in self.scopes.iter().enumerate().skip(self.floor) {
             let is_inner = level == innermost;
@@ -96,9 +96,9 @@ impl<'a> Generator<'a> {
                 found.extend(scope.iter().filter(fits));
             }
         }
-        match self.dice.pick(&found) {
+        match self.random.pick(&found) {
             Some(&leaf) => self.after_writes(leaf),
-            None if !from_outside || self.dice.chance(30) => self.constant(ty),
+            None if !from_outside || self.random.chance(30) => self.constant(ty),
             None => self.innermost(ty),
         }
     }
@@ -116,7 +116,7 @@ impl<'a> Generator<'a> {
     fn innermost(&mut self, ty: Type) -> Expression {
         let leaves = self.scopes.last().map(Vec::as_slice).unwrap_or_default();
         let found: Vec<&Expression> = leaves.iter().filter(|leaf| leaf.ty == ty).collect();
-        match self.dice.pick(&found) {
+        match self.random.pick(&found) {
             Some(&leaf) => self.after_writes(leaf),
             None => self.constant(ty),
         }
@@ -124,20 +124,20 @@ impl<'a> Generator<'a> {
 
     /// A constant of this type, seldom NULL; in a prepared statement often a parameter.
     pub(super) fn constant(&mut self, ty: Type) -> Expression {
-        if self.dice.chance(60)
+        if self.random.chance(60)
             && let Some(parameters) = &mut self.parameters
         {
             parameters.push(ty);
             let name = Tree::text(format!("${}", parameters.len()));
             return Expression::form(ty, "{}", vec![name]);
         }
-        let text = self.dice.pick(ty.values()).copied().unwrap_or_default();
+        let text = self.random.pick(ty.values()).copied().unwrap_or_default();
         let short = text.len() < 4 && text.parse::<i16>().is_ok();
         let sql = match ty {
-            _ if self.dice.chance(6) => format!("NULL::{}", ty.sql()),
+            _ if self.random.chance(6) => format!("NULL::{}", ty.sql()),
             // A cast binds closer than a sign.
             Type::Int4 if short && !text.starts_with('-') => text.to_owned(),
-            Type::Text if self.dice.chance(25) => quoted(text),
+            Type::Text if self.random.chance(25) => quoted(text),
             Type::Bool => if text == "t" { "true" } else { "false" }.to_owned(),
             _ => literal(ty, text),
         };

@@ -92,7 +92,7 @@ const RANKS: &[(&str, Type)] = &[
 ];
 
 /// Window functions that distinguish peers: only under an order by a key.
-const PLACES: &[Call] = &[
+const POSITION_FUNCTIONS: &[Call] = &[
     ("row_number()", Int8, &[]),
     ("ntile(3)", Int4, &[]),
     ("lag({})", Int4, &[Int4]),
@@ -118,19 +118,19 @@ impl Generator<'_> {
             .chain(ORDERED)
             .filter(|(_, result, _)| *result == ty)
             .collect();
-        match self.dice.pick(&fitting) {
+        match self.random.pick(&fitting) {
             Some(&&call) => self.aggregate(call, depth),
             None => self.aggregate(AGGREGATES[0], depth),
         }
     }
 
     fn any_aggregate(&mut self, depth: usize) -> Expression {
-        let from = if self.dice.chance(75) {
+        let from = if self.random.chance(75) {
             AGGREGATES
         } else {
             ORDERED
         };
-        let call = self.dice.pick(from).copied().unwrap_or(AGGREGATES[0]);
+        let call = self.random.pick(from).copied().unwrap_or(AGGREGATES[0]);
         self.aggregate(call, depth)
     }
 
@@ -140,10 +140,10 @@ impl Generator<'_> {
         let mut parts = Vec::new();
         for &argument in arguments {
             let value = self.value(argument, depth.min(1));
-            let value = if value.is_settled {
+            let value = if value.is_canonical {
                 value
             } else {
-                value.settled()
+                value.canonical()
             };
             parts.push(value.tree);
         }
@@ -156,7 +156,7 @@ impl Generator<'_> {
             };
             parts.extend([argument, order]);
         }
-        let filter = match self.dice.chance(15) {
+        let filter = match self.random.chance(15) {
             true => Tree::optional(
                 " FILTER (WHERE {})",
                 vec![self.value(Bool, depth.min(1)).tree],
@@ -172,10 +172,10 @@ impl Generator<'_> {
     pub(super) fn group(&mut self, from: &Relation, depth: usize) -> Tree {
         let leaves = self.scopes.last().cloned().unwrap_or_default();
         let mut keys: Vec<Expression> = Vec::new();
-        for _ in 0..self.dice.below(4) {
-            let key = match self.dice.pick(&leaves) {
+        for _ in 0..self.random.below(4) {
+            let key = match self.random.pick(&leaves) {
                 Some(leaf)
-                    if leaf.is_settled && leaf.ty.is_comparable() && self.dice.chance(80) =>
+                    if leaf.is_canonical && leaf.ty.is_comparable() && self.random.chance(80) =>
                 {
                     leaf.clone()
                 }
@@ -183,7 +183,7 @@ impl Generator<'_> {
             };
             keys.push(key);
         }
-        let mut offered: Vec<Expression> = (0..2 + self.dice.below(3))
+        let mut offered: Vec<Expression> = (0..2 + self.random.below(3))
             .map(|_| self.any_aggregate(depth))
             .collect();
         offered.extend(keys.iter().cloned());
@@ -200,7 +200,7 @@ impl Generator<'_> {
             ),
         };
         self.replace_scope(offered);
-        let having = match self.dice.chance(25) {
+        let having = match self.random.chance(25) {
             true => Tree::optional(" HAVING {}", vec![self.value(Bool, depth.min(1)).tree]),
             false => Tree::empty(),
         };
@@ -222,19 +222,19 @@ impl Generator<'_> {
     /// a constant would be the number of an output.
     fn group_expression(&mut self) -> Expression {
         let leaves = self.scopes.last().cloned().unwrap_or_default();
-        let Some(leaf) = self.dice.pick(&leaves) else {
+        let Some(leaf) = self.random.pick(&leaves) else {
             return Expression::new(Int4, Tree::text("(1 + 1)"));
         };
         let column = leaf.tree.sql();
-        let (text, ty) = match self.dice.below(3) {
+        let (text, ty) = match self.random.below(3) {
             0 if leaf.ty.is_comparable() => (
                 format!("coalesce({column}, {})", leaf.ty.constant()),
                 leaf.ty,
             ),
-            1 if !leaf.ty.is_loose() => (format!("({column}::text || 'x')"), Text),
+            1 if !leaf.ty.has_multiple_forms() => (format!("({column}::text || 'x')"), Text),
             _ => (format!("({column} IS NULL)"), Bool),
         };
-        let key = Expression::new(ty, Tree::text(text)).settled();
+        let key = Expression::new(ty, Tree::text(text)).canonical();
         Expression {
             tree: Tree::form(Role::Value(ty), "{}", vec![key.tree.frozen()]),
             ..key
@@ -242,7 +242,7 @@ impl Generator<'_> {
     }
 
     fn grouping(&mut self, names: Vec<Tree>) -> Tree {
-        let form = match self.dice.below(12) {
+        let form = match self.random.below(12) {
             0 => " GROUP BY ROLLUP ({})",
             1 => " GROUP BY CUBE ({})",
             2 => " GROUP BY GROUPING SETS ({}, ())",
@@ -256,9 +256,9 @@ impl Generator<'_> {
     pub(super) fn windows(&mut self, from: &Relation, depth: usize) {
         let mut leaves = self.scopes.last().cloned().unwrap_or_default();
         let key = unique_key(from);
-        for _ in 0..1 + self.dice.below(3) {
+        for _ in 0..1 + self.random.below(3) {
             let window = match &key {
-                Some(key) if self.dice.chance(60) => self.place(key, depth),
+                Some(key) if self.random.chance(60) => self.place(key, depth),
                 _ => self.rank(depth),
             };
             leaves.extend([window.clone(), window]);
@@ -268,18 +268,22 @@ impl Generator<'_> {
 
     /// A function of row positions, ordered by a unique column.
     fn place(&mut self, key: &Tree, depth: usize) -> Expression {
-        let (form, ty, arguments) = self.dice.pick(PLACES).copied().unwrap_or(PLACES[0]);
+        let (form, ty, arguments) = self
+            .random
+            .pick(POSITION_FUNCTIONS)
+            .copied()
+            .unwrap_or(POSITION_FUNCTIONS[0]);
         let arguments: Vec<Tree> = arguments
             .iter()
             .map(|&ty| self.value(ty, depth.min(1)).tree)
             .collect();
         let partition = self.partition();
-        let first = match self.dice.chance(50) {
+        let first = match self.random.chance(50) {
             true => format!("{}, ", self.window_key().sql()),
             false => String::new(),
         };
-        let frame = match form.ends_with(')') && self.dice.chance(50) {
-            true => self.dice.one([
+        let frame = match form.ends_with(')') && self.random.chance(50) {
+            true => self.random.one([
                 " ROWS BETWEEN 1 PRECEDING AND CURRENT ROW",
                 " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING",
                 " ROWS BETWEEN 2 PRECEDING AND 1 FOLLOWING EXCLUDE CURRENT ROW",
@@ -298,8 +302,8 @@ impl Generator<'_> {
     /// A function that equal rows share, or an aggregate over a frame of equal rows.
     fn rank(&mut self, depth: usize) -> Expression {
         let partition = self.partition();
-        if self.dice.chance(40) {
-            let (call, ty) = self.dice.pick(RANKS).copied().unwrap_or(RANKS[0]);
+        if self.random.chance(40) {
+            let (call, ty) = self.random.pick(RANKS).copied().unwrap_or(RANKS[0]);
             let order = format!("ORDER BY {}", self.window_key().sql());
             return Expression::form(
                 ty,
@@ -308,13 +312,17 @@ impl Generator<'_> {
             )
             .with_bits(aggregate_bits(call, ty));
         }
-        let (form, ty, arguments) = self.dice.pick(AGGREGATES).copied().unwrap_or(AGGREGATES[0]);
+        let (form, ty, arguments) = self
+            .random
+            .pick(AGGREGATES)
+            .copied()
+            .unwrap_or(AGGREGATES[0]);
         if form.contains("DISTINCT") {
             return self.rank(depth);
         }
         let arguments = arguments
             .iter()
-            .map(|&ty| self.value(ty, depth.min(1)).settled().tree)
+            .map(|&ty| self.value(ty, depth.min(1)).canonical().tree)
             .collect();
         let call = Tree::form(Role::Plain, form, arguments);
         let order = self.range();
@@ -323,7 +331,7 @@ impl Generator<'_> {
     }
 
     fn partition(&mut self) -> Tree {
-        match self.dice.chance(45) {
+        match self.random.chance(45) {
             true => Tree::optional("PARTITION BY {} ", vec![self.window_key()]),
             false => Tree::empty(),
         }
@@ -331,7 +339,7 @@ impl Generator<'_> {
 
     /// An order with a frame that ends between unequal rows.
     fn range(&mut self) -> Tree {
-        let ty = self.dice.one([
+        let ty = self.random.one([
             Int4,
             Int8,
             Numeric,
@@ -347,8 +355,8 @@ impl Generator<'_> {
             Date | Timestamp | Timestamptz | Interval | Time => "'1 day 02:00'",
             _ => "2",
         };
-        let direction = self.dice.one(["", "", " DESC", " NULLS FIRST"]);
-        let frame = match self.dice.below(6) {
+        let direction = self.random.one(["", "", " DESC", " NULLS FIRST"]);
+        let frame = match self.random.below(6) {
             0 => format!(" RANGE BETWEEN {offset} PRECEDING AND CURRENT ROW"),
             1 => format!(" RANGE BETWEEN {offset} PRECEDING AND {offset} FOLLOWING"),
             2 => format!(" RANGE BETWEEN CURRENT ROW AND {offset} FOLLOWING EXCLUDE GROUP"),

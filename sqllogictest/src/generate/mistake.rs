@@ -64,17 +64,17 @@ const QUERIES: [&str; 22] = [
 impl Generator<'_> {
     /// A wrong statement.
     pub(super) fn mistake(&mut self) -> Tree {
-        if self.dice.chance(40) {
-            return Tree::text(self.dice.one(QUERIES));
+        if self.random.chance(40) {
+            return Tree::text(self.random.one(QUERIES));
         }
         let mut tree = self.whole_query();
-        let mut index = self.dice.below(tree.size());
+        let mut index = self.random.below(tree.size());
         // The next expression after a random place.
         while index < tree.size() {
             if let Some(node) = tree.at_mut(index)
                 && matches!(node.role, Role::Value(Type::Int4 | Type::Text | Type::Bool))
             {
-                *node = Tree::text(self.dice.one(EXPRESSIONS));
+                *node = Tree::text(self.random.one(EXPRESSIONS));
                 break;
             }
             index += 1;

@@ -14,7 +14,6 @@
     reason = "indexes into constant tables, or below a length just read"
 )]
 
-mod dice;
 mod difference;
 mod expression;
 mod from;
@@ -25,6 +24,7 @@ mod nan;
 mod operations;
 mod pair;
 mod query;
+mod random;
 mod run;
 mod session;
 mod shrink;

@@ -53,7 +53,7 @@ pub(super) struct Pair {
     _reference: Server,
     encodings: Encodings,
     /// How often Pontoon had to be started again.
-    pub(super) deaths: usize,
+    pub(super) restarts: usize,
 }
 
 impl Pair {
@@ -75,7 +75,7 @@ impl Pair {
             pontoon: open(address, &SETTINGS[..1])?,
             server,
             _reference: reference,
-            deaths: 0,
+            restarts: 0,
         })
     }
 
@@ -83,7 +83,7 @@ impl Pair {
     pub(super) fn set_zone(&mut self, zone: &str) -> Result<(), Stopped> {
         let set = format!("SET timezone = '{zone}'");
         self.postgres.set(&set)?;
-        self.revived(|session| session.set(&set))
+        self.with_restart(|session| session.set(&set))
     }
 
     /// Replaces the tables on both sides. `Err` holds the error of either server.
@@ -91,7 +91,7 @@ impl Pair {
         let drop = format!("DROP TABLE IF EXISTS {}", NAMES.join(", "));
         self.postgres.reset()?;
         self.postgres.run(&drop)?;
-        self.revived(|session| {
+        self.with_restart(|session| {
             session.reset()?;
             session.run(&drop)
         })?;
@@ -167,7 +167,7 @@ impl Pair {
     }
 
     /// Runs `work` on Pontoon's session; where the server is gone, on a new one.
-    fn revived(
+    fn with_restart(
         &mut self,
         work: impl Fn(&mut Session) -> Result<(), WireError>,
     ) -> Result<(), Stopped> {
@@ -181,7 +181,7 @@ impl Pair {
         if !is_dead {
             return Err(error.into());
         }
-        self.deaths += 1;
+        self.restarts += 1;
         let server = Server::start(Engine::Pontoon)?;
         self.pontoon.move_to(server.address())?;
         self.server = Some(server);

@@ -11,7 +11,7 @@ pub(super) struct Shape {
     /// The types of its columns; any where `None`.
     pub(super) types: Option<Vec<Type>>,
     /// Equal values must be written alike and be comparable: for DISTINCT, set operations, LIMIT.
-    pub(super) is_settled: bool,
+    pub(super) is_canonical: bool,
     /// Each column has a distinct name.
     pub(super) is_named: bool,
     /// Only the first row for each value of the first column; the caller orders by all columns.
@@ -45,7 +45,7 @@ pub(super) struct Query {
 impl Generator<'_> {
     /// A query of this shape.
     pub(super) fn query(&mut self, shape: &Shape, depth: usize) -> Query {
-        match depth > 0 && self.dice.chance(14) {
+        match depth > 0 && self.random.chance(14) {
             true => self.with(shape, depth),
             false => self.body(shape, depth),
         }
@@ -54,10 +54,10 @@ impl Generator<'_> {
     /// A query without WITH of its own.
     fn body(&mut self, shape: &Shape, depth: usize) -> Query {
         let mut shape = shape.clone();
-        let is_set = depth > 0 && self.dice.chance(14);
-        let is_limited = self.dice.chance(25);
-        shape.is_first = !is_set && self.dice.chance(5);
-        shape.is_settled |= is_set || is_limited || shape.is_first;
+        let is_set = depth > 0 && self.random.chance(14);
+        let is_limited = self.random.chance(25);
+        shape.is_first = !is_set && self.random.chance(5);
+        shape.is_canonical |= is_set || is_limited || shape.is_first;
         let mut query = match is_set {
             true => self.set_operation(&shape, depth - 1),
             false => self.select(&shape, depth),
@@ -84,7 +84,7 @@ impl Generator<'_> {
 
     /// A query that returns one column and at most one row.
     pub(super) fn one_value(&mut self, ty: Type, depth: usize) -> Tree {
-        if ty.is_comparable() && self.dice.chance(40) {
+        if ty.is_comparable() && self.random.chance(40) {
             let column = self.ordered_column(ty, depth);
             return Tree::form(Role::Query, "{} LIMIT 1", vec![column]);
         }
@@ -112,7 +112,7 @@ impl Generator<'_> {
     /// The values of a query's only column, in order.
     pub(super) fn ordered_column(&mut self, ty: Type, depth: usize) -> Tree {
         let shape = Shape {
-            is_settled: true,
+            is_canonical: true,
             ..Shape::of(&[ty])
         };
         let query = self.select(&shape, depth);
@@ -129,16 +129,16 @@ impl Generator<'_> {
 
     fn with(&mut self, shape: &Shape, depth: usize) -> Query {
         let known = self.ctes.len();
-        let is_recursive = self.dice.chance(20);
+        let is_recursive = self.random.chance(20);
         let mut definitions = Vec::new();
-        for _ in 0..1 + self.dice.below(2) {
+        for _ in 0..1 + self.random.below(2) {
             let name = self.name('w');
-            let query = match is_recursive && self.dice.chance(60) {
+            let query = match is_recursive && self.random.chance(60) {
                 true => self.recursion(&name),
                 false => self.query(&Shape::named(), depth - 1),
             };
             let kind = self
-                .dice
+                .random
                 .one(["", "", "MATERIALIZED ", "NOT MATERIALIZED "]);
             let form = format!("{name} AS {kind}({{}})");
             definitions.push(Tree::form(Role::Plain, &form, vec![query.tree]));
@@ -170,7 +170,7 @@ impl Generator<'_> {
         };
         let first = self.from(0);
         self.scopes.push(scope(&first.fields));
-        let room = std::mem::replace(&mut self.room, 0);
+        let row_budget = std::mem::replace(&mut self.row_budget, 0);
         let start = self.value(Type::Text, 1).tree;
         self.scopes.pop();
         self.scopes.push(vec![
@@ -180,8 +180,8 @@ impl Generator<'_> {
         let next = self.value(Type::Text, 2).tree;
         let filter = Tree::optional(" AND {}", vec![self.value(Type::Bool, 1).tree]);
         self.scopes.pop();
-        self.room = room;
-        let union = self.dice.one(["UNION", "UNION ALL"]);
+        self.row_budget = row_budget;
+        let union = self.random.one(["UNION", "UNION ALL"]);
         let form = format!(
             "SELECT 1 AS i, {{}}::text AS t FROM {{}} {union} \
              SELECT {name}.i + 1, {{}}::text FROM {name} WHERE {name}.i < 4{{}}"
@@ -202,13 +202,13 @@ impl Generator<'_> {
     fn set_operation(&mut self, shape: &Shape, depth: usize) -> Query {
         let types = match &shape.types {
             Some(types) => types.clone(),
-            None => (0..1 + self.dice.below(3))
+            None => (0..1 + self.random.below(3))
                 .map(|_| self.any_type(true))
                 .collect(),
         };
         let arm = Shape {
             types: Some(types),
-            is_settled: true,
+            is_canonical: true,
             is_named: shape.is_named,
             is_first: false,
         };
@@ -217,7 +217,7 @@ impl Generator<'_> {
         for (field, other) in left.fields.iter_mut().zip(&right.fields) {
             field.expression.bits = field.expression.bits.max(other.expression.bits);
         }
-        let operation = self.dice.one([
+        let operation = self.random.one([
             "UNION",
             "UNION ALL",
             "UNION ALL",
@@ -240,8 +240,8 @@ impl Generator<'_> {
     /// ORDER BY all columns, with or without a limit.
     pub(super) fn limited(&mut self, query: Query) -> Query {
         let order = self.order();
-        let count = 1 + self.dice.below(4);
-        let limit = match self.dice.below(5) {
+        let count = 1 + self.random.below(4);
+        let limit = match self.random.below(5) {
             0 => String::new(),
             1 => format!(" OFFSET {count}"),
             2 => format!(" LIMIT {count} OFFSET 1"),
@@ -268,14 +268,14 @@ impl Generator<'_> {
             "({})",
         ];
         Tree {
-            role: Role::Order((0..4).map(|_| self.dice.one(forms)).collect()),
+            role: Role::Order((0..4).map(|_| self.random.one(forms)).collect()),
             parts: Vec::new(),
         }
     }
 
     /// WHERE, or nothing.
     pub(super) fn filter(&mut self, depth: usize) -> Tree {
-        match self.dice.chance(60) {
+        match self.random.chance(60) {
             true => Tree::optional(" WHERE {}", vec![self.value(Type::Bool, depth).tree]),
             false => Tree::empty(),
         }
@@ -287,7 +287,7 @@ impl Generator<'_> {
         let rows = from.rows;
         let (filter, group, items) = self.for_each_of(rows, |generator| {
             let filter = generator.filter(depth);
-            let group = match generator.dice.below(100) {
+            let group = match generator.random.below(100) {
                 0..22 => generator.group(&from, depth),
                 22..36 => {
                     generator.windows(&from, depth);
@@ -295,15 +295,15 @@ impl Generator<'_> {
                 }
                 _ => Tree::empty(),
             };
-            let is_free = shape.types.is_none() && !shape.is_named && !shape.is_settled;
-            let items = match is_free && group.parts.is_empty() && generator.dice.chance(10) {
+            let is_free = shape.types.is_none() && !shape.is_named && !shape.is_canonical;
+            let items = match is_free && group.parts.is_empty() && generator.random.chance(10) {
                 true => (outputs(vec![Tree::text("*")]), Vec::new()),
                 false => generator.items(shape, depth),
             };
             (filter, group, items)
         });
         self.scopes.pop();
-        let distinct = match shape.is_settled && self.dice.chance(20) {
+        let distinct = match shape.is_canonical && self.random.chance(20) {
             _ if shape.is_first => Tree::text("DISTINCT ON (1) "),
             true => Tree::optional("DISTINCT ", Vec::new()),
             false => Tree::empty(),
@@ -324,8 +324,8 @@ impl Generator<'_> {
     fn items(&mut self, shape: &Shape, depth: usize) -> (Tree, Vec<Field>) {
         let types = match &shape.types {
             Some(types) => types.clone(),
-            None => (0..1 + self.dice.below(4))
-                .map(|_| self.near_type(shape.is_settled))
+            None => (0..1 + self.random.below(4))
+                .map(|_| self.near_type(shape.is_canonical))
                 .collect(),
         };
         let mut items = Vec::new();
@@ -333,17 +333,17 @@ impl Generator<'_> {
         for ty in types {
             let mut value = self.value(ty, depth);
             if shape.is_named {
-                value.tree = padded_rightly(value.tree);
+                value.tree = avoid_padding_bug(value.tree);
             }
-            if shape.is_settled {
-                value = value.settled();
+            if shape.is_canonical {
+                value = value.canonical();
             }
             let is_taken = fields.iter().any(|field| field.name == ty.column());
             let name = match is_taken {
                 true => self.name('c'),
                 false => ty.column().to_owned(),
             };
-            let item = match shape.is_named || self.dice.chance(40) {
+            let item = match shape.is_named || self.random.chance(40) {
                 true => Tree::form(
                     Role::Plain,
                     &format!("{{}} AS {name}"),
@@ -365,7 +365,7 @@ impl Generator<'_> {
 
 /// PostgreSQL 15 computes a comparison with ANY or ALL of an array after the outer join that pads it,
 /// and gives a truth value for NULL where the array is empty. Within COALESCE it computes it before.
-fn padded_rightly(column: Tree) -> Tree {
+fn avoid_padding_bug(column: Tree) -> Tree {
     let sql = column.sql();
     match sql.contains(" ANY (") || sql.contains("<> ALL (") {
         true => Tree::form(Role::Plain, "coalesce({}, NULL)", vec![column]),

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use super::dice::Dice;
 use super::difference::{CANCELED, Kind, Verdict, shown};
 use super::generator::Generator;
 use super::pair::{Pair, Stopped};
+use super::random::Random;
 use super::shrink::{Case, Shrinker};
 use super::statement::Statement;
 use super::table::{NAMES, Table};
@@ -52,7 +52,7 @@ pub struct Findings {
     /// Statements that took too long on one of the servers.
     pub slow: usize,
     /// How often the server had to be started again.
-    pub deaths: usize,
+    pub restarts: usize,
 }
 
 /// Compares generated statements and prints every difference as a script.
@@ -81,7 +81,7 @@ pub fn generate(plan: &Plan) -> Result<Findings, Stopped> {
             eprintln!("{done} statements in {seconds} s: {different} different, {slow} slow");
         }
     }
-    run.findings.deaths = run.pair.deaths;
+    run.findings.restarts = run.pair.restarts;
     let findings = run.findings;
     println!(
         "generated statements: {} of {} records pass; {} of them errors, {} slow, {} refused, {} s",
@@ -105,14 +105,14 @@ struct Run {
 impl Run {
     /// One set of tables; returns the number of statements.
     fn round(&mut self, seed: u64, plan: &Plan) -> Result<usize, Stopped> {
-        let mut dice = Dice::new(seed);
-        let has_large = dice.chance(LARGE_PERCENT);
+        let mut random = Random::new(seed);
+        let has_large = random.chance(LARGE_PERCENT);
         let tables: Vec<Table> = NAMES
             .iter()
             .enumerate()
-            .map(|(index, name)| Table::new(name, has_large && index == 0, &mut dice))
+            .map(|(index, name)| Table::new(name, has_large && index == 0, &mut random))
             .collect();
-        let zone = dice.one(ZONES);
+        let zone = random.one(ZONES);
         self.zone = zone;
         self.pair.set_zone(zone)?;
         if let Err(error) = self.pair.build(&tables)? {
@@ -205,7 +205,7 @@ fn comment(text: &str) -> String {
 /// The statement of this seed.
 fn written(tables: &[Table], seed: u64) -> Statement {
     let mut generator = Generator::new(tables, seed);
-    match generator.dice.below(100) {
+    match generator.random.below(100) {
         0..20 => generator.prepared(),
         20..35 => Statement::new(generator.script()),
         35..40 => Statement::new(generator.mistake()),

@@ -1,6 +1,6 @@
 //! Tables that live for a few statements: their columns, constraints and rows.
 
-use super::dice::Dice;
+use super::random::Random;
 use super::tree::Tree;
 use super::types::{Expression, TYPES, Type, quoted};
 
@@ -46,7 +46,7 @@ impl Column {
             _ => self.ty.bits() + 1,
         };
         Expression {
-            is_settled: !self.ty.is_loose() || is_uniform,
+            is_canonical: !self.ty.has_multiple_forms() || is_uniform,
             is_column: true,
             ..Expression::new(self.ty, Tree::text(reference)).with_bits(bits)
         }
@@ -71,38 +71,38 @@ const KEY_BITS: u32 = 12;
 
 impl Table {
     /// A table under this name; `is_large` asks for thousands of rows.
-    pub(super) fn new(name: &'static str, is_large: bool, dice: &mut Dice) -> Self {
+    pub(super) fn new(name: &'static str, is_large: bool, random: &mut Random) -> Self {
         let mut columns = vec![Column {
             name: "k",
             ty: Type::Int4,
             declared: "int4",
-            rules: key_rules(dice),
+            rules: key_rules(random),
             is_indexed: false,
         }];
-        for _ in 0..1 + dice.below(6) {
-            let ty = dice.one(TYPES);
+        for _ in 0..1 + random.below(6) {
+            let ty = random.one(TYPES);
             if columns.iter().all(|column| column.name != ty.column()) {
-                columns.push(column(ty, dice));
+                columns.push(column(ty, random));
             }
         }
         let mut indexes = Vec::new();
-        if dice.chance(35) {
+        if random.chance(35) {
             let mut indexable: Vec<&mut Column> = columns
                 .iter_mut()
                 .filter(|column| is_indexable(column.ty))
                 .collect();
-            let chosen = dice.below(indexable.len());
+            let chosen = random.below(indexable.len());
             if let Some(column) = indexable.get_mut(chosen) {
                 column.is_indexed = true;
                 indexes.push(format!("CREATE INDEX ON {name} ({})", column.name));
             }
         }
         let count = match is_large {
-            true => LARGE_ROWS.start + dice.below(LARGE_ROWS.len()),
-            false => dice.below(SMALL_ROWS_MAX + 1),
+            true => LARGE_ROWS.start + random.below(LARGE_ROWS.len()),
+            false => random.below(SMALL_ROWS_MAX + 1),
         };
         let rows = (1..=count)
-            .map(|key| row(&columns, key, is_large, dice))
+            .map(|key| row(&columns, key, is_large, random))
             .collect();
         Self {
             name,
@@ -183,8 +183,8 @@ impl Table {
     }
 }
 
-fn key_rules(dice: &mut Dice) -> Vec<String> {
-    let rules: &[&str] = match dice.below(10) {
+fn key_rules(random: &mut Random) -> Vec<String> {
+    let rules: &[&str] = match random.below(10) {
         0..=4 => &["PRIMARY KEY"],
         5 => &["UNIQUE"],
         6 => &["NOT NULL"],
@@ -193,20 +193,20 @@ fn key_rules(dice: &mut Dice) -> Vec<String> {
     rules.iter().map(|rule| (*rule).to_owned()).collect()
 }
 
-fn column(ty: Type, dice: &mut Dice) -> Column {
+fn column(ty: Type, random: &mut Random) -> Column {
     let declared = match ty {
-        Type::Numeric => dice.one(["numeric", "numeric(10,2)", "numeric(12,4)"]),
-        Type::Varchar => dice.one(["varchar", "varchar(3)", "varchar(10)"]),
-        Type::Char => dice.one(["char(3)", "char(4)", "char(6)"]),
-        Type::Timestamp => dice.one(["timestamp", "timestamp", "timestamp(0)"]),
+        Type::Numeric => random.one(["numeric", "numeric(10,2)", "numeric(12,4)"]),
+        Type::Varchar => random.one(["varchar", "varchar(3)", "varchar(10)"]),
+        Type::Char => random.one(["char(3)", "char(4)", "char(6)"]),
+        Type::Timestamp => random.one(["timestamp", "timestamp", "timestamp(0)"]),
         Type::Numerics => "numeric[]",
         _ => ty.sql(),
     };
     let mut rules = Vec::new();
-    if dice.chance(15) {
+    if random.chance(15) {
         rules.push("NOT NULL".to_owned());
     }
-    if dice.chance(15) {
+    if random.chance(15) {
         rules.push(format!("DEFAULT {}", ty.constant()));
     }
     Column {
@@ -222,19 +222,19 @@ fn is_indexable(ty: Type) -> bool {
     ty.is_comparable()
 }
 
-fn row(columns: &[Column], key: usize, is_large: bool, dice: &mut Dice) -> Vec<Option<String>> {
+fn row(columns: &[Column], key: usize, is_large: bool, random: &mut Random) -> Vec<Option<String>> {
     let mut row = Vec::with_capacity(columns.len());
     for column in columns {
         let value = match column.ty {
             _ if column.name == "k" => key.to_string(),
-            _ if !column.is_not_null() && dice.chance(15) => {
+            _ if !column.is_not_null() && random.chance(15) => {
                 row.push(None);
                 continue;
             }
-            Type::Int4 | Type::Int8 | Type::Numeric if is_large && dice.chance(90) => {
-                dice.below(400).to_string()
+            Type::Int4 | Type::Int8 | Type::Numeric if is_large && random.chance(90) => {
+                random.below(400).to_string()
             }
-            ty => dice
+            ty => random
                 .pick(ty.values())
                 .copied()
                 .unwrap_or_default()

@@ -294,7 +294,7 @@ impl Type {
 
     /// Equal values may be written differently: 1.0 and 1.00, 1 day and 24:00:00, 0 and -0. PostgreSQL may
     /// return any of them.
-    pub(super) fn is_loose(self) -> bool {
+    pub(super) fn has_multiple_forms(self) -> bool {
         matches!(
             self,
             Self::Numeric
@@ -346,7 +346,7 @@ pub(super) struct Expression {
     /// written, since whether they are computed depends on the plan.
     pub(super) bits: u32,
     /// Equal values are written alike, although the type is loose.
-    pub(super) is_settled: bool,
+    pub(super) is_canonical: bool,
     /// May be named by a subquery.
     pub(super) is_column: bool,
 }
@@ -357,7 +357,7 @@ impl Expression {
             tree,
             ty,
             bits: ty.bits() + 1,
-            is_settled: !ty.is_loose(),
+            is_canonical: !ty.has_multiple_forms(),
             is_column: false,
         }
     }
@@ -373,7 +373,7 @@ impl Expression {
 
     /// The same value in the one form that all its equals have. The wrapper does not shrink: without
     /// it the answer would be open.
-    pub(super) fn settled(self) -> Self {
+    pub(super) fn canonical(self) -> Self {
         let form = match self.ty {
             Type::Numeric => "round({}, 4)",
             Type::Float4 => "({} + 0::float4)",
@@ -385,7 +385,7 @@ impl Expression {
         };
         Self {
             tree: Tree::form(Role::Plain, form, vec![self.tree]),
-            is_settled: true,
+            is_canonical: true,
             is_column: false,
             ..self
         }

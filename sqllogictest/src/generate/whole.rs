@@ -12,12 +12,12 @@ impl Generator<'_> {
     /// A query whose order counts in some cases.
     pub(super) fn whole_query(&mut self) -> Tree {
         let shape = Shape {
-            is_settled: self.dice.chance(40),
+            is_canonical: self.random.chance(40),
             ..Shape::default()
         };
-        let depth = self.dice.one(DEPTHS);
+        let depth = self.random.one(DEPTHS);
         let query = self.query(&shape, depth);
-        match shape.is_settled && !query.tree.is_ordered() {
+        match shape.is_canonical && !query.tree.is_ordered() {
             true => self.limited(query).tree,
             false => query.tree,
         }
@@ -26,9 +26,11 @@ impl Generator<'_> {
     /// Counts the answers of a subquery that must run once for each row. It names a column of a table:
     /// without one PostgreSQL runs it once.
     pub(super) fn volatile_count(&mut self) -> Tree {
-        let table = self.dice.one(NAMES);
-        let call = self.dice.one(["random()", "gen_random_uuid()"]);
-        let condition = self.dice.one(["q.k > 2", "q.k IS NOT NULL", "q.k % 2 = 0"]);
+        let table = self.random.one(NAMES);
+        let call = self.random.one(["random()", "gen_random_uuid()"]);
+        let condition = self
+            .random
+            .one(["q.k > 2", "q.k IS NOT NULL", "q.k % 2 = 0"]);
         Tree::text(format!(
             "SELECT count(r), count(DISTINCT r) \
              FROM (SELECT (SELECT {call} WHERE {condition}) AS r FROM {table} AS q) AS x"
@@ -47,8 +49,8 @@ impl Generator<'_> {
             ]
         });
         self.scopes.pop();
-        let group = self.dice.one(["1, 2", "(1), 2", "(1), (2)", "2, (g1)"]);
-        let order = self.dice.one([
+        let group = self.random.one(["1, 2", "(1), 2", "(1), (2)", "2, (g1)"]);
+        let order = self.random.one([
             "g1, g2, g3",
             "(g1) DESC, g2, (3)",
             "(2), (1), g3 DESC",
@@ -72,13 +74,13 @@ impl Generator<'_> {
         self.parameters = Some(Vec::new());
         let tree = self.whole_query();
         let types = self.parameters.take().unwrap_or_default();
-        let calls = (0..1 + self.dice.below(3))
+        let calls = (0..1 + self.random.below(3))
             .map(|_| types.iter().map(|&ty| self.argument(ty)).collect());
         let prepared = Prepared {
             calls: calls.collect(),
             types,
-            sends_binary: self.dice.chance(50),
-            returns_binary: self.dice.chance(60),
+            sends_binary: self.random.chance(50),
+            returns_binary: self.random.chance(60),
         };
         Statement {
             tree,
@@ -87,24 +89,24 @@ impl Generator<'_> {
     }
 
     fn argument(&mut self, ty: Type) -> Option<&'static str> {
-        match self.dice.chance(8) {
+        match self.random.chance(8) {
             true => None,
-            false => self.dice.pick(ty.values()).copied(),
+            false => self.random.pick(ty.values()).copied(),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::dice::Dice;
+    use super::super::random::Random;
     use super::super::table::Table;
     use super::*;
 
     fn tables(seed: u64) -> Vec<Table> {
-        let mut dice = Dice::new(seed);
+        let mut random = Random::new(seed);
         NAMES
             .iter()
-            .map(|name| Table::new(name, false, &mut dice))
+            .map(|name| Table::new(name, false, &mut random))
             .collect()
     }
 

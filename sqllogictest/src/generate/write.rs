@@ -23,19 +23,21 @@ impl Generator<'_> {
     pub(super) fn script(&mut self) -> Tree {
         self.has_large_keys = true;
         let mut steps = Vec::new();
-        let is_transaction = self.dice.chance(45);
+        let is_transaction = self.random.chance(45);
         if is_transaction {
             steps.push(Tree::text("BEGIN"));
         }
-        for number in 1..=1 + self.dice.below(4) {
-            if is_transaction && self.dice.chance(25) {
+        for number in 1..=1 + self.random.below(4) {
+            if is_transaction && self.random.chance(25) {
                 steps.extend(self.savepoint(number));
                 continue;
             }
             steps.extend(self.change(number));
         }
         if is_transaction {
-            steps.push(Tree::text(self.dice.one(["COMMIT", "COMMIT", "ROLLBACK"])));
+            steps.push(Tree::text(
+                self.random.one(["COMMIT", "COMMIT", "ROLLBACK"]),
+            ));
         }
         let read: Vec<Tree> = self
             .tables
@@ -43,7 +45,7 @@ impl Generator<'_> {
             .map(|table| Tree::text(format!("SELECT * FROM {}", table.name)))
             .collect();
         steps.extend(read);
-        if self.dice.chance(50) {
+        if self.random.chance(50) {
             steps.push(self.whole_query());
         }
         Tree {
@@ -56,14 +58,14 @@ impl Generator<'_> {
     fn savepoint(&mut self, number: usize) -> Vec<Tree> {
         let mut steps = vec![Tree::text("SAVEPOINT s")];
         steps.extend(self.change(number));
-        if self.dice.chance(50) {
-            steps.push(Tree::text(self.dice.one([
+        if self.random.chance(50) {
+            steps.push(Tree::text(self.random.one([
                 "SELECT 1 / 0",
                 "SELECT nothing",
                 "INSERT INTO a (k) VALUES ('x')",
             ])));
         }
-        steps.push(Tree::text(self.dice.one([
+        steps.push(Tree::text(self.random.one([
             "ROLLBACK TO s",
             "ROLLBACK TO s",
             "RELEASE s",
@@ -74,10 +76,10 @@ impl Generator<'_> {
     /// A write and the table after it.
     fn change(&mut self, number: usize) -> Vec<Tree> {
         let tables = self.tables;
-        let Some(table) = self.dice.pick(tables) else {
+        let Some(table) = self.random.pick(tables) else {
             return Vec::new();
         };
-        let write = match self.dice.below(10) {
+        let write = match self.random.below(10) {
             0..2 => self.insert_values(table, number),
             2 => self.insert_select(table, number),
             3..5 if table.has_unique_key() => self.upsert(table),
@@ -90,9 +92,9 @@ impl Generator<'_> {
 
     fn insert_values(&mut self, table: &Table, number: usize) -> Tree {
         let columns = self.chosen_columns(table);
-        let conflicts = table.has_unique_key() && self.dice.chance(15);
+        let conflicts = table.has_unique_key() && self.random.chance(15);
         let mut rows = Vec::new();
-        for row in 0..1 + self.dice.below(3) {
+        for row in 0..1 + self.random.below(3) {
             let mut values = vec![Tree::text(match conflicts {
                 true => "1".to_owned(),
                 false => (first_key(number) + row).to_string(),
@@ -117,7 +119,7 @@ impl Generator<'_> {
 
     fn insert_select(&mut self, table: &Table, number: usize) -> Tree {
         let tables = self.tables;
-        let source = self.dice.pick(tables).unwrap_or(table);
+        let source = self.random.pick(tables).unwrap_or(table);
         let source = self.target(source);
         let columns = self.chosen_columns(table);
         self.scopes.push(scope(&source.fields));
@@ -155,8 +157,8 @@ impl Generator<'_> {
     fn upsert(&mut self, table: &Table) -> Tree {
         let columns = self.chosen_columns(table);
         let mut rows = Vec::new();
-        let first = self.dice.below(5);
-        for row in 0..1 + self.dice.below(4) {
+        let first = self.random.below(5);
+        for row in 0..1 + self.random.below(4) {
             let mut values = vec![Tree::text((first + row).to_string())];
             for column in &columns {
                 values.push(self.assigned(column));
@@ -170,8 +172,8 @@ impl Generator<'_> {
         let mut offered = scope(&fields(table, table.name));
         offered.extend(scope(&fields(table, "excluded")));
         self.scopes.push(offered);
-        let action = match self.dice.pick(&columns) {
-            Some(column) if self.dice.chance(75) => {
+        let action = match self.random.pick(&columns) {
+            Some(column) if self.random.chance(75) => {
                 let value = self.assigned(column);
                 let filter = self.filter(1);
                 Tree::form(
@@ -180,7 +182,7 @@ impl Generator<'_> {
                     vec![value, filter],
                 )
             }
-            _ => Tree::text(self.dice.one(["DO NOTHING", "(k) DO NOTHING"])),
+            _ => Tree::text(self.random.one(["DO NOTHING", "(k) DO NOTHING"])),
         };
         self.scopes.pop();
         let returning = self.returning(table, table.name);
@@ -201,8 +203,11 @@ impl Generator<'_> {
         let alias = alias_of(&target);
         let columns = self.chosen_columns(table);
         // Another table joins by its key, so that at most one row meets a row of the target.
-        let other = match self.dice.chance(30) {
-            true => self.dice.pick(self.tables).map(|other| self.target(other)),
+        let other = match self.random.chance(30) {
+            true => self
+                .random
+                .pick(self.tables)
+                .map(|other| self.target(other)),
             false => None,
         };
         let mut offered = scope(&target.fields);
@@ -247,8 +252,11 @@ impl Generator<'_> {
 
     fn delete(&mut self, table: &Table) -> Tree {
         let target = self.target(table);
-        let other = match self.dice.chance(30) {
-            true => self.dice.pick(self.tables).map(|other| self.target(other)),
+        let other = match self.random.chance(30) {
+            true => self
+                .random
+                .pick(self.tables)
+                .map(|other| self.target(other)),
             false => None,
         };
         let mut offered = scope(&target.fields);
@@ -280,7 +288,7 @@ impl Generator<'_> {
         let filter = self.for_each_of(target.rows, |generator| generator.value(Type::Bool, 1).tree);
         self.scopes.pop();
         let name = table.name;
-        let form = self.dice.one([
+        let form = self.random.one([
             "WITH w AS (DELETE FROM {} WHERE {} RETURNING {}.k) SELECT count(*), sum(w.k), (SELECT count(*) FROM {}) FROM w",
             "WITH w AS (DELETE FROM {} WHERE {} RETURNING {}.*) SELECT k, k IN (SELECT k FROM {}) FROM w",
             "WITH w AS (UPDATE {} SET k = k + 100000000 WHERE {} RETURNING {}.k) SELECT w.k, x.k FROM w FULL JOIN {} AS x ON x.k = w.k",
@@ -318,16 +326,16 @@ impl Generator<'_> {
     fn chosen_columns<'t>(&mut self, table: &'t Table) -> Vec<&'t Column> {
         let others = table.columns.iter().skip(1);
         others
-            .filter(|column| column.needs_value() || self.dice.chance(60))
+            .filter(|column| column.needs_value() || self.random.chance(60))
             .collect()
     }
 
     fn returning(&mut self, table: &Table, alias: &str) -> Tree {
-        if self.dice.chance(50) {
+        if self.random.chance(50) {
             return Tree::empty();
         }
         self.scopes.push(scope(&fields(table, alias)));
-        let items: Vec<Tree> = (0..1 + self.dice.below(3))
+        let items: Vec<Tree> = (0..1 + self.random.below(3))
             .map(|_| {
                 let ty = self.near_type(false);
                 self.value(ty, 1).tree
@@ -381,7 +389,7 @@ fn fields(table: &Table, name: &str) -> Vec<Field> {
             name: column.name.to_owned(),
             expression: Expression {
                 // Writes put other values into the column than its table began with.
-                is_settled: !column.ty.is_loose(),
+                is_canonical: !column.ty.has_multiple_forms(),
                 bits: column.ty.bits() + 1,
                 ..expression
             },

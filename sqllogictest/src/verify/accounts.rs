@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::worker::{Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 const ACCOUNTS: u64 = 12;
@@ -12,7 +12,7 @@ const TOTAL: i64 = 1_200;
 /// The checker.
 #[derive(Default)]
 pub(super) struct Accounts {
-    /// Sums that were seen and are none.
+    /// Observed sums that differ from the total.
     wrong: Mutex<Vec<i64>>,
 }
 
@@ -38,7 +38,7 @@ impl Checker for Accounts {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE accounts SPLIT AT VALUES (4), (7), (10)")
     }
 
@@ -51,7 +51,7 @@ impl Checker for Accounts {
                 seen += sum(client, &format!("id > {middle}"))?;
                 Ok(())
             });
-            if ended.fate == Fate::Committed && seen != TOTAL {
+            if ended.fate == TxnOutcome::Committed && seen != TOTAL {
                 locked(&self.wrong).push(seen);
             }
             return;

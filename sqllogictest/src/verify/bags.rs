@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::worker::{Worker, numbers};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// Things in a bag that is a row, before another one is used: it is read and written whole.
@@ -15,7 +15,7 @@ const BAG: u64 = 200;
 #[derive(Default)]
 pub(super) struct Bags {
     things: AtomicU64,
-    fates: Mutex<BTreeMap<i64, Fate>>,
+    fates: Mutex<BTreeMap<i64, TxnOutcome>>,
 }
 
 impl Checker for Bags {
@@ -34,7 +34,7 @@ impl Checker for Bags {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE things SPLIT AT VALUES (500), (1500)")
     }
 
@@ -73,10 +73,12 @@ impl Checker for Bags {
         }
         for (thing, fate) in &*locked(&self.fates) {
             match (fate, there.contains(thing)) {
-                (Fate::Committed, false) if judged >= Level::RepeatableRead => {
+                (TxnOutcome::Committed, false) if judged >= Level::RepeatableRead => {
                     wrong.push(format!("{thing} was acknowledged and is not there"));
                 }
-                (Fate::Aborted, true) => wrong.push(format!("{thing} has failed and is there")),
+                (TxnOutcome::Aborted, true) => {
+                    wrong.push(format!("{thing} has failed and is there"))
+                }
                 _ => {}
             }
         }

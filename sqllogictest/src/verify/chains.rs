@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use super::worker::{Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// Ranges over which the rows of a chain are spread, one after the other.
@@ -39,7 +39,7 @@ impl Chains {
             "INSERT INTO chains VALUES ({}, {chain}, {next}) ON CONFLICT DO NOTHING",
             next % SLOTS
         );
-        if worker.statement(&insert).0.fate != Fate::Committed
+        if worker.statement(&insert).0.fate != TxnOutcome::Committed
             && let Some(begun) = locked(&self.begun).get_mut(chain)
         {
             // The same one is written until it is there.
@@ -65,7 +65,7 @@ impl Checker for Chains {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE chains SPLIT AT VALUES (1), (2), (3), (4)")
     }
 
@@ -101,7 +101,7 @@ impl Checker for Chains {
         });
         // None is there after one that is not.
         let whole = there.is_sorted_by(|earlier, later| earlier >= later);
-        if ended.fate == Fate::Committed && !whole {
+        if ended.fate == TxnOutcome::Committed && !whole {
             let text = format!("of rows {rows:?} of chain {chain}, these were there: {there:?}");
             locked(&self.wrong).push(text);
         }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::worker::{Ended, Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// The checker.
@@ -30,7 +30,7 @@ impl Checker for Counts {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE counts SPLIT AT VALUES (400), (800), (1200)")
     }
 
@@ -45,7 +45,7 @@ impl Checker for Counts {
                 .query(&format!("INSERT INTO counts VALUES ({id}, {n})"))
                 .map(drop)
         });
-        if ended.fate == Fate::Committed {
+        if ended.fate == TxnOutcome::Committed {
             locked(&self.numbers).push((ended, n));
         }
     }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn numbers_are_unique_and_grow() {
         let taken = |began, ended, n| {
-            let fate = Fate::Committed;
+            let fate = TxnOutcome::Committed;
             (Ended { fate, began, ended }, n)
         };
         let found = |mut all: Vec<_>| judge(&mut all, Level::Strict).len();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::worker::{Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// Steps after which two new rows are written.
@@ -37,7 +37,7 @@ impl Checker for Forks {
         vec!["CREATE TABLE forks (id bigint PRIMARY KEY)".to_owned()]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE forks SPLIT AT VALUES (1000000)")
     }
 
@@ -73,7 +73,7 @@ impl Checker for Forks {
             there[order[1]] = look(order[1])? > 0;
             Ok(())
         });
-        if ended.fate == Fate::Committed && there[0] != there[1] {
+        if ended.fate == TxnOutcome::Committed && there[0] != there[1] {
             let mut seen = locked(&self.seen);
             let seen = seen.entry(number_of).or_default();
             seen[0] |= there[0];

@@ -7,7 +7,7 @@ use petgraph::graph::{DiGraph, NodeIndex};
 
 /// The dependency that orders one transaction before another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) enum Why {
+pub(super) enum Dependency {
     /// Write-write: the other overwrote its write.
     Ww,
     /// Write-read: the other read its write.
@@ -21,7 +21,7 @@ pub(super) enum Why {
 /// The dependences between transactions, which are numbers.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
-    edges: BTreeSet<(usize, usize, Why)>,
+    edges: BTreeSet<(usize, usize, Dependency)>,
 }
 
 /// A cycle: each transaction with its dependency to the next one, and the last with that to the first.
@@ -29,21 +29,26 @@ pub(super) struct Graph {
 pub(super) struct Cycle {
     /// Its name after Adya.
     pub(super) name: &'static str,
-    pub(super) steps: Vec<(usize, Why)>,
+    pub(super) steps: Vec<(usize, Dependency)>,
 }
 
 /// The kinds of dependence that are looked at together, the worst anomalies first.
-const PASSES: [&[Why]; 4] = [
-    &[Why::Ww],
-    &[Why::Ww, Why::Wr],
-    &[Why::Ww, Why::Wr, Why::Rw],
-    &[Why::Ww, Why::Wr, Why::Rw, Why::Time],
+const PASSES: [&[Dependency]; 4] = [
+    &[Dependency::Ww],
+    &[Dependency::Ww, Dependency::Wr],
+    &[Dependency::Ww, Dependency::Wr, Dependency::Rw],
+    &[
+        Dependency::Ww,
+        Dependency::Wr,
+        Dependency::Rw,
+        Dependency::Time,
+    ],
 ];
 /// Ways on which a shorter cycle is looked for in one knot of transactions.
 const TRIED_MAX: usize = 200;
 
 impl Graph {
-    pub(super) fn add(&mut self, from: usize, to: usize, why: Why) {
+    pub(super) fn add(&mut self, from: usize, to: usize, why: Dependency) {
         if from != to {
             self.edges.insert((from, to, why));
         }
@@ -65,7 +70,7 @@ impl Graph {
         for (_, ends, txn) in events {
             if ends == 0 {
                 for earlier in &last {
-                    self.add(*earlier, txn, Why::Time);
+                    self.add(*earlier, txn, Dependency::Time);
                 }
                 before.insert(txn, last.clone());
             } else {
@@ -81,7 +86,7 @@ impl Graph {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
         for kinds in PASSES {
-            for knot in self.knots(kinds) {
+            for knot in self.strong_components(kinds) {
                 if knot.iter().any(|txn| seen.contains(txn)) {
                     continue;
                 }
@@ -94,7 +99,7 @@ impl Graph {
         found
     }
 
-    fn knots(&self, kinds: &[Why]) -> Vec<BTreeSet<usize>> {
+    fn strong_components(&self, kinds: &[Dependency]) -> Vec<BTreeSet<usize>> {
         let mut graph = DiGraph::<usize, ()>::new();
         let mut nodes: BTreeMap<usize, NodeIndex> = BTreeMap::new();
         for (from, to, _) in self.edges.iter().filter(|(.., why)| kinds.contains(why)) {
@@ -116,23 +121,23 @@ impl Graph {
     }
 
     /// The cycle of a knot with the fewest anti-dependences that is found soon.
-    fn cycle_in(&self, knot: &BTreeSet<usize>, kinds: &[Why]) -> Option<Cycle> {
-        let inside = |(from, to, why): &&(usize, usize, Why)| {
+    fn cycle_in(&self, knot: &BTreeSet<usize>, kinds: &[Dependency]) -> Option<Cycle> {
+        let inside = |(from, to, why): &&(usize, usize, Dependency)| {
             kinds.contains(why) && knot.contains(from) && knot.contains(to)
         };
         let edges: Vec<_> = self.edges.iter().filter(inside).copied().collect();
-        let without: Vec<Why> = kinds
+        let without: Vec<Dependency> = kinds
             .iter()
             .copied()
-            .filter(|why| *why != Why::Rw)
+            .filter(|why| *why != Dependency::Rw)
             .collect();
         // The last kind is the one that this pass adds.
         let new = *kinds.last()?;
-        let mut best: Option<Vec<(usize, Why)>> = None;
+        let mut best: Option<Vec<(usize, Dependency)>> = None;
         for allowed in [without.as_slice(), kinds] {
             let newest = edges.iter().filter(|edge| edge.2 == new);
             for (from, to, why) in newest.take(TRIED_MAX) {
-                let Some(mut way) = way(&edges, *to, *from, allowed) else {
+                let Some(mut way) = shortest_path(&edges, *to, *from, allowed) else {
                     continue;
                 };
                 way.insert(0, (*from, *why));
@@ -145,9 +150,9 @@ impl Graph {
             }
         }
         let steps = best?;
-        let count = |kind: Why| steps.iter().filter(|(_, why)| *why == kind).count();
-        let name = match (count(Why::Time), count(Why::Rw)) {
-            (0, 0) if count(Why::Wr) == 0 => "G0 (dirty write)",
+        let count = |kind: Dependency| steps.iter().filter(|(_, why)| *why == kind).count();
+        let name = match (count(Dependency::Time), count(Dependency::Rw)) {
+            (0, 0) if count(Dependency::Wr) == 0 => "G0 (dirty write)",
             (0, 0) => "G1c (circular information flow)",
             (0, 1) => "G-single (read skew or lost update)",
             (0, _) => "G2 (write skew)",
@@ -158,13 +163,13 @@ impl Graph {
 }
 
 /// The shortest way from one transaction to another, without the last one.
-fn way(
-    edges: &[(usize, usize, Why)],
+fn shortest_path(
+    edges: &[(usize, usize, Dependency)],
     from: usize,
     to: usize,
-    allowed: &[Why],
-) -> Option<Vec<(usize, Why)>> {
-    let mut came: BTreeMap<usize, (usize, Why)> = BTreeMap::new();
+    allowed: &[Dependency],
+) -> Option<Vec<(usize, Dependency)>> {
+    let mut came: BTreeMap<usize, (usize, Dependency)> = BTreeMap::new();
     let mut open = VecDeque::from([from]);
     while let Some(at) = open.pop_front() {
         if at == to {
@@ -194,7 +199,7 @@ fn way(
 mod tests {
     use super::*;
 
-    fn named(edges: &[(usize, usize, Why)]) -> Vec<&'static str> {
+    fn named(edges: &[(usize, usize, Dependency)]) -> Vec<&'static str> {
         let mut graph = Graph::default();
         for (from, to, why) in edges {
             graph.add(*from, *to, *why);
@@ -204,7 +209,7 @@ mod tests {
 
     #[test]
     fn cycles_are_named_by_what_they_are_made_of() {
-        use Why::{Rw, Time, Wr, Ww};
+        use Dependency::{Rw, Time, Wr, Ww};
         assert_eq!(named(&[(1, 2, Ww), (2, 3, Rw), (1, 3, Time)]), [""; 0]);
         assert_eq!(named(&[(1, 2, Ww), (2, 1, Ww)]), ["G0 (dirty write)"]);
         let flow = "G1c (circular information flow)";
@@ -229,10 +234,10 @@ mod tests {
             (4, 31, 40),
             (5, 20, 25),
         ]);
-        let expected = [(1, 3), (1, 5), (3, 4)].map(|(a, b)| (a, b, Why::Time));
+        let expected = [(1, 3), (1, 5), (3, 4)].map(|(a, b)| (a, b, Dependency::Time));
         let mut expected = BTreeSet::from(expected);
-        expected.insert((2, 4, Why::Time));
-        expected.insert((5, 4, Why::Time));
+        expected.insert((2, 4, Dependency::Time));
+        expected.insert((5, 4, Dependency::Time));
         // 2 ends as 5 begins.
         assert_eq!(graph.edges, expected);
     }

@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::graph::{Cycle, Graph, Why};
+use super::graph::{Cycle, Dependency, Graph};
 use super::worker::{Ended, Worker};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, Outcome, WireError};
 
 /// Lists that are in use at one time.
@@ -75,7 +75,7 @@ impl Checker for Lists {
         vec!["CREATE TABLE lists (k bigint PRIMARY KEY, v text NOT NULL)".to_owned()]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         // Neighbours are in different ranges now and then.
         Some("ALTER TABLE lists SPLIT AT VALUES (3), (9), (15), (21), (40), (82), (123), (300)")
     }
@@ -116,7 +116,7 @@ impl Checker for Lists {
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();
         let ended = Ended {
-            fate: Fate::Committed,
+            fate: TxnOutcome::Committed,
             began: u64::MAX - 1,
             ended: u64::MAX,
         };
@@ -126,7 +126,7 @@ impl Checker for Lists {
 }
 
 /// The writers and readers of the values, over all transactions.
-struct Known<'a> {
+struct ValueIndex<'a> {
     history: &'a [Txn],
     /// The writer of each value.
     writers: BTreeMap<u64, usize>,
@@ -135,7 +135,7 @@ struct Known<'a> {
     wrong: BTreeSet<String>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> ValueIndex<'a> {
     fn of(history: &'a [Txn]) -> Self {
         let mut known = Self {
             history,
@@ -170,7 +170,7 @@ impl<'a> Known<'a> {
     fn reads(&self) -> Vec<(usize, u64, &'a [u64])> {
         let mut all = Vec::new();
         for (txn, of) in self.history.iter().enumerate() {
-            if of.ended.fate != Fate::Committed {
+            if of.ended.fate != TxnOutcome::Committed {
                 continue;
             }
             for (at, op) in of.ops.iter().enumerate() {
@@ -187,12 +187,12 @@ impl<'a> Known<'a> {
     }
 
     /// Whether a transaction is known to have committed.
-    fn took_place(&self, txn: usize) -> bool {
+    fn is_committed(&self, txn: usize) -> bool {
         self.history.get(txn).is_some_and(|of| match of.ended.fate {
-            Fate::Committed => true,
-            Fate::Aborted => false,
+            TxnOutcome::Committed => true,
+            TxnOutcome::Aborted => false,
             // If any of it is there.
-            Fate::Unknown => of.ops.iter().any(|op| match op {
+            TxnOutcome::Unknown => of.ops.iter().any(|op| match op {
                 Op::Append(k, value) => self.orders.get(k).is_some_and(|o| o.contains(value)),
                 Op::Read(..) => false,
             }),
@@ -217,7 +217,7 @@ impl<'a> Known<'a> {
                         let odd = format!("list {k} has {value}, which nobody wrote");
                         self.wrong.insert(odd);
                     }
-                    Some(Fate::Aborted) => {
+                    Some(TxnOutcome::Aborted) => {
                         let odd = format!(
                             "list {k} has {value}, whose transaction failed (G1a, aborted read)"
                         );
@@ -244,7 +244,7 @@ impl<'a> Known<'a> {
         for (txn, k, value) in self.appends() {
             let is_there = self.orders.get(&k).is_some_and(|o| o.contains(&value));
             let fate = self.history.get(txn).map(|of| of.ended.fate);
-            if fate == Some(Fate::Committed) && !is_there {
+            if fate == Some(TxnOutcome::Committed) && !is_there {
                 let lost = format!("{value} was appended to list {k}, and is not there");
                 self.wrong.insert(lost);
             }
@@ -271,24 +271,24 @@ impl<'a> Known<'a> {
         let mut graph = Graph::default();
         let writer = |value: &u64| {
             let writer = self.writers.get(value).copied();
-            writer.filter(|writer| self.took_place(*writer))
+            writer.filter(|writer| self.is_committed(*writer))
         };
         for order in self.orders.values() {
             for pair in order.windows(2) {
                 if let [a, b] = pair
                     && let (Some(a), Some(b)) = (writer(a), writer(b))
                 {
-                    graph.add(a, b, Why::Ww);
+                    graph.add(a, b, Dependency::Ww);
                 }
             }
         }
         for (txn, k, list) in self.reads() {
             if let Some(writer) = list.last().and_then(writer) {
-                graph.add(writer, txn, Why::Wr);
+                graph.add(writer, txn, Dependency::Wr);
             }
             let order = self.orders.get(&k).and_then(|order| order.get(list.len()));
             if let Some(next) = order.and_then(writer) {
-                graph.add(txn, next, Why::Rw);
+                graph.add(txn, next, Dependency::Rw);
             }
         }
         graph
@@ -301,10 +301,10 @@ impl<'a> Known<'a> {
                 continue;
             };
             let why = match why {
-                Why::Ww => "was written over by",
-                Why::Wr => "was read by",
-                Why::Rw => "did not see",
-                Why::Time => "was over before",
+                Dependency::Ww => "was written over by",
+                Dependency::Wr => "was read by",
+                Dependency::Rw => "did not see",
+                Dependency::Time => "was over before",
             };
             // Long lists are hard to read in a report.
             let short = |op: &Op| match op {
@@ -332,11 +332,11 @@ fn is_forbidden(name: &str, judged: Level) -> bool {
 }
 
 fn judge(history: &[Txn], judged: Level) -> Vec<String> {
-    let mut known = Known::of(history);
+    let mut known = ValueIndex::of(history);
     known.check_lists(judged);
     let mut graph = known.graph();
     if judged == Level::Strict {
-        let committed = |(_, of): &(usize, &Txn)| of.ended.fate == Fate::Committed;
+        let committed = |(_, of): &(usize, &Txn)| of.ended.fate == TxnOutcome::Committed;
         let times = history.iter().enumerate().filter(committed);
         let times = times.map(|(txn, of)| (txn, of.ended.began, of.ended.ended));
         graph.add_times(&times.collect::<Vec<_>>());
@@ -357,9 +357,9 @@ mod tests {
             let mut words = line.split_whitespace();
             let (began, ended) = words.next().unwrap().split_once('-').unwrap();
             let fate = match words.next().unwrap() {
-                "ok" => Fate::Committed,
-                "failed" => Fate::Aborted,
-                _ => Fate::Unknown,
+                "ok" => TxnOutcome::Committed,
+                "failed" => TxnOutcome::Aborted,
+                _ => TxnOutcome::Unknown,
             };
             let op = |word: &str| match word.split_once('+') {
                 Some((k, value)) => Op::Append(k.parse().unwrap(), value.parse().unwrap()),

@@ -129,7 +129,7 @@ const SHOWN_MAX: usize = 5;
 
 /// How a transaction ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum TxnOutcome {
     /// It was acknowledged.
     Committed,
     /// It has changed nothing.
@@ -144,13 +144,13 @@ trait Checker: Sync {
     fn name(&self) -> &'static str;
     /// The anomalies that it detects.
     fn about(&self) -> &'static str;
-    /// Statements that make its tables, in the schema of all.
+    /// Statements that create its tables in the shared schema.
     fn tables(&self) -> Vec<String>;
-    /// Where a table is to be cut into ranges, where there are such.
-    fn cuts(&self) -> Option<&'static str> {
+    /// Where to split a table into ranges, if the server has ranges.
+    fn split_points(&self) -> Option<&'static str> {
         None
     }
-    /// Does one thing as one client.
+    /// Runs one operation of one client.
     fn step(&self, worker: &mut Worker<'_>);
     /// Returns the anomalies, after all clients have stopped.
     fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError>;
@@ -203,7 +203,7 @@ pub fn run(
     // Report a wrong address immediately.
     let reached = options.addresses.iter().map(Client::connect);
     reached.reduce(Result::or).ok_or(WireError::Closed)??;
-    let mut client = calm(options, |client| {
+    let mut client = with_retries(options, |client| {
         client.simple(&format!("DROP SCHEMA IF EXISTS {SCHEMA} CASCADE"))?;
         client.simple(&format!("CREATE SCHEMA {SCHEMA}"))
     })?;
@@ -211,7 +211,7 @@ pub fn run(
         for statement in checker.tables() {
             client.simple(&statement)?;
         }
-        if let Some(cuts) = checker.cuts() {
+        if let Some(cuts) = checker.split_points() {
             // Only Pontoon has ranges.
             let _ = client.simple(cuts);
         }
@@ -246,7 +246,7 @@ pub fn run(
     let mut verdicts = Vec::new();
     for (checker, tally) in checkers.iter().zip(tallies) {
         let mut anomalies = Vec::new();
-        calm(options, |client| {
+        with_retries(options, |client| {
             anomalies = checker.verdict(client, options.judged)?;
             Ok(())
         })?;
@@ -260,14 +260,14 @@ pub fn run(
             anomalies,
         });
     }
-    calm(options, |client| {
+    with_retries(options, |client| {
         client.simple(&format!("DROP SCHEMA {SCHEMA} CASCADE"))
     })?;
     Ok(verdicts)
 }
 
 /// Retries an operation on the nodes in turn until one succeeds.
-fn calm<T>(
+fn with_retries<T>(
     options: &Options,
     mut what: impl FnMut(&mut Client) -> Result<T, WireError>,
 ) -> Result<Client, WireError> {

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::worker::{Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 const PAIRS: u64 = 4;
@@ -36,7 +36,7 @@ impl Checker for Pairs {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE pairs SPLIT AT VALUES (2)")
     }
 
@@ -54,7 +54,7 @@ impl Checker for Pairs {
             })?;
             Ok(())
         });
-        if ended.fate == Fate::Committed && there == 0 {
+        if ended.fate == TxnOutcome::Committed && there == 0 {
             locked(&self.empty).push(pair);
         }
     }

@@ -3,14 +3,14 @@
 use std::sync::Mutex;
 
 use super::worker::{Ended, Worker, number, numbers};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 const REGISTERS: u64 = 5;
 
 /// One use of a register: the number of the write that was seen or done.
 #[derive(Clone, Copy, Debug)]
-struct Use {
+struct RegisterAccess {
     register: u64,
     ended: Ended,
     writes: bool,
@@ -20,7 +20,7 @@ struct Use {
 /// The checker.
 #[derive(Default)]
 pub(super) struct Registers {
-    uses: Mutex<Vec<Use>>,
+    uses: Mutex<Vec<RegisterAccess>>,
 }
 
 impl Checker for Registers {
@@ -39,7 +39,7 @@ impl Checker for Registers {
         ]
     }
 
-    fn cuts(&self) -> Option<&'static str> {
+    fn split_points(&self) -> Option<&'static str> {
         Some("ALTER TABLE registers SPLIT AT VALUES (2), (4)")
     }
 
@@ -65,8 +65,8 @@ impl Checker for Registers {
                 client.query(&write).map(drop)
             })
         };
-        if ended.fate == Fate::Committed {
-            locked(&self.uses).push(Use {
+        if ended.fate == TxnOutcome::Committed {
+            locked(&self.uses).push(RegisterAccess {
                 register,
                 ended,
                 writes,
@@ -81,7 +81,7 @@ impl Checker for Registers {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "there are few registers")]
-fn judge(uses: &mut [Use], judged: Level) -> Vec<String> {
+fn judge(uses: &mut [RegisterAccess], judged: Level) -> Vec<String> {
     let mut wrong = Vec::new();
     if judged < Level::RepeatableRead {
         return wrong;
@@ -107,7 +107,7 @@ fn judge(uses: &mut [Use], judged: Level) -> Vec<String> {
     }
     // In the order in which they began, beside those that were over by then.
     uses.sort_unstable_by_key(|of| of.ended.began);
-    let mut over: Vec<Use> = uses.to_vec();
+    let mut over: Vec<RegisterAccess> = uses.to_vec();
     over.sort_unstable_by_key(|of| of.ended.ended);
     let mut over = over.into_iter().peekable();
     let mut newest = [0; REGISTERS as usize + 1];
@@ -138,10 +138,10 @@ mod tests {
     use super::*;
 
     fn found(uses: &[(u64, u64, bool, i64)]) -> usize {
-        let of = |(began, ended, writes, version): &(u64, u64, bool, i64)| Use {
+        let of = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,
             ended: Ended {
-                fate: Fate::Committed,
+                fate: TxnOutcome::Committed,
                 began: *began,
                 ended: *ended,
             },

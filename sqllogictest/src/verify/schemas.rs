@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::worker::{Worker, number};
-use super::{Checker, Fate, Level, locked};
+use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// By the index on `n`, where there is one, and without it.
@@ -66,7 +66,7 @@ impl Checker for Schemas {
                     }
                     Ok(())
                 });
-                if ended.fate == Fate::Committed && counts[0] != counts[1] {
+                if ended.fate == TxnOutcome::Committed && counts[0] != counts[1] {
                     let text = format!("{} rows by the index, {} without", counts[0], counts[1]);
                     locked(&self.wrong).push(text);
                 }

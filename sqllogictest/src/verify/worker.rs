@@ -6,13 +6,13 @@ use std::time::Instant;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use super::{Fate, Options, SCHEMA, Tally, locked};
+use super::{Options, SCHEMA, Tally, TxnOutcome, locked};
 use crate::wire::{Client, Outcome, WireError};
 
 /// The outcome and the times of a transaction, in nanoseconds since the checkers began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Ended {
-    pub(super) fate: Fate,
+    pub(super) fate: TxnOutcome,
     pub(super) began: u64,
     pub(super) ended: u64,
 }
@@ -102,11 +102,11 @@ impl<'a> Worker<'a> {
         done
     }
 
-    fn end(&self, began: u64, fate: Fate) -> Ended {
+    fn end(&self, began: u64, fate: TxnOutcome) -> Ended {
         let count = match fate {
-            Fate::Committed => &self.tally.committed,
-            Fate::Aborted => &self.tally.failed,
-            Fate::Unknown => &self.tally.unknown,
+            TxnOutcome::Committed => &self.tally.committed,
+            TxnOutcome::Aborted => &self.tally.failed,
+            TxnOutcome::Unknown => &self.tally.unknown,
         };
         count.fetch_add(1, Ordering::Relaxed);
         let ended = self.now();
@@ -128,13 +128,13 @@ impl<'a> Worker<'a> {
         });
         if done.is_err() {
             // No commit was sent.
-            return self.end(began, Fate::Aborted);
+            return self.end(began, TxnOutcome::Aborted);
         }
         let fate = match self.with(|client| client.query("COMMIT")) {
-            Ok(outcome) if outcome.tag == "COMMIT" => Fate::Committed,
-            Ok(_) => Fate::Aborted,
-            Err(error) if error.code().is_some_and(is_refusal) => Fate::Aborted,
-            Err(_) => Fate::Unknown,
+            Ok(outcome) if outcome.tag == "COMMIT" => TxnOutcome::Committed,
+            Ok(_) => TxnOutcome::Aborted,
+            Err(error) if error.code().is_some_and(is_refusal) => TxnOutcome::Aborted,
+            Err(_) => TxnOutcome::Unknown,
         };
         self.end(began, fate)
     }
@@ -143,11 +143,11 @@ impl<'a> Worker<'a> {
     pub(super) fn statement(&mut self, sql: &str) -> (Ended, Outcome) {
         let began = self.now();
         let (fate, outcome) = match self.with(|client| client.query(sql)) {
-            Ok(outcome) => (Fate::Committed, outcome),
+            Ok(outcome) => (TxnOutcome::Committed, outcome),
             Err(error) if error.code().is_some_and(is_refusal) => {
-                (Fate::Aborted, Outcome::default())
+                (TxnOutcome::Aborted, Outcome::default())
             }
-            Err(_) => (Fate::Unknown, Outcome::default()),
+            Err(_) => (TxnOutcome::Unknown, Outcome::default()),
         };
         (self.end(began, fate), outcome)
     }

@@ -15,7 +15,7 @@ use super::message::{MessageCodec, Request, Response};
 use crate::certs::Credentials;
 use crate::rpc::handshake::gone;
 use crate::rpc::server::{RpcListener, wait_for};
-use crate::rpc::socket::{Caller, Proof};
+use crate::rpc::socket::{Caller, PeerAuthentication};
 
 /// The service and its one method.
 pub(in crate::rpc) const PATH: &str = "/pontoon.Watch/Watch";
@@ -30,7 +30,7 @@ pub(in crate::rpc) struct Service(pub(in crate::rpc) Arc<RpcListener>);
 
 /// The state of a watch between pages.
 struct Page {
-    front: Arc<RpcListener>,
+    sql_listener: Arc<RpcListener>,
     caller: Option<Caller>,
     topics: Vec<Topic>,
     since: Timestamp,
@@ -63,7 +63,7 @@ impl Service {
             TryAcquireError::Closed => Status::unavailable("the node shuts down"),
         })?;
         Ok(Page {
-            front: Arc::clone(&self.0),
+            sql_listener: Arc::clone(&self.0),
             caller,
             topics: match topics.is_empty() {
                 true => Topic::ALL.to_vec(),
@@ -77,17 +77,23 @@ impl Service {
 }
 
 /// Authorizes a watch: a secure cluster requires the certificate of one of its current nodes.
-fn check_proof(front: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
-    if let Credentials::Insecure = front.network.identity().credentials() {
+fn check_proof(sql_listener: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
+    if let Credentials::Insecure = sql_listener.network.identity().credentials() {
         return Ok(());
     }
-    match caller.map_or(Proof::Plain, |caller| caller.proof) {
-        Proof::Node(name) if name.cluster != front.network.identity().cluster() => Err(
-            Status::permission_denied("the certificate of the caller is one of another cluster"),
-        ),
-        Proof::Node(name) if front.network.view_cache().is_gone(name.node) => Err(gone(name.node)),
-        Proof::Node(_) => Ok(()),
-        Proof::Nothing | Proof::Plain => Err(Status::unauthenticated(
+    match caller.map_or(PeerAuthentication::Plain, |caller| caller.proof) {
+        PeerAuthentication::Node(name)
+            if name.cluster != sql_listener.network.identity().cluster() =>
+        {
+            Err(Status::permission_denied(
+                "the certificate of the caller is one of another cluster",
+            ))
+        }
+        PeerAuthentication::Node(name) if sql_listener.network.view_cache().is_gone(name.node) => {
+            Err(gone(name.node))
+        }
+        PeerAuthentication::Node(_) => Ok(()),
+        PeerAuthentication::Nothing | PeerAuthentication::Plain => Err(Status::unauthenticated(
             "the caller shows no certificate of this cluster",
         )),
     }
@@ -100,7 +106,7 @@ impl Page {
         }
         let told = tokio::select! {
             told = self.ask() => told,
-            () = wait_for(self.front.shutdown.clone()) => {
+            () = wait_for(self.sql_listener.shutdown.clone()) => {
                 Err(Status::unavailable("the node shuts down: go on at another"))
             }
         };
@@ -113,8 +119,8 @@ impl Page {
 
     async fn ask(&self) -> Result<Response, Status> {
         // The caller may have been decommissioned since the last page.
-        check_proof(&self.front, self.caller)?;
-        let handler = &self.front.handler;
+        check_proof(&self.sql_listener, self.caller)?;
+        let handler = &self.sql_listener.handler;
         let watched = handler.watch(self.topics.clone(), self.since, INTERVAL);
         let watched = watched.await.and_then(Response::try_from);
         watched.map_err(|error| match error {

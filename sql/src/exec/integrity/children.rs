@@ -146,7 +146,7 @@ async fn act(
                 txn.release(before)?;
                 return Ok(events);
             }
-            Err(error) if is_rerun(&error) => txn.unwrite(before)?,
+            Err(error) if is_rerun(&error) => txn.undo_writes(before)?,
             Err(error) => return Err(error),
         }
     }

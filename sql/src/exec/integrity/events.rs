@@ -123,7 +123,7 @@ impl Events {
             }
             if let Some(events) = self.take_many(subject) {
                 let link = Link::new(table.oid, foreign_key, cx)?;
-                let left = parents::unsettled(&link, events).boxed().await?;
+                let left = parents::pending_children(&link, events).boxed().await?;
                 let mut lists = self.0.lock();
                 let list = lists.entry(subject).or_default();
                 list.events.extend(left);

@@ -234,7 +234,7 @@ impl<'a> Link<'a> {
             .child_path
             .as_ref()
             .is_some_and(|path| !key::is_primary(path.index));
-        let txn = self.cx.txn.as_written().unvalidated();
+        let txn = self.cx.txn.with_current_writes().unvalidated();
         let (storage, keys) = (self.child.storage, Keys::Spans(spans));
         RowReader::new(txn, storage, keys, through_index, ScanOptions::default())
     }

@@ -53,7 +53,7 @@ async fn look_up<'e>(
 }
 
 /// The children that must be checked again when their statement has ended.
-pub(super) async fn unsettled(
+pub(super) async fn pending_children(
     link: &Link<'_>,
     children: Vec<Event>,
 ) -> Result<Vec<Event>, SqlError> {

@@ -12,7 +12,7 @@ use crate::eval::{NoRow, eval, holds};
 use crate::exec::context::ExecContext;
 use crate::exec::rows::{Env, Slots};
 use crate::exec::write::{
-    Returned, RowChange, apply, check_row, insert_all, outcome, rows_together,
+    Returned, RowChange, apply, check_row, insert_all, outcome, rows_per_batch,
 };
 use crate::plan::access::{Keys, resolve};
 use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
@@ -74,7 +74,9 @@ pub async fn run(plan: &PointPlan, cx: &ExecContext) -> Result<Option<Outcome>, 
                 tag: RowsTag::Counted("SELECT"),
             }))
         }
-        PointPlan::Insert { rows, insert } if rows.len() > rows_together(&insert.table) => Ok(None),
+        PointPlan::Insert { rows, insert } if rows.len() > rows_per_batch(&insert.table) => {
+            Ok(None)
+        }
         PointPlan::Insert { rows, insert } => {
             let mut values = Vec::with_capacity(rows.len());
             for row in rows {

@@ -43,7 +43,7 @@ pub struct Shuffled {
     pub(super) read_at: Timestamp,
     /// The broadcast inputs of every consumer.
     pub(super) exchange_inputs: Vec<ExchangeInput>,
-    pub(super) account: Option<Arc<DistributionReport>>,
+    pub(super) fragment_stats: Option<Arc<DistributionReport>>,
 }
 
 /// The spans that a draft's scans read, grouped by leader.
@@ -86,48 +86,50 @@ pub async fn distribution(
     plan: &Plan,
     wanted: RequestedResult,
 ) -> Result<Option<Distribution>, SqlError> {
-    let mut known = nothing_known(executor);
+    let mut known = empty_broadcasts(executor);
     loop {
-        let Some((sql_peers, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
+        let Some((sql_peers, draft, ground)) = draft_with_spans(executor, plan, &wanted, &known)?
+        else {
             return Ok(None);
         };
-        if run_needs(executor, &draft, &mut known).await? {
+        if run_broadcast_inputs(executor, &draft, &mut known).await? {
             return distributed(executor, sql_peers, draft, ground, &known).map(Some);
         }
     }
 }
 
-fn nothing_known(executor: &Executor) -> Broadcasts {
+fn empty_broadcasts(executor: &Executor) -> Broadcasts {
     let cx = &executor.cx;
     Broadcasts::new(cx.txn.notes_reads(), cx.broadcast_max)
 }
 
 /// A dry run of distribution, for EXPLAIN: records the fragments in the statistics and returns the plans of
 /// the broadcast inputs. `None` if the plan is not distributed.
-pub fn placed<'p>(
+pub fn explain_distribution<'p>(
     executor: &Executor,
     plan: &'p Plan,
     wanted: RequestedResult,
 ) -> Result<Option<Vec<&'p Plan>>, SqlError> {
-    let known = nothing_known(executor);
-    let Some((sql_peers, draft, ground)) = drafted(executor, plan, &wanted, &known)? else {
+    let known = empty_broadcasts(executor);
+    let Some((sql_peers, draft, ground)) = draft_with_spans(executor, plan, &wanted, &known)?
+    else {
         return Ok(None);
     };
-    let needs = draft.all_needs().into_iter().map(|need| need.plan);
+    let needs = draft.broadcast_inputs().into_iter().map(|need| need.plan);
     let needs = needs.collect();
     // Assigning a fragment records it in the statistics.
     match distributed(executor, sql_peers, draft, ground, &known)? {
         Distribution::Spread(spread) if matches!(wanted, RequestedResult::Scan) => {
             drop(spread.in_order())
         }
-        Distribution::Spread(spread) => drop(spread.away()),
+        Distribution::Spread(spread) => drop(spread.remote_fragments()),
         Distribution::Shuffled(shuffled) => {
             for side in &shuffled.sides {
-                drop(side.away());
+                drop(side.remote_fragments());
             }
-            if let Some(account) = &shuffled.account {
+            if let Some(fragment_stats) = &shuffled.fragment_stats {
                 for partition in &shuffled.partitions {
-                    account.part(*partition, Vec::new());
+                    fragment_stats.part(*partition, Vec::new());
                 }
             }
         }
@@ -136,7 +138,7 @@ pub fn placed<'p>(
 }
 
 /// The draft of a plan and the spans it reads.
-fn drafted<'p>(
+fn draft_with_spans<'p>(
     executor: &Executor,
     plan: &'p Plan,
     wanted: &RequestedResult,
@@ -157,17 +159,17 @@ fn drafted<'p>(
 }
 
 /// Executes the broadcast inputs. Returns false if one is too large, and records that in `known`.
-async fn run_needs(
+async fn run_broadcast_inputs(
     executor: &Arc<Executor>,
     draft: &Draft<'_>,
     known: &mut Broadcasts,
 ) -> Result<bool, SqlError> {
-    for need in draft.all_needs() {
+    for need in draft.broadcast_inputs() {
         if known.rows(&need).is_some() {
             continue;
         }
         match small(executor, need.plan).await? {
-            Some(rows) => known.are(&need, rows),
+            Some(rows) => known.set_rows(&need, rows),
             None => {
                 known.is_large(&need);
                 return Ok(false);
@@ -227,10 +229,11 @@ fn distributed(
                 .zip(led)
                 .map(|(draft, led)| side(draft, led));
             let sides = sides.collect::<Result<_, _>>()?;
-            let account = executor.cx.account.as_ref();
+            let fragment_stats = executor.cx.fragment_stats.as_ref();
             let read = Arc::default();
-            let account =
-                account.map(|account| account.open(work.title(), sql_peers.me, Vec::new(), &read));
+            let fragment_stats = fragment_stats.map(|fragment_stats| {
+                fragment_stats.open(work.title(), sql_peers.me, Vec::new(), &read)
+            });
             Distribution::Shuffled(Shuffled {
                 work: Arc::new(work),
                 sides,
@@ -238,7 +241,7 @@ fn distributed(
                 sql_peers,
                 read_at: executor.cx.txn.read_timestamp(),
                 exchange_inputs,
-                account,
+                fragment_stats,
             })
         }
         (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Spread(DistributedScan::new(

@@ -125,7 +125,7 @@ impl Broadcasts {
         self.sides.insert(side.place.clone(), Side::Large);
     }
 
-    pub(super) fn are(&mut self, side: &Branch<'_>, rows: Bytes) {
+    pub(super) fn set_rows(&mut self, side: &Branch<'_>, rows: Bytes) {
         self.sides.insert(side.place.clone(), Side::Small(rows));
     }
 
@@ -162,13 +162,15 @@ impl<'p> Draft<'p> {
             RequestedResult::Scan => matches!(plan.op, Op::Scan(_)),
             RequestedResult::Joined => matches!(plan.op, Op::Join { .. }),
             RequestedResult::Groups => matches!(plan.op, Op::Aggregate { .. }),
-            RequestedResult::First(_) => gives_rows(plan),
+            RequestedResult::First(_) => returns_rows(plan),
         };
         let top = Branch {
             place: Vec::new(),
             plan,
         };
-        let draft = is_it.then(|| Self::drawn(&top, params, known)).flatten()?;
+        let draft = is_it
+            .then(|| Self::from_branch(&top, params, known))
+            .flatten()?;
         match wanted {
             RequestedResult::First(top) => draft.first(top, params),
             RequestedResult::Groups if known.is_guessed_large(plan) => Some(draft.merged(known)),
@@ -176,7 +178,7 @@ impl<'p> Draft<'p> {
         }
     }
 
-    fn drawn(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
+    fn from_branch(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
         if at.place.len() > DEPTH_MAX {
             return None;
         }
@@ -206,13 +208,13 @@ impl<'p> Draft<'p> {
             Op::Filter { input, conditions } => {
                 let mut conditions = conditions.clone();
                 let portable = make_portable(&mut conditions, params);
-                let draft = portable.then(|| Self::drawn(&at.below(0, input), params, known));
+                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
                 draft.flatten()?.and_then(Step::Filter(conditions))
             }
             Op::Project { input, exprs } => {
                 let mut exprs = exprs.clone();
                 let portable = make_portable(&mut exprs, params);
-                let draft = portable.then(|| Self::drawn(&at.below(0, input), params, known));
+                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
                 let step = Step::Project(exprs, plan.columns.clone());
                 draft.flatten()?.and_then(step)
             }
@@ -228,8 +230,8 @@ impl<'p> Draft<'p> {
                     let parts = call.args.iter_mut().chain(&mut call.filter);
                     portable = portable && make_portable(parts, params);
                 }
-                let draft = portable.then(|| Self::drawn(&at.below(0, input), params, known));
-                let mut draft = draft.flatten().filter(|draft| draft.gives_rows())?;
+                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
+                let mut draft = draft.flatten().filter(|draft| draft.returns_rows())?;
                 draft.work.groups = Some(Groups {
                     half: AggregateStage::First,
                     keys,
@@ -243,20 +245,20 @@ impl<'p> Draft<'p> {
     }
 
     /// All plans to execute and broadcast first, including those of its shuffled sides.
-    pub(super) fn all_needs(&self) -> Vec<Branch<'p>> {
+    pub(super) fn broadcast_inputs(&self) -> Vec<Branch<'p>> {
         let mut needs = self.needs.clone();
         if let Base::Shuffled(sides) = &self.base {
-            needs.extend(sides.iter().flat_map(|side| side.all_needs()));
+            needs.extend(sides.iter().flat_map(|side| side.broadcast_inputs()));
         }
         needs
     }
 
     fn and_then(mut self, step: Step) -> Option<Self> {
         self.work.steps.push(step);
-        self.gives_rows().then_some(self)
+        self.returns_rows().then_some(self)
     }
 
-    fn gives_rows(&self) -> bool {
+    fn returns_rows(&self) -> bool {
         self.work.half().is_none()
     }
 
@@ -290,7 +292,7 @@ impl<'p> Draft<'p> {
     /// Pushes a top-N into the draft.
     fn first(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
-        let can = make_portable(keys, params) && self.gives_rows() && top.most <= TOP_MAX;
+        let can = make_portable(keys, params) && self.returns_rows() && top.most <= TOP_MAX;
         if let Source::Table(rows) = &mut self.work.source {
             // Without sort keys a fragment stops early, so the scan may not cover the table.
             rows.of_all &= !top.keys.is_empty();
@@ -329,7 +331,7 @@ impl<'p> Draft<'p> {
         };
         let (of_left, of_right) = (at.below(0, left), at.below(1, right));
         let mut has_local_side = false;
-        for gives_left in ways(*kind, left, right) {
+        for gives_left in broadcast_sides(*kind, left, right) {
             let (spread, given) = if gives_left {
                 (&of_right, &of_left)
             } else {
@@ -338,7 +340,7 @@ impl<'p> Draft<'p> {
             if !known.may_be_small(given) {
                 continue;
             }
-            if let Some(mut draft) = Self::drawn(spread, params, known) {
+            if let Some(mut draft) = Self::from_branch(spread, params, known) {
                 let exchange_input = draft.exchange_inputs();
                 draft.needs.push(given.clone());
                 let step = joined(given.plan, exchange_input, gives_left);
@@ -351,8 +353,9 @@ impl<'p> Draft<'p> {
             return None;
         }
         let sides = vec![
-            Self::drawn(&of_left, params, known)?.shuffled(known, &keys, |key| key.left.clone())?,
-            Self::drawn(&of_right, params, known)?
+            Self::from_branch(&of_left, params, known)?
+                .shuffled(known, &keys, |key| key.left.clone())?,
+            Self::from_branch(&of_right, params, known)?
                 .shuffled(known, &keys, |key| key.right.clone())?,
         ];
         let work = FragmentOperators::with(Source::ExchangeInput(left.columns.clone(), left.rows));
@@ -391,7 +394,7 @@ impl<'p> Draft<'p> {
     ) -> Option<Self> {
         let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
-        let can = !keys.is_empty() && self.gives_rows() && self.may_be_shuffled(known);
+        let can = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(known);
         self.work.shuffle = Some(Shuffle {
             keys: Keys::Exprs(keys),
             partitions: 0,
@@ -403,7 +406,7 @@ impl<'p> Draft<'p> {
 
 /// The sides of a join that can be broadcast: those whose unmatched rows are not preserved. The smaller side
 /// comes first; true means left.
-fn ways(kind: JoinType, left: &Plan, right: &Plan) -> Vec<bool> {
+fn broadcast_sides(kind: JoinType, left: &Plan, right: &Plan) -> Vec<bool> {
     match kind {
         JoinType::Inner if right.rows > left.rows => vec![true, false],
         JoinType::Inner => vec![false, true],
@@ -414,10 +417,10 @@ fn ways(kind: JoinType, left: &Plan, right: &Plan) -> Vec<bool> {
 }
 
 /// Whether a plan is a scan or a non-lateral join under only filters and projections.
-fn gives_rows(plan: &Plan) -> bool {
+fn returns_rows(plan: &Plan) -> bool {
     match &plan.op {
         Op::Scan(_) | Op::Join { lateral: false, .. } => true,
-        Op::Filter { input, .. } | Op::Project { input, .. } => gives_rows(input),
+        Op::Filter { input, .. } | Op::Project { input, .. } => returns_rows(input),
         _ => false,
     }
 }

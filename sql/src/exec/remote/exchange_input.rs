@@ -15,7 +15,7 @@ use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
 use crate::exec::vector::leaf::OwnExec;
 
-use super::fetch::{Batches, Cursor, Pages, Reading};
+use super::fetch::{Batches, Cursor, Pages, SharedReadState};
 use super::serve::FragmentId;
 use super::wire::decode_batches;
 use crate::exec::remote::fragment::ExchangeInput;
@@ -47,7 +47,7 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
         Some(ExchangeInput::Shuffled { from, partitions }) => {
             let runtime = &executor.cx.runtime;
             let sql_peers = runtime.sql_peers();
-            let reading = Reading {
+            let reading = SharedReadState {
                 sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
                 runtime: Arc::clone(runtime),
                 txn: None,
@@ -67,14 +67,18 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
 }
 
 /// Streams one partition of a producer's output.
-fn shuffled(reading: &Reading, (node, number): (NodeId, FragmentId), partition: u32) -> Batches {
+fn shuffled(
+    reading: &SharedReadState,
+    (node, number): (NodeId, FragmentId),
+    partition: u32,
+) -> Batches {
     let cursor = Cursor {
         node,
         number,
         partition: Some(partition),
         sql_peers: reading.sql_peers.clone(),
         open: true,
-        account: None,
+        fragment_stats: None,
     };
     Pages::of(cursor, reading.clone()).batches()
 }

@@ -29,11 +29,11 @@ use crate::exec::remote::fragment::PlanFragment;
 use crate::exec::remote::stats::FragmentReport;
 
 /// Fragments opened ahead of the reader, so that nodes work in parallel.
-const AHEAD: usize = 4;
+const OPENED_AHEAD: usize = 4;
 /// Maximum attempts to close an abandoned fragment.
-const GIVEN_UP_MAX: usize = 3;
+const CLOSE_ATTEMPTS_MAX: usize = 3;
 /// Delay between those attempts.
-const GIVEN_UP_AGAIN: Duration = Duration::from_secs(1);
+const CLOSE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) type Batches = BoxStream<'static, DfResult<RecordBatch>>;
 
@@ -45,13 +45,13 @@ pub struct RemoteFragment {
     /// The fragment.
     pub part: PlanFragment,
     /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
-    pub instead: Option<Arc<dyn ExecutionPlan>>,
+    pub fallback: Option<Arc<dyn ExecutionPlan>>,
     /// Statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<FragmentReport>>,
+    pub fragment_stats: Option<Arc<FragmentReport>>,
 }
 
 /// A local or remote fragment.
-pub enum Placed {
+pub enum PlacedFragment {
     /// Local.
     Local(Arc<dyn ExecutionPlan>),
     /// Remote.
@@ -60,7 +60,7 @@ pub enum Placed {
 
 /// State shared by an operator's streams.
 #[derive(Clone)]
-pub(super) struct Reading {
+pub(super) struct SharedReadState {
     pub(super) sql_peers: SqlPeers,
     pub(super) runtime: Arc<Runtime>,
     /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
@@ -71,7 +71,7 @@ pub(super) struct Reading {
     pub(super) counts: Option<u32>,
 }
 
-impl Reading {
+impl SharedReadState {
     fn new(executor: &Executor, spread: &DistributedScan, schema: SchemaRef) -> Self {
         let work = &spread.work;
         Self {
@@ -100,19 +100,19 @@ impl Reading {
     }
 }
 
-/// An operator that gathers the rows of `here` and of all remote fragments, in any order.
+/// An operator that gathers the rows of `local` and of all remote fragments, in any order.
 pub fn gather(
     executor: &Executor,
     spread: &DistributedScan,
-    here: Arc<dyn ExecutionPlan>,
-    away: Vec<RemoteFragment>,
+    local: Arc<dyn ExecutionPlan>,
+    remote: Vec<RemoteFragment>,
 ) -> Arc<dyn ExecutionPlan> {
-    let schema = here.schema();
-    let reading = Reading::new(executor, spread, Arc::clone(&schema));
-    let away = Arc::new(away);
+    let schema = local.schema();
+    let reading = SharedReadState::new(executor, spread, Arc::clone(&schema));
+    let remote = Arc::new(remote);
     let start = move |inputs: Vec<SendableRecordBatchStream>| {
         let mut all: Vec<Batches> = Vec::new();
-        for part in away.iter() {
+        for part in remote.iter() {
             all.push(open_later(&reading, part));
         }
         // Last, so that the remote requests are sent before local work starts.
@@ -120,7 +120,7 @@ pub fn gather(
         let all = stream::select_all(all).boxed();
         Ok(reading.clone().counted(all))
     };
-    OwnExec::plan("gather", schema, vec![here], Arc::new(start))
+    OwnExec::plan("gather", schema, vec![local], Arc::new(start))
 }
 
 /// An operator that concatenates the rows of fragments in order.
@@ -128,9 +128,9 @@ pub fn in_order(
     executor: &Executor,
     spread: &DistributedScan,
     schema: SchemaRef,
-    parts: Vec<Placed>,
+    parts: Vec<PlacedFragment>,
 ) -> Arc<dyn ExecutionPlan> {
-    let reading = Reading::new(executor, spread, Arc::clone(&schema));
+    let reading = SharedReadState::new(executor, spread, Arc::clone(&schema));
     let parts = Arc::new(parts);
     let start = move |_: Vec<SendableRecordBatchStream>| {
         let (reading, parts) = (reading.clone(), Arc::clone(&parts));
@@ -139,31 +139,35 @@ pub fn in_order(
             let (reading, parts) = (own.clone(), Arc::clone(&parts));
             async move {
                 match parts.get(n) {
-                    Some(Placed::Local(exec)) => execute(&reading, exec),
-                    Some(Placed::Remote(away)) => open(&reading, away).await,
+                    Some(PlacedFragment::Local(exec)) => execute(&reading, exec),
+                    Some(PlacedFragment::Remote(remote)) => open(&reading, remote).await,
                     None => Ok(stream::empty().boxed()),
                 }
             }
         });
-        let rows = stream::iter(opened).buffered(AHEAD).flat_map(|part| {
-            part.unwrap_or_else(|error| stream::once(async { Err(into_datafusion(error)) }).boxed())
-        });
+        let rows = stream::iter(opened)
+            .buffered(OPENED_AHEAD)
+            .flat_map(|part| {
+                part.unwrap_or_else(|error| {
+                    stream::once(async { Err(into_datafusion(error)) }).boxed()
+                })
+            });
         Ok(reading.counted(rows.boxed()))
     };
     OwnExec::plan("parts", schema, Vec::new(), Arc::new(start))
 }
 
-fn execute(reading: &Reading, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
+fn execute(reading: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
     let stream = exec.execute(0, reading.runtime.task_context());
     let stream = stream.map_err(crate::exec::error::from_datafusion)?;
     Ok(stream.boxed())
 }
 
 /// Streams a fragment's rows, opening it at the first poll.
-pub(super) fn open_later(reading: &Reading, away: &RemoteFragment) -> Batches {
-    let (reading, away) = (reading.clone(), away.clone());
+pub(super) fn open_later(reading: &SharedReadState, remote: &RemoteFragment) -> Batches {
+    let (reading, remote) = (reading.clone(), remote.clone());
     let opened = async move {
-        match open(&reading, &away).await {
+        match open(&reading, &remote).await {
             Ok(batches) => batches,
             Err(error) => stream::once(async { Err(into_datafusion(error)) }).boxed(),
         }
@@ -172,27 +176,27 @@ pub(super) fn open_later(reading: &Reading, away: &RemoteFragment) -> Batches {
 }
 
 /// Opens a fragment on its node, or locally if that node refuses or does not respond.
-async fn open(reading: &Reading, away: &RemoteFragment) -> Result<Batches, SqlError> {
+async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
-        node: away.node,
+        node: remote.node,
         number: reading.runtime.next_fragment_id(),
         partition: None,
         sql_peers: reading.sql_peers.clone(),
         open: true,
-        account: away.account.clone(),
+        fragment_stats: remote.fragment_stats.clone(),
     };
-    if let Some(account) = &away.account {
-        account.begin();
+    if let Some(fragment_stats) = &remote.fragment_stats {
+        fragment_stats.begin();
     }
-    let peer_request = PeerRequest::Open(cursor.number, away.part.clone());
+    let peer_request = PeerRequest::Open(cursor.number, remote.part.clone());
     let mut first = cursor.page(&peer_request).await?;
     if let Err(reason) = &first {
-        if let Some(account) = &away.account {
-            account.instead(reason);
+        if let Some(fragment_stats) = &remote.fragment_stats {
+            fragment_stats.fallback(reason);
         }
-        tracing::debug!(node = %away.node, reason, "a part of a query is run here instead");
-        if let Some(instead) = &away.instead {
-            return execute(reading, instead);
+        tracing::debug!(node = %remote.node, reason, "a part of a query is run here instead");
+        if let Some(fallback) = &remote.fallback {
+            return execute(reading, fallback);
         }
         cursor.node = reading.sql_peers.me;
         first = cursor.page(&peer_request).await?;
@@ -221,7 +225,7 @@ pub(super) struct Cursor {
     pub(super) partition: Option<u32>,
     pub(super) sql_peers: SqlPeers,
     pub(super) open: bool,
-    pub(super) account: Option<Arc<FragmentReport>>,
+    pub(super) fragment_stats: Option<Arc<FragmentReport>>,
 }
 
 impl Cursor {
@@ -278,7 +282,7 @@ impl Drop for Cursor {
             let (sql_peers, node) = (self.sql_peers.clone(), self.node);
             runtime.spawn(async move {
                 // If no request arrives, the fragment's lease expires.
-                for _ in 0..GIVEN_UP_MAX {
+                for _ in 0..CLOSE_ATTEMPTS_MAX {
                     if sql_peers
                         .others
                         .ask(node, peer_request.clone())
@@ -287,7 +291,7 @@ impl Drop for Cursor {
                     {
                         return;
                     }
-                    tokio::time::sleep(GIVEN_UP_AGAIN).await;
+                    tokio::time::sleep(CLOSE_RETRY_DELAY).await;
                 }
             });
         }
@@ -298,12 +302,12 @@ impl Drop for Cursor {
 pub(super) struct Pages {
     cursor: Cursor,
     ready: VecDeque<RecordBatch>,
-    reading: Reading,
+    reading: SharedReadState,
     renewal: Option<Renewal>,
 }
 
 impl Pages {
-    pub(super) fn of(cursor: Cursor, reading: Reading) -> Self {
+    pub(super) fn of(cursor: Cursor, reading: SharedReadState) -> Self {
         Self {
             cursor,
             ready: VecDeque::new(),
@@ -323,9 +327,9 @@ impl Pages {
 
     fn take(&mut self, (page, bytes): (Page, usize)) -> Result<(), SqlError> {
         let batches = decode_batches(&page.batches, &self.reading.schema)?;
-        if let Some(account) = &self.cursor.account {
+        if let Some(fragment_stats) = &self.cursor.fragment_stats {
             let rows = batches.iter().map(|batch| batch.num_rows() as u64);
-            account.page(rows.sum(), bytes as u64, page.read);
+            fragment_stats.page(rows.sum(), bytes as u64, page.read);
         }
         if let Some(txn) = &self.reading.txn {
             txn.note_reads(page.reads)?;

@@ -5,7 +5,7 @@ use pontoon_kv::NodeId;
 use tokio::task::JoinHandle;
 
 use super::SqlPeers;
-use super::serve::{FragmentId, KEPT_EVERY, PeerRequest};
+use super::serve::{FragmentId, PeerRequest, RENEW_INTERVAL};
 use super::wire::encode;
 
 /// Renews leases until dropped, because a fragment's readers may be slow or busy with other fragments.
@@ -19,7 +19,7 @@ impl Renewal {
                 Some(sql_peers.others.ask(*node, peer_request))
             };
             loop {
-                tokio::time::sleep(KEPT_EVERY).await;
+                tokio::time::sleep(RENEW_INTERVAL).await;
                 // A lease outlasts several lost renewals.
                 let _ = join_all(parts.iter().filter_map(renew)).await;
             }

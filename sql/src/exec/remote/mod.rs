@@ -38,9 +38,11 @@ mod spread;
 mod stats;
 mod wire;
 
-pub use distribution::{Distribution, RequestedResult, Shuffled, distribution, placed};
+pub use distribution::{
+    Distribution, RequestedResult, Shuffled, distribution, explain_distribution,
+};
 pub use exchange_input::exchange_input;
-pub use fetch::{Placed, RemoteFragment, gather, in_order, is_lost};
+pub use fetch::{PlacedFragment, RemoteFragment, gather, in_order, is_lost};
 pub use fragment::{ExchangeInput, PlanFragment};
 pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};

@@ -25,14 +25,14 @@ use crate::exec::remote::operators::{Keys, Shuffle};
 
 /// Sends rows to partitions.
 pub(super) struct Partitioner<'a> {
-    keys: Sorting,
+    keys: PartitionKey,
     converter: Option<RowConverter>,
     partitions: Vec<Partition>,
     finished: &'a Mutex<Finished>,
 }
 
 /// The partitioning key.
-enum Sorting {
+enum PartitionKey {
     By(Vec<Arc<dyn PhysicalExpr>>),
     First(usize),
 }
@@ -53,7 +53,7 @@ impl<'a> Partitioner<'a> {
             bytes: 0,
         };
         Self {
-            keys: Sorting::First(0),
+            keys: PartitionKey::First(0),
             converter: None,
             partitions: to.into_iter().map(partition).collect(),
             finished,
@@ -65,7 +65,7 @@ impl<'a> Partitioner<'a> {
         let keys = match &shuffle.keys {
             Keys::Exprs(keys) => keys,
             Keys::First(count) => {
-                self.keys = Sorting::First(*count);
+                self.keys = PartitionKey::First(*count);
                 return;
             }
         };
@@ -73,11 +73,11 @@ impl<'a> Partitioner<'a> {
         let keys = keys.iter().map(|(key, form)| {
             VectorExpr::physical(Arc::clone(&evaluator), Arc::new(key.clone()), *form)
         });
-        self.keys = Sorting::By(keys.collect());
+        self.keys = PartitionKey::By(keys.collect());
     }
 
     /// Whether all consumers are closed.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn has_no_consumers(&self) -> bool {
         self.partitions
             .iter()
             .all(|partition| partition.to.is_none())
@@ -85,7 +85,7 @@ impl<'a> Partitioner<'a> {
 
     /// Routes the rows of a batch to their partitions.
     pub(super) async fn take(&mut self, batch: &RecordBatch) -> Result<(), SqlError> {
-        for (number, rows) in self.sorted(batch)?.into_iter().enumerate() {
+        for (number, rows) in self.partition_indexes(batch)?.into_iter().enumerate() {
             let Some(partition) = self.partitions.get_mut(number).filter(|_| !rows.is_empty())
             else {
                 continue;
@@ -101,14 +101,16 @@ impl<'a> Partitioner<'a> {
     }
 
     /// The row indexes for each partition.
-    fn sorted(&mut self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>, SqlError> {
+    fn partition_indexes(&mut self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>, SqlError> {
         let evaluated = |key: &Arc<dyn PhysicalExpr>| {
             let value = key.evaluate(batch)?;
             value.into_array(batch.num_rows())
         };
         let keys: Vec<ArrayRef> = match &self.keys {
-            Sorting::By(keys) => keys.iter().map(evaluated).collect::<Result<_, _>>(),
-            Sorting::First(count) => Ok(batch.columns().iter().take(*count).cloned().collect()),
+            PartitionKey::By(keys) => keys.iter().map(evaluated).collect::<Result<_, _>>(),
+            PartitionKey::First(count) => {
+                Ok(batch.columns().iter().take(*count).cloned().collect())
+            }
         }
         .map_err(from_datafusion)?;
         let converter = match &mut self.converter {

@@ -134,7 +134,7 @@ async fn to_partitions(
             for batch in pieces(batch.map_err(from_datafusion)?) {
                 partitioner.take(&batch).await?;
             }
-            if partitioner.is_alone() {
+            if partitioner.has_no_consumers() {
                 all = false;
                 break;
             }

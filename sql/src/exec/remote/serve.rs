@@ -31,7 +31,7 @@ const CURSORS_MAX: usize = 1_024;
 /// A fragment expires after this long without a request.
 const LEASE: Duration = Duration::from_secs(60);
 /// Interval at which the gateway renews the lease.
-pub(super) const KEPT_EVERY: Duration = Duration::from_secs(15);
+pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A request from a peer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -173,12 +173,12 @@ impl Cursors {
                 Reply::Page(Page::default())
             }
             PeerRequest::Few(number) => match self.find(number) {
-                Some(cursor) => cursor.few().await.map_or_else(given_up, Reply::Few),
-                None => given_up(),
+                Some(cursor) => cursor.few().await.map_or_else(abandoned, Reply::Few),
+                None => abandoned(),
             },
             PeerRequest::Finish(number) => match self.registry.lock().running.remove(&number) {
                 Some(running) => Reply::Finished(*running.cursor.progress.finished.lock()),
-                None => given_up(),
+                None => abandoned(),
             },
         };
         encode(&reply)
@@ -201,7 +201,7 @@ impl Cursors {
             return Err(Reply::Refused("it runs too many parts of queries".into()));
         }
         if registry.closed_early.contains(&number) {
-            return Err(given_up());
+            return Err(abandoned());
         }
         let partitions = part.work.shuffle().map(|shuffle| shuffle.partitions);
         let channels = (0..partitions.unwrap_or(1)).map(|_| mpsc::channel(1));
@@ -237,7 +237,7 @@ impl Cursors {
 
     async fn next(&self, number: FragmentId, partition: u32) -> Reply {
         let Some(cursor) = self.find(number) else {
-            return given_up();
+            return abandoned();
         };
         let mut removal = Removal {
             registry: &self.registry,
@@ -249,12 +249,12 @@ impl Cursors {
                 Reply::Page(page)
             }
             Some(Err(failure)) => Reply::Failed(failure),
-            None => given_up(),
+            None => abandoned(),
         }
     }
 }
 
-fn given_up() -> Reply {
+fn abandoned() -> Reply {
     Reply::Refused("the part of the query has been given up".into())
 }
 

@@ -24,7 +24,7 @@ use crate::exec::vector::leaf::OwnExec;
 
 use super::SqlPeers;
 use super::distribution::Shuffled;
-use super::fetch::{Batches, Reading, RemoteFragment, ask, lost, open_later};
+use super::fetch::{Batches, RemoteFragment, SharedReadState, ask, lost, open_later};
 use super::lease::Renewal;
 use super::serve::{FragmentId, PeerRequest};
 use super::spread::{DistributedScan, Placement};
@@ -60,7 +60,7 @@ pub fn shuffle(
 struct OpenProducer {
     node: NodeId,
     number: FragmentId,
-    account: Option<Arc<FragmentReport>>,
+    fragment_stats: Option<Arc<FragmentReport>>,
     /// Which side it reads.
     side: usize,
 }
@@ -109,7 +109,7 @@ async fn open(
     let kept: Vec<_> = from.iter().flatten().copied().collect();
     sources.renewal = Some(Renewal::start(sql_peers.clone(), kept));
 
-    let reading = Reading {
+    let reading = SharedReadState {
         sql_peers: sql_peers.clone(),
         runtime: Arc::clone(runtime),
         txn: None,
@@ -177,7 +177,7 @@ fn remote_fragment(
         from: from.clone(),
         partitions: partitions.clone(),
     });
-    let account = shuffled.account.as_ref();
+    let fragment_stats = shuffled.fragment_stats.as_ref();
     RemoteFragment {
         node,
         part: PlanFragment {
@@ -189,19 +189,28 @@ fn remote_fragment(
                 .chain(shuffled.exchange_inputs.iter().cloned())
                 .collect(),
         },
-        instead: None,
-        account: account.map(|account| account.part(node, Vec::new())),
+        fallback: None,
+        fragment_stats: fragment_stats.map(|fragment_stats| fragment_stats.part(node, Vec::new())),
     }
 }
 
-type Placed = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
+type PlacedFragment = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.
-fn parts_of(side: &DistributedScan) -> Vec<Placed> {
+fn parts_of(side: &DistributedScan) -> Vec<PlacedFragment> {
     let here = side.here();
     let own = (!here.spans.is_empty()).then_some((side.sql_peers.me, here, None));
-    let away = side.away().into_iter();
-    let away = away.map(|(node, Placement { part, account, .. })| (node, part, account));
+    let away = side.remote_fragments().into_iter();
+    let away = away.map(
+        |(
+            node,
+            Placement {
+                part,
+                fragment_stats,
+                ..
+            },
+        )| (node, part, fragment_stats),
+    );
     away.chain(own).collect()
 }
 
@@ -209,18 +218,18 @@ fn parts_of(side: &DistributedScan) -> Vec<Placed> {
 async fn begin(
     sql_peers: &SqlPeers,
     runtime: &Runtime,
-    (node, part, account): Placed,
+    (node, part, fragment_stats): PlacedFragment,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
     let number = runtime.next_fragment_id();
-    if let Some(account) = &account {
-        account.begin();
+    if let Some(fragment_stats) = &fragment_stats {
+        fragment_stats.begin();
     }
     let peer_request = PeerRequest::Open(number, part);
     let mut begun = OpenProducer {
         node,
         number,
-        account,
+        fragment_stats,
         side,
     };
     let reason = match ask(sql_peers, node, &peer_request).await? {
@@ -230,8 +239,8 @@ async fn begin(
         Ok(_) => "it sent an unexpected response".to_owned(),
     };
     tracing::debug!(%node, reason, "a part of a query is run here instead");
-    if let Some(account) = begun.account.take() {
-        account.instead(&reason);
+    if let Some(fragment_stats) = begun.fragment_stats.take() {
+        fragment_stats.fallback(&reason);
     }
     begun.node = sql_peers.me;
     match ask(sql_peers, sql_peers.me, &peer_request).await? {
@@ -265,8 +274,8 @@ async fn finish(sources: &mut Sources, mut tables: Vec<Table>) -> Vec<Table> {
                 let read = usize::try_from(finished.read).unwrap_or(usize::MAX);
                 table.read.fetch_add(read, Ordering::Relaxed);
                 table.all &= finished.all;
-                if let Some(account) = &begun.account {
-                    account.shuffled(finished.rows, finished.bytes, finished.read);
+                if let Some(fragment_stats) = &begun.fragment_stats {
+                    fragment_stats.shuffled(finished.rows, finished.bytes, finished.read);
                 }
             }
             _ => table.all = false,

@@ -33,7 +33,7 @@ pub struct DistributedScan {
     exchange_inputs: Vec<ExchangeInput>,
     /// Runs of spans with the same leader, in the order of their keys.
     runs: Vec<Run>,
-    account: Option<Arc<DistributionReport>>,
+    fragment_stats: Option<Arc<DistributionReport>>,
 }
 
 /// A scan's spans, grouped by leader.
@@ -58,7 +58,7 @@ pub struct Placement {
     /// The fragment.
     pub part: PlanFragment,
     /// Statistics for EXPLAIN (DIST).
-    pub account: Option<Arc<FragmentReport>>,
+    pub fragment_stats: Option<Arc<FragmentReport>>,
 }
 
 impl LeaderSpans {
@@ -131,16 +131,20 @@ impl DistributedScan {
     ) -> Result<Self, SqlError> {
         let cx = &executor.cx;
         let read_at = cx.txn.read_timestamp();
-        if cx.account.as_ref().is_none_or(|account| !account.planned) {
+        if cx
+            .fragment_stats
+            .as_ref()
+            .is_none_or(|fragment_stats| !fragment_stats.planned)
+        {
             for span in led.spans {
                 cx.txn.note_scan(span, read_at)?;
             }
         }
         let read = Arc::default();
-        let account = cx.account.as_ref().map(|account| {
+        let fragment_stats = cx.fragment_stats.as_ref().map(|fragment_stats| {
             let own = led.runs.iter().filter(|run| run.leader.is_none());
             let here = own.flat_map(|run| run.ranges.clone()).collect();
-            account.open(work.title(), sql_peers.me, here, &read)
+            fragment_stats.open(work.title(), sql_peers.me, here, &read)
         });
         Ok(Self {
             work: Arc::new(work),
@@ -150,7 +154,7 @@ impl DistributedScan {
             notes_reads: led.through_index && cx.txn.notes_reads(),
             exchange_inputs,
             runs: led.runs,
-            account,
+            fragment_stats,
         })
     }
 
@@ -171,7 +175,7 @@ impl DistributedScan {
     }
 
     /// One fragment per remote node, when row order does not matter.
-    pub fn away(&self) -> Vec<(NodeId, Placement)> {
+    pub fn remote_fragments(&self) -> Vec<(NodeId, Placement)> {
         let mut all: Vec<(NodeId, Run)> = Vec::new();
         for run in &self.runs {
             let Some(leader) = run.leader else { continue };
@@ -201,11 +205,12 @@ impl DistributedScan {
     }
 
     fn placement(&self, run: &Run) -> Placement {
-        let account = self.account.as_ref().zip(run.leader);
+        let fragment_stats = self.fragment_stats.as_ref().zip(run.leader);
         Placement {
             node: run.leader,
             part: self.part(run.spans.clone()),
-            account: account.map(|(account, node)| account.part(node, run.ranges.clone())),
+            fragment_stats: fragment_stats
+                .map(|(fragment_stats, node)| fragment_stats.part(node, run.ranges.clone())),
         }
     }
 }

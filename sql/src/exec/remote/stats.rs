@@ -58,7 +58,7 @@ pub struct Measured {
     /// Rows and bytes that it sent to a shuffle, if any.
     pub shuffled: Option<(u64, u64)>,
     /// Why it fell back to local execution.
-    pub instead: Option<String>,
+    pub fallback: Option<String>,
 }
 
 impl FragmentStats {
@@ -90,7 +90,7 @@ impl FragmentStats {
     }
 
     /// All registered operations, in registration order.
-    pub fn spreads(&self) -> Vec<Arc<DistributionReport>> {
+    pub fn distributions(&self) -> Vec<Arc<DistributionReport>> {
         self.spreads.lock().clone()
     }
 }
@@ -152,8 +152,8 @@ impl FragmentReport {
     }
 
     /// Records a fallback to local execution.
-    pub fn instead(&self, reason: &str) {
-        self.measured.lock().instead = Some(reason.to_owned());
+    pub fn fallback(&self, reason: &str) {
+        self.measured.lock().fallback = Some(reason.to_owned());
     }
 
     /// The measurements so far.

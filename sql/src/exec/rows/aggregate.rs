@@ -127,7 +127,7 @@ impl Grouper {
                 let at = match index.get(&bytes) {
                     Some(at) => *at,
                     None => {
-                        memory_limit::made(bytes.len())?;
+                        memory_limit::track_allocation(bytes.len())?;
                         index.insert(bytes, groups.len());
                         executor.hold(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
@@ -226,7 +226,7 @@ impl Executor {
                 &mut order,
             );
         }
-        memory_limit::made(order.len())?;
+        memory_limit::track_allocation(order.len())?;
         Ok(Some((order, args)))
     }
 }
@@ -264,7 +264,7 @@ fn take(
             for (value, arg) in args.iter().zip(&call.args) {
                 group_key(value, arg.ty().oid, &mut bytes);
             }
-            memory_limit::made(bytes.len())?;
+            memory_limit::track_allocation(bytes.len())?;
             if !seen.insert(bytes.clone()) {
                 continue;
             }
@@ -286,7 +286,7 @@ fn take(
 impl Running {
     /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
-        memory_limit::kept(order.len() + size_of_val(args))?;
+        memory_limit::track_retained(order.len() + size_of_val(args))?;
         memory_limit::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))
     }
 

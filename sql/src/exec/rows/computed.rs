@@ -52,7 +52,7 @@ impl Executor {
         let asked = self.cluster.0.get_or_try_init(|| async {
             let until = Instant::now() + TIMEOUT;
             loop {
-                if let Some(overview) = look(&self.cx.runtime).await? {
+                if let Some(overview) = fetch_overview(&self.cx.runtime).await? {
                     return Ok(Arc::new(overview));
                 }
                 if Instant::now() >= until {
@@ -67,7 +67,7 @@ impl Executor {
 }
 
 /// Queries the coordinator once; `None` if it is not found or has no node reports yet.
-async fn look(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
+async fn fetch_overview(runtime: &Runtime) -> Result<Option<Overview>, SqlError> {
     let store = runtime.store().ok_or_else(no_coordinator)?;
     match store.node().coordinator.overview().await {
         Ok(overview) => Ok((!overview.view.nodes.is_empty()).then_some(overview)),

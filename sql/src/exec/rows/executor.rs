@@ -134,7 +134,7 @@ impl Executor {
 
     /// Checks for an interrupt every few rows, because one row may take milliseconds.
     #[inline]
-    pub(super) fn look(&self, row: usize) -> Result<(), SqlError> {
+    pub(super) fn checkpoint(&self, row: usize) -> Result<(), SqlError> {
         if row % CHECK_ROWS == CHECK_ROWS - 1 {
             self.cx.eval.check_cancelled()?;
         }
@@ -202,7 +202,7 @@ impl Executor {
                 let needed = Subqueries::of(exprs);
                 let mut out = Vec::with_capacity(rows.len());
                 for (n, row) in rows.iter().enumerate() {
-                    self.look(n)?;
+                    self.checkpoint(n)?;
                     let env = Env::new(&slots, row, outer);
                     let results = needed.run(self, &env).await?;
                     let env = env.with(&results);
@@ -223,10 +223,10 @@ impl Executor {
                     let (mut failed, mut n) = (None, 0);
                     rows.retain(|row| {
                         let env = Env::new(&slots, row, outer);
-                        let looked = self.look(n);
+                        let checked = self.checkpoint(n);
                         n += 1;
                         failed.is_none()
-                            && match looked.and_then(|()| self.all_true(conditions, &env)) {
+                            && match checked.and_then(|()| self.all_true(conditions, &env)) {
                                 Ok(keep) => keep,
                                 Err(e) => {
                                     failed = Some(e);
@@ -241,7 +241,7 @@ impl Executor {
                     conditions.iter().partition(|c| c.has_subquery());
                 let mut out = Vec::new();
                 'rows: for (n, row) in rows.into_iter().enumerate() {
-                    self.look(n)?;
+                    self.checkpoint(n)?;
                     let env = Env::new(&slots, &row, outer);
                     for condition in &light {
                         if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
@@ -298,7 +298,7 @@ impl Executor {
                 let rows = match recursive {
                     None => self.run(query, outer, None).await?,
                     Some((step, all)) => {
-                        let enough = self.enough(body, *cte, outer).await?;
+                        let enough = self.rows_needed(body, *cte, outer).await?;
                         self.recursive(*cte, query, step, *all, outer, enough)
                             .await?
                     }
@@ -374,7 +374,7 @@ impl Executor {
         let slots = Slots::new(&input.columns);
         let mut out = Vec::new();
         for (n, row) in self.run(input, outer, None).await?.into_iter().enumerate() {
-            self.look(n)?;
+            self.checkpoint(n)?;
             let mut parts = Vec::with_capacity(sets.len());
             for (function, args) in sets {
                 let args = self.computed(args, &slots, &row, outer).await?;
@@ -383,7 +383,7 @@ impl Executor {
             let longest = parts.iter().map(Vec::len).max().unwrap_or(0);
             self.hold(longest, row.len() + sets.len())?;
             for i in 0..longest {
-                self.look(i)?;
+                self.checkpoint(i)?;
                 let mut new = Vec::with_capacity(row.len() + sets.len());
                 new.extend_from_slice(&row);
                 for (part, (function, _)) in parts.iter_mut().zip(sets) {
@@ -436,7 +436,7 @@ impl Executor {
             read += block.len();
             let before = out.len();
             for i in 0..block.len() {
-                self.look(i)?;
+                self.checkpoint(i)?;
                 let view = layout.view(block.value(i))?;
                 let row = scan
                     .positions
@@ -444,7 +444,7 @@ impl Executor {
                     .map(|p| layout.datum(&view, *p))
                     .collect::<Result<Values, _>>()?;
                 if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
-                    memory_limit::made(row.iter().map(Datum::shallow_memory).sum())?;
+                    memory_limit::track_allocation(row.iter().map(Datum::shallow_memory).sum())?;
                     memory_limit::push_row(&mut out, row)?;
                     if out.len() >= wanted {
                         return Ok(out);

@@ -179,7 +179,7 @@ impl Executor {
     ) -> Result<HashMap<Vec<u8>, Vec<u32>>, SqlError> {
         let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
         for (i, row) in right_rows.iter().enumerate() {
-            self.look(i)?;
+            self.checkpoint(i)?;
             let env = Env::new(right_slots, row, outer);
             if let Some(key) = self.join_key(keys, false, &env)? {
                 by_key
@@ -208,7 +208,7 @@ impl Executor {
             let (value, oid) = widened(value, key.left.ty().oid, key.right.ty().oid);
             sort_key::append(&value, oid, &mut bytes);
         }
-        memory_limit::made(bytes.len())?;
+        memory_limit::track_allocation(bytes.len())?;
         Ok(Some(bytes))
     }
 }

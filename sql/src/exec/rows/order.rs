@@ -50,7 +50,7 @@ impl Executor {
         let needed = Subqueries::of(keys.iter().map(|k| &k.expr));
         let mut keyed = Vec::with_capacity(rows.len());
         for (n, row) in rows.into_iter().enumerate() {
-            self.look(n)?;
+            self.checkpoint(n)?;
             let env = Env::new(&slots, &row, outer);
             let results = if needed.is_empty() {
                 Vec::new()
@@ -62,7 +62,7 @@ impl Executor {
             for key in keys {
                 append_ordered(&self.eval(&key.expr, &env)?, key, &mut bytes);
             }
-            memory_limit::made(bytes.len())?;
+            memory_limit::track_allocation(bytes.len())?;
             memory_limit::push(&mut keyed, (bytes, row), keys.len() * 10)?;
         }
         Ok(keyed)
@@ -86,7 +86,7 @@ impl Executor {
         for expr in exprs {
             group_key(&self.eval(expr, env)?, expr.ty().oid, &mut key);
         }
-        memory_limit::made(key.len())?;
+        memory_limit::track_allocation(key.len())?;
         Ok(key)
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
             _ => group_key(value, column.ty.oid, &mut key),
         }
     }
-    memory_limit::made(key.len())?;
+    memory_limit::track_allocation(key.len())?;
     Ok(key)
 }
 
@@ -79,7 +79,7 @@ impl RowFilter {
     }
 
     /// Returns the rows that belong to the result.
-    pub fn sift(&mut self, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
+    pub fn filter_rows(&mut self, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
         let (mut kept, mut steps) = (Vec::new(), Steps::default());
         for row in rows {
             steps.step()?;

@@ -140,20 +140,20 @@ impl Executor {
         let mut rows = self.run(left, outer, None).await?;
         self.hold(rows.len(), left.columns.len())?;
         let others = self.run(right, outer, None).await?;
-        let mut sieve = RowFilter::of(op, all, &left.columns);
+        let mut row_filter = RowFilter::of(op, all, &left.columns);
         match op {
             SetOp::Union => rows.extend(others),
-            SetOp::Intersect | SetOp::Except => sieve.count_right(&others)?,
+            SetOp::Intersect | SetOp::Except => row_filter.count_right(&others)?,
         }
         if op == SetOp::Union && all {
             return Ok(rows);
         }
-        sieve.sift(rows)
+        row_filter.filter_rows(rows)
     }
 
     /// How many rows of a recursive CTE the body needs. A LIMIT directly above the reference stops an
     /// otherwise infinite recursion.
-    pub(super) async fn enough(
+    pub(super) async fn rows_needed(
         &self,
         body: &Plan,
         cte: u32,
@@ -188,7 +188,7 @@ impl Executor {
         let mut seen = RowFilter::distinct(&first.columns);
         let mut working = self.run(first, outer, None).await?;
         if !all {
-            working = seen.sift(working)?;
+            working = seen.filter_rows(working)?;
         }
         let mut out = Vec::new();
         copy_rows(&working, &mut out)?;
@@ -198,7 +198,7 @@ impl Executor {
             self.set_cte(cte, std::mem::take(&mut working));
             working = self.run(step, outer, None).await?;
             if !all {
-                working = seen.sift(working)?;
+                working = seen.filter_rows(working)?;
             }
             copy_rows(&working, &mut out)?;
         }

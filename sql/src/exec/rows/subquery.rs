@@ -342,7 +342,7 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
         for (value, column) in row.iter().zip(&query.columns) {
             sort_key::append(value, column.ty.oid, &mut key);
         }
-        memory_limit::made(key.len())?;
+        memory_limit::track_allocation(key.len())?;
         keys.insert(key);
     }
     Ok(SubqueryRows {

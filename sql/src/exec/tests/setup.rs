@@ -133,7 +133,7 @@ impl Database {
             fast_path: true,
             distribute: true,
             broadcast_max: 8 << 20,
-            account: None,
+            fragment_stats: None,
             deferred: Arc::default(),
             events: None,
         }

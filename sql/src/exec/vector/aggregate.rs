@@ -130,7 +130,7 @@ pub async fn aggregate_stage(
     half: AggregateStage,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let natives = natives(plan).ok_or_else(unexpected)?;
-    let (grouped, first) = halved(executor, plan, natives).await?;
+    let (grouped, first) = partial_aggregate(executor, plan, natives).await?;
     match half {
         AggregateStage::First => Ok(first),
         AggregateStage::Second => {
@@ -144,7 +144,7 @@ pub async fn aggregate_stage(
 async fn in_two_stages(
     executor: &Arc<Executor>,
     plan: &Plan,
-    natives: Natives,
+    natives: NativeAggregates,
     distribution: Distribution,
 ) -> Result<Lowered, SqlError> {
     let cx = &executor.cx;
@@ -152,7 +152,7 @@ async fn in_two_stages(
         Distribution::Spread(spread) => {
             let here = spread.here();
             let own = here.work.plan(&here.spans, &spread.read);
-            let (grouped, half) = halved(&here.executor(cx), &own, natives).await?;
+            let (grouped, half) = partial_aggregate(&here.executor(cx), &own, natives).await?;
             let away = remote_fragments(executor, &spread).await?;
             (grouped, remote::gather(executor, &spread, half, away))
         }
@@ -167,7 +167,8 @@ async fn in_two_stages(
         Distribution::Shuffled(shuffled) => {
             // The fragments' plan, lowered for its grouping and schema but not executed here.
             let own = shuffled.work.plan(&[], &Arc::default());
-            let (grouped, half) = halved(&Executor::new(cx.clone()), &own, natives).await?;
+            let (grouped, half) =
+                partial_aggregate(&Executor::new(cx.clone()), &own, natives).await?;
             (grouped, remote::shuffle(executor, shuffled, half.schema()))
         }
     };
@@ -178,10 +179,10 @@ async fn in_two_stages(
 }
 
 /// Returns the grouping and its partial aggregate operator.
-async fn halved(
+async fn partial_aggregate(
     executor: &Arc<Executor>,
     plan: &Plan,
-    natives: Natives,
+    natives: NativeAggregates,
 ) -> Result<(Grouped, Arc<dyn ExecutionPlan>), SqlError> {
     let Op::Aggregate { input, .. } = &plan.op else {
         return Err(unexpected());
@@ -193,10 +194,10 @@ async fn halved(
     Ok((grouped, half))
 }
 
-type Natives = Vec<(Arc<AggregateUDF>, Form)>;
+type NativeAggregates = Vec<(Arc<AggregateUDF>, Form)>;
 
 /// DataFusion's aggregates for the calls of a plan, if it can do all of it.
-fn natives(plan: &Plan) -> Option<Natives> {
+fn natives(plan: &Plan) -> Option<NativeAggregates> {
     let Op::Aggregate {
         keys,
         sets,
@@ -223,7 +224,7 @@ fn natives(plan: &Plan) -> Option<Natives> {
 async fn grouped(
     executor: &Arc<Executor>,
     plan: &Plan,
-    natives: Natives,
+    natives: NativeAggregates,
     below: &Lowered,
 ) -> Result<Option<Grouped>, SqlError> {
     let Op::Aggregate { keys, calls, .. } = &plan.op else {

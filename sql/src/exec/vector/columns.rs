@@ -226,7 +226,7 @@ impl ColumnReader {
         kept.builder
             .push(batch.iter().map(|(key, _)| key), &decoded);
         kept.bytes += batch.bytes();
-        if store.rows.met_newer() {
+        if store.rows.saw_newer_version() {
             // The watch may have missed these newer commits.
             store.kept = None;
         } else if kept.builder.len() >= self.runtime.columns().chunk_rows()
@@ -319,7 +319,7 @@ impl ColumnReader {
 
 impl StoreRead {
     fn into_kept(self) -> Option<Kept> {
-        self.kept.filter(|_| !self.rows.met_newer())
+        self.kept.filter(|_| !self.rows.saw_newer_version())
     }
 }
 

@@ -268,7 +268,7 @@ impl Evaluator {
                 row_args.push(match column {
                     Value::Column(array) => {
                         let value = datum_at(array.as_ref(), row, arg.ty().oid);
-                        memory_limit::made(value.shallow_memory())?;
+                        memory_limit::track_allocation(value.shallow_memory())?;
                         value
                     }
                     Value::Single(value) => value.clone(),
@@ -339,7 +339,7 @@ impl Evaluator {
             if left == 0 {
                 return Ok(Value::Column(Arc::new(before)));
             }
-            let next = if left == rows || is_harmless(item) {
+            let next = if left == rows || is_infallible(item) {
                 booleans(&self.array(item, batch)?)?.clone()
             } else {
                 let some = filter_record_batch(batch, &open).map_err(from_arrow)?;
@@ -416,7 +416,7 @@ fn is_array(oid: Oid) -> bool {
 
 /// Whether an expression can be evaluated on rows that do not need it: comparisons of columns and
 /// constants never fail.
-fn is_harmless(expr: &Expr) -> bool {
+fn is_infallible(expr: &Expr) -> bool {
     match expr {
         Expr::Const(..) | Expr::Param(..) | Expr::Column(..) => true,
         Expr::Call {
@@ -425,8 +425,8 @@ fn is_harmless(expr: &Expr) -> bool {
             ..
         }
         | Expr::And(args)
-        | Expr::Or(args) => args.iter().all(is_harmless),
-        Expr::Not(arg) | Expr::IsNull { arg, .. } | Expr::IsBool { arg, .. } => is_harmless(arg),
+        | Expr::Or(args) => args.iter().all(is_infallible),
+        Expr::Not(arg) | Expr::IsNull { arg, .. } | Expr::IsBool { arg, .. } => is_infallible(arg),
         _ => false,
     }
 }

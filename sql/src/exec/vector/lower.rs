@@ -18,7 +18,8 @@ use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
 use crate::exec::query::{is_large, order_of};
 use crate::exec::remote::{
-    self, DistributedScan, Distribution, Placed, Placement, RemoteFragment, RequestedResult, Top,
+    self, DistributedScan, Distribution, PlacedFragment, Placement, RemoteFragment,
+    RequestedResult, Top,
 };
 use crate::exec::rows::{Env, Executor, Slots};
 use crate::parse::depth::{with_ample_stack, with_stack};
@@ -343,7 +344,7 @@ pub(super) async fn remote_fragments(
     spread: &DistributedScan,
 ) -> Result<Vec<RemoteFragment>, SqlError> {
     let mut away = Vec::new();
-    for (node, placement) in spread.away() {
+    for (node, placement) in spread.remote_fragments() {
         away.push(remote_fragment(executor, spread, node, placement).await?);
     }
     Ok(away)
@@ -356,13 +357,17 @@ async fn remote_fragment(
     node: NodeId,
     placement: Placement,
 ) -> Result<RemoteFragment, SqlError> {
-    let Placement { part, account, .. } = placement;
-    let instead = part.lowered(&executor.cx, &spread.read).await?;
+    let Placement {
+        part,
+        fragment_stats,
+        ..
+    } = placement;
+    let fallback = part.lowered(&executor.cx, &spread.read).await?;
     Ok(RemoteFragment {
         node,
         part,
-        instead: Some(instead),
-        account,
+        fallback: Some(fallback),
+        fragment_stats,
     })
 }
 
@@ -377,9 +382,11 @@ async fn in_parts(
         placed.push(match placement.node {
             None => {
                 let part = placement.part;
-                Placed::Local(part.lowered(&executor.cx, &spread.read).await?)
+                PlacedFragment::Local(part.lowered(&executor.cx, &spread.read).await?)
             }
-            Some(node) => Placed::Remote(remote_fragment(executor, spread, node, placement).await?),
+            Some(node) => {
+                PlacedFragment::Remote(remote_fragment(executor, spread, node, placement).await?)
+            }
         });
     }
     let schema = schema_of(&plan.columns);

@@ -6,7 +6,7 @@
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::exec::query::is_large;
-use crate::exec::remote::{RequestedResult, Top, placed};
+use crate::exec::remote::{RequestedResult, Top, explain_distribution};
 use crate::exec::rows::Executor;
 use crate::plan::node::{Op, Plan};
 use crate::plan::prune::children;
@@ -53,7 +53,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
             left,
             ..
         } => place(executor, left),
-        Op::Join { .. } => match placed(executor, plan, RequestedResult::Joined)? {
+        Op::Join { .. } => match explain_distribution(executor, plan, RequestedResult::Joined)? {
             Some(needs) => place_all(executor, needs),
             None => place_all(executor, children(plan)),
         },
@@ -77,7 +77,7 @@ fn place_as(
     wanted: RequestedResult,
     below: Option<&Plan>,
 ) -> Result<(), SqlError> {
-    match placed(executor, plan, wanted)? {
+    match explain_distribution(executor, plan, wanted)? {
         Some(needs) => place_all(executor, needs),
         None => below.map_or(Ok(()), |below| place(executor, below)),
     }

@@ -36,10 +36,16 @@ pub(super) fn set_operation(
         SetOp::Union if all => Ok(append(columns, vec![left, right])),
         SetOp::Union => distinct_rows(executor, append(columns, vec![left, right])),
         SetOp::Intersect | SetOp::Except => {
-            let sieve = RowFilter::of(op, all, columns);
+            let row_filter = RowFilter::of(op, all, columns);
             let positions = (0..columns.len()).collect();
             let left = append(columns, vec![left]);
-            Ok(sift(executor, sieve, positions, left, Some(right)))
+            Ok(filter_rows(
+                executor,
+                row_filter,
+                positions,
+                left,
+                Some(right),
+            ))
         }
     }
 }
@@ -75,7 +81,7 @@ pub(super) fn distinct_on(
         .iter()
         .filter_map(|&at| below.columns.get(at).cloned())
         .collect();
-    sift(executor, RowFilter::distinct(&keys), positions, below, None)
+    filter_rows(executor, RowFilter::distinct(&keys), positions, below, None)
 }
 
 /// The rows of all `inputs`, one after the other, as `columns`.
@@ -103,10 +109,10 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
     }
 }
 
-/// The rows of `left` that `sieve` keeps by their values at `positions`, once it has counted `right`.
-fn sift(
+/// The rows of `left` that `row_filter` keeps by their values at `positions`, once it has counted `right`.
+fn filter_rows(
     executor: &Arc<Executor>,
-    sieve: RowFilter,
+    row_filter: RowFilter,
     positions: Vec<usize>,
     left: Lowered,
     right: Option<Lowered>,
@@ -115,9 +121,9 @@ fn sift(
     let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |streams: Vec<SendableRecordBatchStream>| {
         let mut streams = streams.into_iter();
-        let sifting = Sifting {
+        let sifting = FilterState {
             executor: Arc::clone(&executor),
-            sieve: sieve.clone(),
+            row_filter: row_filter.clone(),
             positions: positions.clone(),
             left: streams.next(),
             right: streams.next(),
@@ -137,9 +143,9 @@ fn sift(
     }
 }
 
-struct Sifting {
+struct FilterState {
     executor: Arc<Executor>,
-    sieve: RowFilter,
+    row_filter: RowFilter,
     positions: Vec<usize>,
     /// Each side is dropped when exhausted, which frees its operators' memory.
     left: Option<SendableRecordBatchStream>,
@@ -147,16 +153,17 @@ struct Sifting {
     keys_held: usize,
 }
 
-impl Sifting {
+impl FilterState {
     async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         while let Some(batch) = next_batch(&self.executor, &mut self.right).await? {
             let rows = self.key_values(&batch)?;
-            self.sieve.count_right(&rows)?;
+            self.row_filter.count_right(&rows)?;
             self.hold_new_keys()?;
         }
         while let Some(batch) = next_batch(&self.executor, &mut self.left).await? {
             let rows = self.key_values(&batch)?;
-            let mask: Result<Vec<bool>, _> = rows.iter().map(|row| self.sieve.keeps(row)).collect();
+            let mask: Result<Vec<bool>, _> =
+                rows.iter().map(|row| self.row_filter.keeps(row)).collect();
             let mask = BooleanArray::from(mask?);
             self.hold_new_keys()?;
             if mask.true_count() > 0 {
@@ -173,14 +180,14 @@ impl Sifting {
         rows_of(
             keys.columns(),
             batch.num_rows(),
-            self.sieve.columns(),
+            self.row_filter.columns(),
             &mut rows,
         )?;
         Ok(rows)
     }
 
     fn hold_new_keys(&mut self) -> Result<(), SqlError> {
-        let before = std::mem::replace(&mut self.keys_held, self.sieve.keys());
+        let before = std::mem::replace(&mut self.keys_held, self.row_filter.keys());
         self.executor
             .hold(self.keys_held - before, self.positions.len())
     }

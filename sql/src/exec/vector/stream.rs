@@ -138,7 +138,7 @@ pub fn rows_of(
     out: &mut Vec<Vec<Datum>>,
 ) -> Result<(), SqlError> {
     let offsets = columns.iter().filter_map(value_offsets);
-    memory_limit::made(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
+    memory_limit::track_allocation(offsets.flat_map(|offsets| offsets.lengths()).sum())?;
     for i in 0..rows {
         let row = columns.iter().zip(types);
         let row = row.map(|(array, column)| datum_at(array.as_ref(), i, column.ty.oid));

@@ -69,7 +69,7 @@ impl AggregateUDFImpl for ExactAggregate {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(One {
+        Ok(Box::new(SingleSum {
             what: self.what,
             sum: NumericSum::default(),
         }))
@@ -80,7 +80,7 @@ impl AggregateUDFImpl for ExactAggregate {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(Many {
+        Ok(Box::new(GroupedSums {
             what: self.what,
             sums: Vec::new(),
         }))
@@ -173,12 +173,12 @@ fn total_of(integers: &[i64]) -> i128 {
 
 /// The accumulator for an ungrouped aggregate.
 #[derive(Debug)]
-struct One {
+struct SingleSum {
     what: Exact,
     sum: NumericSum,
 }
 
-impl Accumulator for One {
+impl Accumulator for SingleSum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         let Some(array) = values.first() else {
             return Ok(());
@@ -237,12 +237,12 @@ fn merge(states: &[ArrayRef], mut take: impl FnMut(usize, Numeric, u64)) -> Resu
 
 /// A sum for each group.
 #[derive(Debug)]
-struct Many {
+struct GroupedSums {
     what: Exact,
     sums: Vec<NumericSum>,
 }
 
-impl GroupsAccumulator for Many {
+impl GroupsAccumulator for GroupedSums {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],

@@ -16,13 +16,13 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, io};
 
 /// Row and index keys per batch, for writes that can be split.
-const KEYS_TOGETHER: usize = 1 << 16;
+const BATCH_KEYS: usize = 1 << 16;
 /// The memory of a short key with its value.
 const SHORT_KEY_BYTES: usize = 64;
 
 /// How many rows of a table [`apply`] should be given at a time.
-pub fn rows_together(table: &TableDesc) -> usize {
-    KEYS_TOGETHER.div_ceil(1 + table.indexes.len())
+pub fn rows_per_batch(table: &TableDesc) -> usize {
+    BATCH_KEYS.div_ceil(1 + table.indexes.len())
 }
 
 /// A row before and after a write, by descriptor position. With neither set it is a no-op.
@@ -116,7 +116,7 @@ impl<'a> KeyChanges<'a> {
         let row_key = key::row_key(table, row)?;
         key::check_length(table, None, &row_key)?;
         let value = Value::from(layout.encode(row)?);
-        memory_limit::made(row_key.len() + value.len())?;
+        memory_limit::track_allocation(row_key.len() + value.len())?;
         let primary = table.indexes.iter().find(|index| key::is_primary(index));
         self.added.push(Added {
             key: row_key.clone(),
@@ -126,7 +126,7 @@ impl<'a> KeyChanges<'a> {
         for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
             let (key, value) = key::index_entry(table, index, row, &row_key)?;
             key::check_length(table, Some(index), &key)?;
-            memory_limit::made(key.len())?;
+            memory_limit::track_allocation(key.len())?;
             let exclusive = key::is_exclusive(index, row).then_some((&**index, row));
             self.added.push(Added {
                 key,

@@ -240,7 +240,7 @@ impl<'a> Arbiter<'a> {
     }
 
     /// The key of the stored row that has this key of an arbiter.
-    fn row_under(&self, key: &Key, index: Option<&IndexDesc>) -> Option<Key> {
+    fn conflicting_row(&self, key: &Key, index: Option<&IndexDesc>) -> Option<Key> {
         let value = self.stored.get(key)?;
         Some(match index {
             None => key.clone(),
@@ -263,7 +263,7 @@ impl<'a> Arbiter<'a> {
             let existing = keys
                 .iter()
                 .filter(|(k, _)| !written.contains_key(k))
-                .find_map(|(k, index)| self.row_under(k, *index));
+                .find_map(|(k, index)| self.conflicting_row(k, *index));
             if !own && existing.is_none() {
                 written.extend(keys.into_iter().map(|(k, _)| (k, Written::Taken)));
                 changes.push(RowChange {

@@ -8,7 +8,7 @@ use crate::types::Datum;
 
 /// Set in every id, to keep it above the wall-clock ids written by earlier releases. Those start with 41 bits
 /// of milliseconds since 2020, the highest of which is clear until 2054.
-const OF_ORACLE: u64 = 1 << 62;
+const ORACLE_ID_BIT: u64 = 1 << 62;
 
 /// Ids for new rows of a table: unique in the cluster and increasing in insertion order.
 pub(super) struct RowIds {
@@ -32,8 +32,8 @@ impl RowIds {
         let Some(place) = self.position.and_then(|position| row.get_mut(position)) else {
             return Ok(());
         };
-        let number = self.numbers.next().filter(|number| *number < OF_ORACLE);
-        let id = number.and_then(|number| i64::try_from(OF_ORACLE | number).ok());
+        let number = self.numbers.next().filter(|number| *number < ORACLE_ID_BIT);
+        let id = number.and_then(|number| i64::try_from(ORACLE_ID_BIT | number).ok());
         *place = Datum::Int8(id.ok_or_else(|| SqlError::internal("a row has no id"))?);
         Ok(())
     }

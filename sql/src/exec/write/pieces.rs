@@ -21,7 +21,7 @@ use crate::result::{RowBatch, RowSource};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{RowChange, apply, lock, rows_together};
+use super::change::{RowChange, apply, lock, rows_per_batch};
 
 /// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
 const PIECE_ROWS: usize = 16_384;
@@ -72,7 +72,7 @@ impl<'a> Pieces<'a> {
             pieces.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
-                txn: cx.txn.as_written(),
+                txn: cx.txn.with_current_writes(),
                 ..cx.clone()
             };
             let executor = Executor::new(reader);
@@ -91,7 +91,7 @@ impl<'a> Pieces<'a> {
         }
         let count = match self.whole {
             true => self.collected.len(),
-            false => leading_rows(self.collected.as_slice(), rows_together(table)),
+            false => leading_rows(self.collected.as_slice(), rows_per_batch(table)),
         };
         if count == 0 {
             return Ok(None);
@@ -156,7 +156,7 @@ impl<'a> Pieces<'a> {
             return Ok(());
         };
         if self.is_stale {
-            self.cx.txn.unwrite(before)?;
+            self.cx.txn.undo_writes(before)?;
             return Err(rerun());
         }
         Ok(self.cx.txn.release(before)?)

@@ -12,7 +12,7 @@ use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{RowChange, apply, rows_together, values_at, values_text};
+use super::change::{RowChange, apply, rows_per_batch, values_at, values_text};
 use super::constraint::check_row;
 use super::number::RowIds;
 
@@ -53,7 +53,7 @@ pub async fn insert_in_batches(
 ) -> Result<u64, SqlError> {
     let (mut rows, mut inserted) = (rows.into_iter(), 0);
     while rows.len() > 0 {
-        let count = leading_rows(rows.as_slice(), BATCH_ROWS.min(rows_together(table)));
+        let count = leading_rows(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
         inserted += insert_rows(table, rows.by_ref().take(count).collect(), cx).await?;
     }
     Ok(inserted)

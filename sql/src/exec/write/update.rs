@@ -40,9 +40,9 @@ fn row_of(
 }
 
 /// The rows that a statement has changed; `None` if the source cannot repeat a row.
-struct Seen(Option<HashSet<Key>>);
+struct ChangedRows(Option<HashSet<Key>>);
 
-impl Seen {
+impl ChangedRows {
     /// Whether a row is seen for the first time.
     fn is_new(&mut self, table: &TableDesc, row: &[Datum]) -> Result<bool, SqlError> {
         match &mut self.0 {
@@ -77,7 +77,7 @@ pub async fn update(
         wanted: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
-    let mut seen = Seen((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.runtime.checks(table, &cx)?;
     let mut pieces = Pieces::start(plan, &wanted, &cx, moves_keys(update)).await?;
@@ -99,7 +99,7 @@ fn changes_of(
     sources: Vec<Vec<Datum>>,
     slots: &Slots,
     checks: &[BoundCheck],
-    seen: &mut Seen,
+    seen: &mut ChangedRows,
     cx: &ExecContext,
 ) -> Result<(Vec<RowChange>, Vec<Vec<Datum>>), SqlError> {
     let table: &Arc<TableDesc> = &update.table;
@@ -171,7 +171,7 @@ pub async fn delete(
         wanted: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
-    let mut seen = Seen((!reads_once(&plan)).then(HashSet::new));
+    let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let mut pieces = Pieces::start(plan, &wanted, &cx, false).await?;
     let mut returned = Returned::default();

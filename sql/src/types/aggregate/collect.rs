@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::caught;
+use crate::interrupt::catch_interrupt;
 use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::datum::Datum;
@@ -46,7 +46,7 @@ impl AggregateState for Collect {
         if !skip {
             let bytes = args.iter().map(Datum::memory).sum::<usize>();
             self.bytes += bytes;
-            memory_limit::kept(bytes)?;
+            memory_limit::track_retained(bytes)?;
             memory_limit::push_row(&mut self.rows, args.to_vec())?;
         }
         Ok(())
@@ -132,7 +132,7 @@ impl AggregateState for Collect {
                     .map(|row| datum_to_value(&value(row, 0), cx))
                     .collect::<Result<_, _>>()?;
                 let value = Json::Array(items);
-                Datum::Json(caught(|| value.to_text())?.into())
+                Datum::Json(catch_interrupt(|| value.to_text())?.into())
             }
             Into::JsonObject => {
                 let mut out = Buffer::default();
@@ -161,7 +161,7 @@ impl AggregateState for Collect {
                     .map(pair)
                     .collect::<Result<_, SqlError>>()?;
                 let value = Json::object(pairs);
-                Datum::Json(caught(|| value.to_text())?.into())
+                Datum::Json(catch_interrupt(|| value.to_text())?.into())
             }
         })
     }

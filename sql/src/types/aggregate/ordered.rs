@@ -86,7 +86,7 @@ impl AggregateState for Ordered {
             self.fraction = args.first().cloned().unwrap_or_default();
         }
         if let Some(value) = args.last().filter(|v| !v.is_null()) {
-            memory_limit::kept(value.memory())?;
+            memory_limit::track_retained(value.memory())?;
             memory_limit::push(&mut self.values, value.clone(), 0)?;
         }
         Ok(())

@@ -162,7 +162,7 @@ fn checked_sum(a: f64, b: f64) -> Result<f64, SqlError> {
 }
 
 #[derive(Clone, Copy)]
-enum Wanted {
+enum Statistic {
     Spread(Spread),
     Count,
     Sxx,
@@ -181,7 +181,7 @@ enum Wanted {
 /// Float statistics of one or two variables.
 struct Float {
     moments: Moments,
-    wanted: Wanted,
+    wanted: Statistic,
 }
 
 impl AggregateState for Float {
@@ -228,38 +228,38 @@ impl AggregateState for Float {
     fn finish(&self, _: &dyn EvalContext) -> Result<Datum, SqlError> {
         let m = &self.moments;
         let some = |v: f64| Ok(Datum::Float8(v));
-        if let Wanted::Count = self.wanted {
+        if let Statistic::Count = self.wanted {
             return Ok(Datum::Int8(m.n as i64));
         }
         if m.n < 1.0 {
             return Ok(Datum::Null);
         }
         match self.wanted {
-            Wanted::Count => Ok(Datum::Int8(m.n as i64)),
-            Wanted::Spread(Spread { sample, root }) => {
+            Statistic::Count => Ok(Datum::Int8(m.n as i64)),
+            Statistic::Spread(Spread { sample, root }) => {
                 if sample && m.n <= 1.0 {
                     return Ok(Datum::Null);
                 }
                 let variance = m.sxx / if sample { m.n - 1.0 } else { m.n };
                 some(if root { variance.sqrt() } else { variance })
             }
-            Wanted::Sxx => some(m.sxx),
-            Wanted::Syy => some(m.syy),
-            Wanted::Sxy => some(m.sxy),
-            Wanted::AvgX => some(m.sx / m.n),
-            Wanted::AvgY => some(m.sy / m.n),
-            Wanted::CovarPop => some(m.sxy / m.n),
-            Wanted::CovarSamp if m.n < 2.0 => Ok(Datum::Null),
-            Wanted::CovarSamp => some(m.sxy / (m.n - 1.0)),
-            Wanted::Corr if m.sxx == 0.0 || m.syy == 0.0 => Ok(Datum::Null),
-            Wanted::Corr => some(m.sxy / (m.sxx * m.syy).sqrt()),
-            Wanted::R2 if m.sxx == 0.0 => Ok(Datum::Null),
-            Wanted::R2 if m.syy == 0.0 => some(1.0),
-            Wanted::R2 => some((m.sxy * m.sxy) / (m.sxx * m.syy)),
-            Wanted::Slope if m.sxx == 0.0 => Ok(Datum::Null),
-            Wanted::Slope => some(m.sxy / m.sxx),
-            Wanted::Intercept if m.sxx == 0.0 => Ok(Datum::Null),
-            Wanted::Intercept => some((m.sy - m.sx * m.sxy / m.sxx) / m.n),
+            Statistic::Sxx => some(m.sxx),
+            Statistic::Syy => some(m.syy),
+            Statistic::Sxy => some(m.sxy),
+            Statistic::AvgX => some(m.sx / m.n),
+            Statistic::AvgY => some(m.sy / m.n),
+            Statistic::CovarPop => some(m.sxy / m.n),
+            Statistic::CovarSamp if m.n < 2.0 => Ok(Datum::Null),
+            Statistic::CovarSamp => some(m.sxy / (m.n - 1.0)),
+            Statistic::Corr if m.sxx == 0.0 || m.syy == 0.0 => Ok(Datum::Null),
+            Statistic::Corr => some(m.sxy / (m.sxx * m.syy).sqrt()),
+            Statistic::R2 if m.sxx == 0.0 => Ok(Datum::Null),
+            Statistic::R2 if m.syy == 0.0 => some(1.0),
+            Statistic::R2 => some((m.sxy * m.sxy) / (m.sxx * m.syy)),
+            Statistic::Slope if m.sxx == 0.0 => Ok(Datum::Null),
+            Statistic::Slope => some(m.sxy / m.sxx),
+            Statistic::Intercept if m.sxx == 0.0 => Ok(Datum::Null),
+            Statistic::Intercept => some((m.sy - m.sx * m.sxy / m.sxx) / m.n),
         }
     }
     fn bytes(&self) -> usize {
@@ -274,7 +274,7 @@ fn exact(sample: bool, root: bool) -> State {
         kind: Spread { sample, root },
     })
 }
-fn float(wanted: Wanted) -> State {
+fn float(wanted: Statistic) -> State {
     Box::new(Float {
         moments: Moments::default(),
         wanted,
@@ -285,11 +285,11 @@ type Start = fn(&[PgType]) -> State;
 
 /// The aggregates of this file.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
-    const SIX: &[Oid] = &[Oid::FLOAT8; 6];
+    const STATE_TYPES: &[Oid] = &[Oid::FLOAT8; 6];
     let floats = args.iter().all(|a| matches!(*a, Oid::FLOAT4 | Oid::FLOAT8));
     let spread = |exact: Start, float: Start| {
         let (start, partial): (Start, &'static [Oid]) = if floats {
-            (float, SIX)
+            (float, STATE_TYPES)
         } else {
             (exact, &[Oid::NUMERIC, Oid::NUMERIC, Oid::INT8])
         };
@@ -305,7 +305,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
             Some(spread(
                 |_| exact($sample, $root),
                 |_| {
-                    float(Wanted::Spread(Spread {
+                    float(Statistic::Spread(Spread {
                         sample: $sample,
                         root: $root,
                     }))
@@ -316,8 +316,8 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     macro_rules! two {
         ($wanted:ident) => {
             Some(AggregateImpl {
-                start: |_| float(Wanted::$wanted),
-                partial: SIX,
+                start: |_| float(Statistic::$wanted),
+                partial: STATE_TYPES,
                 strict: true,
                 native: None,
             })

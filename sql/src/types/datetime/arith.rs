@@ -7,7 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Interval;
 use crate::types::fault::datetime_out_of_range;
 
-fn endless(micros: i64) -> bool {
+fn is_infinite(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
 }
 
@@ -18,7 +18,7 @@ pub fn interval_out_of_range() -> SqlError {
 
 /// Adds months (keeping within the month), then days, then the time, on the wall clock.
 pub fn add_interval(timestamp: i64, span: Interval) -> Result<i64, SqlError> {
-    if endless(timestamp) {
+    if is_infinite(timestamp) {
         return Ok(timestamp);
     }
     let mut value = timestamp;
@@ -47,7 +47,7 @@ fn add_months(timestamp: i64, months: i64) -> Result<i64, SqlError> {
 
 /// Adds an interval to a timestamptz: months and days in the zone's local time, the rest as elapsed time.
 pub fn add_interval_tz(timestamp: i64, span: Interval, zone: Zone) -> Result<i64, SqlError> {
-    if endless(timestamp) {
+    if is_infinite(timestamp) {
         return Ok(timestamp);
     }
     let mut value = timestamp;
@@ -69,7 +69,7 @@ pub fn add_interval_tz(timestamp: i64, span: Interval, zone: Zone) -> Result<i64
 
 /// Difference of two timestamps in days and time.
 pub fn subtract(a: i64, b: i64) -> Result<Interval, SqlError> {
-    if endless(a) || endless(b) {
+    if is_infinite(a) || is_infinite(b) {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
             "cannot subtract infinite timestamps",

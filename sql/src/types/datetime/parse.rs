@@ -11,7 +11,7 @@ use crate::types::fault::{datetime_out_of_range, field_overflow, invalid_datetim
 use crate::types::registry::EvalContext;
 
 /// Why a text was refused.
-enum Bad {
+enum ParseFailure {
     Format,
     Overflow,
     MonthDay,
@@ -19,7 +19,7 @@ enum Bad {
     Other(SqlError),
 }
 
-impl Bad {
+impl ParseFailure {
     fn error(self, ty: &str, text: &str) -> SqlError {
         match self {
             Self::Format => invalid_datetime(ty, text),
@@ -47,7 +47,7 @@ enum Special {
 }
 
 #[derive(Default)]
-struct Read {
+struct ParsedFields {
     year: Option<i64>,
     two_digit_year: bool,
     month: Option<i64>,
@@ -63,14 +63,14 @@ struct Read {
     iso_time: bool,
 }
 
-impl Read {
+impl ParsedFields {
     fn has_date(&self) -> bool {
         (self.year.is_some() && self.month.is_some() && self.day.is_some())
             || self.julian.is_some()
             || (self.year.is_some() && self.day_of_year.is_some())
     }
 
-    fn field(&mut self, fields: &[Field], i: usize) -> Result<(), Bad> {
+    fn field(&mut self, fields: &[Field], i: usize) -> Result<(), ParseFailure> {
         let Some((shape, text)) = fields.get(i) else {
             return Ok(());
         };
@@ -78,7 +78,7 @@ impl Read {
             Shape::Date => {
                 if self.has_date() && self.time.is_some() && self.zone.is_none() {
                     // "... 12:00 EST5-..." and the like
-                    self.zone = Some(Zone::lookup(text).ok_or(Bad::Format)?);
+                    self.zone = Some(Zone::lookup(text).ok_or(ParseFailure::Format)?);
                     return Ok(());
                 }
                 // "040506-08" after a date: a time without separators, and its zone
@@ -87,13 +87,13 @@ impl Read {
                     return self.signed(&format!("-{zone}"));
                 }
                 if self.has_date() {
-                    return Err(Bad::Format);
+                    return Err(ParseFailure::Format);
                 }
                 self.date(text)
             }
             Shape::Time => {
                 if self.time.is_some() {
-                    return Err(Bad::Format);
+                    return Err(ParseFailure::Format);
                 }
                 self.time = Some(time(text)?);
                 Ok(())
@@ -103,21 +103,21 @@ impl Read {
             Shape::SignedWord => match text.as_str() {
                 "-infinity" => self.set_special(Special::NegInfinity),
                 "+infinity" => self.set_special(Special::Infinity),
-                _ => Err(Bad::Format),
+                _ => Err(ParseFailure::Format),
             },
             Shape::Word => self.word(text),
         }
     }
 
-    fn set_special(&mut self, special: Special) -> Result<(), Bad> {
+    fn set_special(&mut self, special: Special) -> Result<(), ParseFailure> {
         if self.special.is_some() {
-            return Err(Bad::Format);
+            return Err(ParseFailure::Format);
         }
         self.special = Some(special);
         Ok(())
     }
 
-    fn word(&mut self, word: &str) -> Result<(), Bad> {
+    fn word(&mut self, word: &str) -> Result<(), ParseFailure> {
         match word {
             "now" => return self.set_special(Special::Now),
             "today" => return self.set_special(Special::Today(0)),
@@ -138,7 +138,7 @@ impl Read {
             "at" | "on" | "timezone" => {}
             "dst" => match &mut self.zone {
                 Some(Zone::Fixed(seconds)) => *seconds += 3600,
-                _ => return Err(Bad::Format),
+                _ => return Err(ParseFailure::Format),
             },
             "t" => {
                 self.iso_time = true;
@@ -150,7 +150,7 @@ impl Read {
                     if self.month.is_some() {
                         // the number parsed as the month is the day
                         if self.day.is_some() || self.text_month {
-                            return Err(Bad::Format);
+                            return Err(ParseFailure::Format);
                         }
                         self.day = self.month;
                     }
@@ -158,51 +158,51 @@ impl Read {
                     self.text_month = true;
                 } else if let Some(offset) = abbreviation(word) {
                     if self.zone.is_some() {
-                        return Err(Bad::Format);
+                        return Err(ParseFailure::Format);
                     }
                     self.zone = Some(Zone::Fixed(offset));
                 } else if word.contains('/') || word.len() > 2 {
                     if self.zone.is_some() {
-                        return Err(Bad::Format);
+                        return Err(ParseFailure::Format);
                     }
                     match Zone::lookup(word) {
                         Some(zone) => self.zone = Some(zone),
                         None if word.contains('/') => {
-                            return Err(Bad::Other(SqlError::new(
+                            return Err(ParseFailure::Other(SqlError::new(
                                 SqlState::INVALID_PARAMETER_VALUE,
                                 format!("time zone \"{word}\" not recognized"),
                             )));
                         }
-                        None => return Err(Bad::Format),
+                        None => return Err(ParseFailure::Format),
                     }
                 } else {
-                    return Err(Bad::Format);
+                    return Err(ParseFailure::Format);
                 }
             }
         }
         Ok(())
     }
 
-    fn signed(&mut self, text: &str) -> Result<(), Bad> {
+    fn signed(&mut self, text: &str) -> Result<(), ParseFailure> {
         let (sign, digits) = match text.split_at_checked(1) {
             Some(("-", digits)) => (-1, digits),
             Some((_, digits)) => (1, digits),
-            None => return Err(Bad::Format),
+            None => return Err(ParseFailure::Format),
         };
-        let seconds = parse_hms(digits).ok_or(Bad::Format)?;
+        let seconds = parse_hms(digits).ok_or(ParseFailure::Format)?;
         if seconds >= 16 * 3600 {
-            return Err(Bad::Displacement);
+            return Err(ParseFailure::Displacement);
         }
         match self.zone {
             // "UTC+3" is a zone of POSIX style: its offset counts westwards
             Some(Zone::Fixed(base)) => self.zone = Some(Zone::Fixed(base - sign * seconds)),
-            Some(Zone::Named(_)) => return Err(Bad::Format),
+            Some(Zone::Named(_)) => return Err(ParseFailure::Format),
             None => self.zone = Some(Zone::Fixed(sign * seconds)),
         }
         Ok(())
     }
 
-    fn date(&mut self, text: &str) -> Result<(), Bad> {
+    fn date(&mut self, text: &str) -> Result<(), ParseFailure> {
         let mut parts: Vec<&str> = Vec::new();
         let mut rest = text;
         while !rest.is_empty() {
@@ -216,15 +216,15 @@ impl Read {
                     }
                 })
                 .unwrap_or(rest.len());
-            let (part, tail) = rest.split_at_checked(length).ok_or(Bad::Format)?;
+            let (part, tail) = rest.split_at_checked(length).ok_or(ParseFailure::Format)?;
             if part.is_empty() {
-                return Err(Bad::Format);
+                return Err(ParseFailure::Format);
             }
             parts.push(part);
             rest = tail.trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
         }
         if parts.len() > 3 {
-            return Err(Bad::Format);
+            return Err(ParseFailure::Format);
         }
         let mut numbers = Vec::new();
         for part in parts {
@@ -236,7 +236,7 @@ impl Read {
                 self.month = Some(m);
                 self.text_month = true;
             } else {
-                return Err(Bad::Format);
+                return Err(ParseFailure::Format);
             }
         }
         for number in numbers {
@@ -246,8 +246,8 @@ impl Read {
     }
 
     /// Assigns a number to a date field, based on which fields are still missing (order MDY).
-    fn date_number(&mut self, digits: &str) -> Result<(), Bad> {
-        let value = i64::from(digits.parse::<i32>().map_err(|_| Bad::Overflow)?);
+    fn date_number(&mut self, digits: &str) -> Result<(), ParseFailure> {
+        let value = i64::from(digits.parse::<i32>().map_err(|_| ParseFailure::Overflow)?);
         let year = |read: &mut Self| {
             read.two_digit_year = digits.len() <= 2;
             read.year = Some(value);
@@ -263,7 +263,7 @@ impl Read {
             (false, true, false) => self.day = Some(value),
             (false, true, true) => {
                 if digits.len() < 2 && self.text_month {
-                    return Err(Bad::Format);
+                    return Err(ParseFailure::Format);
                 }
                 year(self);
             }
@@ -278,14 +278,14 @@ impl Read {
                     self.day = self.year;
                     year(self);
                 } else {
-                    return Err(Bad::Format);
+                    return Err(ParseFailure::Format);
                 }
             }
         }
         Ok(())
     }
 
-    fn number(&mut self, text: &str, next: Option<&Field>) -> Result<(), Bad> {
+    fn number(&mut self, text: &str, next: Option<&Field>) -> Result<(), ParseFailure> {
         let (digits, fraction) = match text.split_once('.') {
             Some((d, f)) => (d, Some(f)),
             None => (text, None),
@@ -312,7 +312,7 @@ impl Read {
                 self.time = Some(clock(part(0, n), 0, 0, 0)?);
                 return Ok(());
             }
-            return Err(Bad::Format);
+            return Err(ParseFailure::Format);
         }
         if fraction.is_some() {
             if let Some(f) = fraction
@@ -324,7 +324,7 @@ impl Read {
                 self.day_of_year = f.parse().ok();
                 return Ok(());
             }
-            return Err(Bad::Format);
+            return Err(ParseFailure::Format);
         }
         let untouched = self.year.is_none() && self.month.is_none() && self.day.is_none();
         match digits.len() {
@@ -352,44 +352,47 @@ impl Read {
     }
 
     /// The day of the date, checked.
-    fn days(&self) -> Result<i64, Bad> {
+    fn days(&self) -> Result<i64, ParseFailure> {
         if let Some(julian) = self.julian {
             return Ok(julian - 2_440_588);
         }
-        let mut year = self.year.ok_or(Bad::Format)?;
+        let mut year = self.year.ok_or(ParseFailure::Format)?;
         if self.bc {
             if year <= 0 {
-                return Err(Bad::Overflow);
+                return Err(ParseFailure::Overflow);
             }
             year = 1 - year;
         } else if self.two_digit_year {
             year += if year < 70 { 2000 } else { 1900 };
         } else if year <= 0 {
-            return Err(Bad::Overflow);
+            return Err(ParseFailure::Overflow);
         }
         if let Some(of_year) = self.day_of_year {
             if !(1..=366).contains(&of_year) {
-                return Err(Bad::Format);
+                return Err(ParseFailure::Format);
             }
             return Ok(days_from_civil(year, 1, 1) + of_year - 1);
         }
-        let (month, day) = (self.month.ok_or(Bad::Format)?, self.day.ok_or(Bad::Format)?);
+        let (month, day) = (
+            self.month.ok_or(ParseFailure::Format)?,
+            self.day.ok_or(ParseFailure::Format)?,
+        );
         if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-            return Err(Bad::MonthDay);
+            return Err(ParseFailure::MonthDay);
         }
         if day > days_in_month(year, month) {
-            return Err(Bad::Overflow);
+            return Err(ParseFailure::Overflow);
         }
         Ok(days_from_civil(year, month, day))
     }
 
     /// The time of day with AM and PM applied.
-    fn clock(&self) -> Result<Option<i64>, Bad> {
+    fn clock(&self) -> Result<Option<i64>, ParseFailure> {
         let (Some(time), Some(pm)) = (self.time, self.pm) else {
             return Ok(self.time);
         };
         if time > 12 * HOUR + HOUR - 1 {
-            return Err(Bad::Overflow);
+            return Err(ParseFailure::Overflow);
         }
         let hour12 = time / HOUR == 12;
         Ok(Some(match (pm, hour12) {
@@ -400,28 +403,28 @@ impl Read {
     }
 }
 
-fn clock(h: i64, m: i64, s: i64, micros: i64) -> Result<i64, Bad> {
+fn clock(h: i64, m: i64, s: i64, micros: i64) -> Result<i64, ParseFailure> {
     let total = || h * HOUR + m * MINUTE + s * SECOND + micros;
     if h > 24 || m > 59 || s > 60 || total() > DAY {
-        return Err(Bad::Overflow);
+        return Err(ParseFailure::Overflow);
     }
     Ok(total())
 }
 
 /// "hh:mm", "hh:mm:ss", "hh:mm:ss.ffffff", "mm:ss.fff".
-fn time(text: &str) -> Result<i64, Bad> {
+fn time(text: &str) -> Result<i64, ParseFailure> {
     let (text, fraction) = match text.split_once('.') {
         Some((t, f)) if f.bytes().all(|b| b.is_ascii_digit()) => (t, Some(f)),
-        Some(_) => return Err(Bad::Format),
+        Some(_) => return Err(ParseFailure::Format),
         None => (text, None),
     };
     let mut numbers = Vec::new();
     for part in text.split(':') {
         numbers.push(part.parse::<i64>().map_err(|_| {
             if part.is_empty() {
-                Bad::Format
+                ParseFailure::Format
             } else {
-                Bad::Overflow
+                ParseFailure::Overflow
             }
         })?);
     }
@@ -430,22 +433,27 @@ fn time(text: &str) -> Result<i64, Bad> {
         ([h, m], None) => clock(*h, *m, 0, 0),
         ([m, s], Some(_)) => clock(0, *m, *s, micros),
         ([h, m, s], _) => clock(*h, *m, *s, micros),
-        _ => Err(Bad::Format),
+        _ => Err(ParseFailure::Format),
     }
 }
 
-fn read(text: &str) -> Result<Read, Bad> {
-    let fields = split(text).ok_or(Bad::Format)?;
+fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
+    let fields = split(text).ok_or(ParseFailure::Format)?;
     if fields.is_empty() {
-        return Err(Bad::Format);
+        return Err(ParseFailure::Format);
     }
-    let mut read = Read::default();
+    let mut read = ParsedFields::default();
     // "J2451187"
     if let (Some((Shape::Word, word)), Some((Shape::Number, digits))) =
         (fields.first(), fields.get(1))
         && matches!(word.as_str(), "j" | "jd" | "julian")
     {
-        read.julian = Some(digits.parse::<i32>().map_err(|_| Bad::Format)?.into());
+        read.julian = Some(
+            digits
+                .parse::<i32>()
+                .map_err(|_| ParseFailure::Format)?
+                .into(),
+        );
         for i in 2..fields.len() {
             read.field(&fields, i)?;
         }
@@ -467,7 +475,7 @@ enum Moment {
     Endless(i64),
 }
 
-fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, Bad> {
+fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
     let read = read(text)?;
     let today = || {
         cx.time_zone()
@@ -477,7 +485,7 @@ fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, Bad> {
     let lone = read.year.is_none() && read.month.is_none() && read.day.is_none();
     if let Some(special) = read.special {
         if !lone {
-            return Err(Bad::Format);
+            return Err(ParseFailure::Format);
         }
         let time = read.clock()?.unwrap_or(0);
         return Ok(match special {
@@ -486,7 +494,7 @@ fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, Bad> {
             Special::Now => Moment::Utc(cx.transaction_time()),
             Special::Epoch => Moment::Utc(0),
             Special::Today(by) => Moment::Local(today() + by, time, read.zone),
-            Special::Midnight => return Err(Bad::Format),
+            Special::Midnight => return Err(ParseFailure::Format),
         });
     }
     Ok(Moment::Local(
@@ -548,8 +556,8 @@ pub fn parse_timestamptz(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlErr
 }
 
 fn clock_text(text: &str, ty: &str, cx: &dyn EvalContext) -> Result<(i64, Option<i32>), SqlError> {
-    let bad = |e: Bad| e.error(ty, text);
-    let mut fields = split(text).ok_or_else(|| bad(Bad::Format))?;
+    let bad = |e: ParseFailure| e.error(ty, text);
+    let mut fields = split(text).ok_or_else(|| bad(ParseFailure::Format))?;
     // "040506-08": a time without separators and its zone
     if let [(Shape::Date, both)] = fields.as_slice()
         && let Some((time, zone)) = both.split_once('-')
@@ -559,9 +567,9 @@ fn clock_text(text: &str, ty: &str, cx: &dyn EvalContext) -> Result<(i64, Option
         fields = vec![(Shape::Number, time.to_owned()), (Shape::Signed, zone)];
     }
     // "040506": digits alone are a time here
-    let mut parsed = Read {
+    let mut parsed = ParsedFields {
         iso_time: true,
-        ..Read::default()
+        ..ParsedFields::default()
     };
     if let Some((shape @ Shape::Number, digits)) = fields.first_mut() {
         let (head, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -601,13 +609,13 @@ fn clock_text(text: &str, ty: &str, cx: &dyn EvalContext) -> Result<(i64, Option
         Some(Special::Midnight) => return Ok((0, None)),
         Some(Special::Today(_)) if parsed.time.is_none() => return Ok((0, None)),
         Some(Special::Epoch) => return Ok((0, Some(0))),
-        Some(_) => return Err(bad(Bad::Format)),
+        Some(_) => return Err(bad(ParseFailure::Format)),
         None => {}
     }
     let time = parsed
         .clock()
         .map_err(bad)?
-        .ok_or_else(|| bad(Bad::Format))?;
+        .ok_or_else(|| bad(ParseFailure::Format))?;
     let offset = match parsed.zone {
         None => None,
         Some(Zone::Fixed(seconds)) => Some(seconds),

@@ -258,7 +258,7 @@ pub(super) fn cut(template: &str) -> Vec<Piece<'_>> {
     let (mut out, mut steps) = (Vec::new(), Steps::default());
     let mut rest = template;
     while !rest.is_empty() {
-        steps.look();
+        steps.checkpoint();
         let fill = strip(&mut rest, "FM", "fm").is_some();
         let translated = !fill && strip(&mut rest, "TM", "tm").is_some();
         if let Some((key, case, word, tail)) = keyword(rest) {

@@ -93,7 +93,7 @@ pub(super) struct Fields {
     precision: Option<u8>,
     pub(super) pm: Slot,
     /// The hour uses the 12-hour clock.
-    pub(super) twelve: bool,
+    pub(super) is_12_hour: bool,
     /// 0: the text names no zone.
     pub(super) zone_sign: i32,
     pub(super) zone_hours: Slot,
@@ -153,7 +153,7 @@ impl Fields {
                 (&mut self.year, if short { near_2020(value) } else { value })
             }
             Key::HalfHour => {
-                self.twelve = true;
+                self.is_12_hour = true;
                 (&mut self.hour, value)
             }
             Key::Hour => (&mut self.hour, value),
@@ -197,7 +197,7 @@ impl Fields {
         let mut hour = or(self.hour, of_day / 3600);
         let minute = or(self.minute, of_day % 3600 / 60);
         let second = or(self.second, of_day % 60);
-        if self.twelve {
+        if self.is_12_hour {
             if !(1..=12).contains(&hour) {
                 return Err(SqlError::new(
                     SqlState::INVALID_DATETIME_FORMAT,

@@ -217,7 +217,7 @@ impl Reader<'_> {
             Key::HalfDay { dots } => {
                 let names = if dots { ["A.M.", "P.M."] } else { ["AM", "PM"] };
                 fields.pm.set(self.name(&names, full, word)?, word)?;
-                fields.twelve = true;
+                fields.is_12_hour = true;
             }
             Key::Era { dots } => {
                 let names = if dots { ["A.D.", "B.C."] } else { ["AD", "BC"] };

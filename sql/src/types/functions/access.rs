@@ -11,7 +11,7 @@ use crate::types::registry::EvalContext;
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
 
 /// Privilege letters and names, in PostgreSQL's display order.
-const RIGHTS: &[(char, &str)] = &[
+const PRIVILEGES: &[(char, &str)] = &[
     ('a', "INSERT"),
     ('r', "SELECT"),
     ('w', "UPDATE"),
@@ -104,7 +104,7 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
             "" => Oid::INVALID,
             name => role_oid(name, cx)?,
         };
-        for (letter, name) in RIGHTS {
+        for (letter, name) in PRIVILEGES {
             let Some((_, behind)) = rights.split_once(*letter) else {
                 continue;
             };

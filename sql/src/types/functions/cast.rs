@@ -195,7 +195,7 @@ fn text_regclass(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     regclass::input(a.text(0)?, Oid::REGCLASS, cx)
 }
 
-fn endless(micros: i64) -> bool {
+fn is_infinite(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
 }
 
@@ -237,7 +237,7 @@ fn timestamptz_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.moment(0)?;
-    Ok(if endless(v) {
+    Ok(if is_infinite(v) {
         Datum::Null
     } else {
         Datum::Time(v.rem_euclid(DAY))
@@ -245,14 +245,14 @@ fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn timestamptz_time(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.moment(0)?;
-    if endless(v) {
+    if is_infinite(v) {
         return Ok(Datum::Null);
     }
     Ok(Datum::Time(cx.time_zone().to_local(v).rem_euclid(DAY)))
 }
 fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.moment(0)?;
-    if endless(v) {
+    if is_infinite(v) {
         return Ok(Datum::Null);
     }
     let zone = cx.time_zone();

@@ -26,10 +26,10 @@ fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
 
 /// Compares two `bpchar` values, ignoring trailing blanks.
 fn char_order(args: &[Datum]) -> Ordering {
-    fn letters(value: &Datum) -> &str {
+    fn trimmed(value: &Datum) -> &str {
         value.as_str().unwrap_or_default().trim_end_matches(' ')
     }
-    letters(args.datum(0)).cmp(letters(args.datum(1)))
+    trimmed(args.datum(0)).cmp(trimmed(args.datum(1)))
 }
 
 fn instant(cx: &dyn EvalContext, value: &Datum, zoned: bool) -> i128 {

@@ -19,12 +19,12 @@ fn date(a: &[Datum], i: usize) -> Result<i32, SqlError> {
     }
 }
 
-fn endless(days: i32) -> bool {
+fn is_infinite(days: i32) -> bool {
     days == DATE_INFINITY || days == DATE_NEG_INFINITY
 }
 
 fn date_plus(days: i32, by: i64) -> Value {
-    if endless(days) {
+    if is_infinite(days) {
         return Ok(Datum::Date(days));
     }
     Ok(Datum::Date(civil::check_date(i64::from(days) + by)?))
@@ -40,7 +40,7 @@ fn date_mii(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn date_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (x, y) = (date(a, 0)?, date(a, 1)?);
-    if endless(x) || endless(y) {
+    if is_infinite(x) || is_infinite(y) {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
             "cannot subtract infinite dates",
@@ -68,7 +68,7 @@ fn date_mi_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn datetime_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let days = date(a, 0)?;
     let start = date_micros(days)?;
-    if endless(days) {
+    if is_infinite(days) {
         return Ok(Datum::Timestamp(start));
     }
     Ok(Datum::Timestamp(civil::check_timestamp(
@@ -83,7 +83,7 @@ fn datetimetz_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
     match (a.datum(0), a.datum(1)) {
         (Datum::Date(days), Datum::TimeTz(time, zone)) => {
             let local = date_micros(*days)?;
-            if endless(*days) {
+            if is_infinite(*days) {
                 return Ok(Datum::Timestamptz(local));
             }
             let utc = local + time - i64::from(*zone) * 1_000_000;
@@ -431,7 +431,7 @@ fn float_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn finite(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(match a.datum(0) {
-        Datum::Date(v) => !endless(*v),
+        Datum::Date(v) => !is_infinite(*v),
         Datum::Timestamp(v) | Datum::Timestamptz(v) => *v != INFINITY && *v != NEG_INFINITY,
         _ => true,
     }))

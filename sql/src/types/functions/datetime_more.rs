@@ -10,7 +10,7 @@ use crate::types::registry::EvalContext;
 use super::number_template::Template;
 use super::{locale, number_read, number_write};
 
-fn endless(micros: i64) -> bool {
+fn is_infinite(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
 }
 
@@ -29,13 +29,13 @@ fn number_template(cx: &dyn EvalContext, a: &[Datum]) -> Result<Template, SqlErr
 }
 
 fn timestamp_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    if endless(a.moment(0)?) || a.text(1)?.is_empty() {
+    if is_infinite(a.moment(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
     datetime::timestamp_to_char(a.moment(0)?, None, time_template(cx, a)?).map(Datum::text)
 }
 fn timestamptz_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    if endless(a.moment(0)?) || a.text(1)?.is_empty() {
+    if is_infinite(a.moment(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
     datetime::timestamp_to_char(a.moment(0)?, Some(cx.time_zone()), time_template(cx, a)?)
@@ -60,10 +60,10 @@ fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 /// `date_bin(stride, source, origin)`
 fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (stride, source, origin) = (a.interval(0)?, a.moment(1)?, a.moment(2)?);
-    if endless(source) {
+    if is_infinite(source) {
         return Ok(a.datum(1).clone());
     }
-    if endless(origin) {
+    if is_infinite(origin) {
         return Err(datetime_out_of_range("origin"));
     }
     if stride.months != 0 {

@@ -22,7 +22,7 @@ pub(crate) fn quote(text: &str, out: &mut String) {
     out.push('"');
     let mut rest = text;
     while let Some(at) = rest.find(is_special) {
-        steps.look();
+        steps.checkpoint();
         let (plain, special) = rest.split_at(at);
         out.push_str(plain);
         let mut behind = special.chars();
@@ -142,7 +142,7 @@ fn append_level(
     if let Some(((length, _), rest)) = dims.split_first() {
         let mut written = Written::to(out);
         for i in 0..*length {
-            written.look(out);
+            written.checkpoint(out);
             if i > 0 {
                 out.push_str(separator);
             }

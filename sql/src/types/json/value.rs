@@ -91,7 +91,7 @@ impl Json {
                 out.push('[');
                 let mut written = Written::to(out);
                 for (i, item) in items.iter().enumerate() {
-                    written.look(out);
+                    written.checkpoint(out);
                     if i > 0 {
                         out.push_str(", ");
                     }
@@ -103,7 +103,7 @@ impl Json {
                 out.push('{');
                 let mut written = Written::to(out);
                 for (i, (key, value)) in pairs.iter().enumerate() {
-                    written.look(out);
+                    written.checkpoint(out);
                     if i > 0 {
                         out.push_str(", ");
                     }

@@ -40,7 +40,7 @@ fn fixed(value: &Numeric, scale: u32) -> BigInt {
 }
 
 /// Checks for cancellation if the number is large enough to make a step slow.
-fn look(number: &BigInt) -> Result<(), SqlError> {
+fn checkpoint(number: &BigInt) -> Result<(), SqlError> {
     if number.bits() > LONG_BITS {
         interrupt::check()?;
     }
@@ -59,7 +59,7 @@ fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let mut term = one.clone();
     let mut sum = one.clone();
     for n in 1u32.. {
-        look(&one)?;
+        checkpoint(&one)?;
         term = &term * &x / &one / n;
         if term.is_zero() {
             break;
@@ -67,7 +67,7 @@ fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
         sum += &term;
     }
     for _ in 0..bits {
-        look(&one)?;
+        checkpoint(&one)?;
         sum = &sum * &sum / &one;
     }
     Ok(sum / extra)
@@ -83,7 +83,7 @@ fn ln_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let limit = &one / 10u8;
     let mut roots = 0;
     while (&x - &one).abs() > limit && roots < 40 {
-        look(&one)?;
+        checkpoint(&one)?;
         x = (&x * &one).sqrt();
         factor = factor.saturating_mul(2);
         roots += 1;
@@ -93,7 +93,7 @@ fn ln_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let mut power = y.clone();
     let mut sum = y;
     for n in 1u32.. {
-        look(&one)?;
+        checkpoint(&one)?;
         power = &power * &square / &one;
         if power.is_zero() {
             break;

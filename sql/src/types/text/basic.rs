@@ -179,7 +179,7 @@ fn right(_: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn reverse(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (text, mut steps) = (a.text(0)?, Steps::default());
-    let letters = text.chars().rev().inspect(|_| steps.look());
+    let letters = text.chars().rev().inspect(|_| steps.checkpoint());
     Ok(Datum::text(letters.collect::<String>()))
 }
 fn repeat(_: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::{Steps, caught, push_escaped};
+use crate::interrupt::{Steps, catch_interrupt, push_escaped};
 use crate::types::binary::invalid_utf8;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
@@ -24,7 +24,7 @@ fn hex(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 2);
     let mut steps = Steps::default();
     for b in bytes {
-        steps.look();
+        steps.checkpoint();
         io::push_hex(*b, &mut out);
     }
     out
@@ -55,7 +55,7 @@ fn base64_encode(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() / 3 * 4 + bytes.len() / 57 + 4);
     let (mut line, mut steps) = (0, Steps::default());
     for chunk in bytes.chunks(3) {
-        steps.look();
+        steps.checkpoint();
         if line >= 76 {
             out.push('\n');
             line = 0;
@@ -119,8 +119,8 @@ fn encode(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let bytes = a.bytes(0)?;
     Ok(Datum::text(
         match a.text(1)?.to_ascii_lowercase().as_str() {
-            "hex" => caught(|| hex(bytes))?,
-            "base64" => caught(|| base64_encode(bytes))?,
+            "hex" => catch_interrupt(|| hex(bytes))?,
+            "base64" => catch_interrupt(|| base64_encode(bytes))?,
             "escape" => {
                 let mut out = String::new();
                 for b in bytes {

@@ -3,7 +3,7 @@
 //! Rust's string mappings differ: they choose the final form of sigma by position and expand some characters
 //! (`ß` becomes `SS`).
 
-use crate::interrupt::letters;
+use crate::interrupt::interruptible_chars;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
@@ -50,7 +50,7 @@ pub(in crate::types) fn lower(text: &str) -> String {
     if text.is_ascii() {
         text.to_ascii_lowercase()
     } else {
-        letters(text).map(lower_char).collect()
+        interruptible_chars(text).map(lower_char).collect()
     }
 }
 
@@ -58,7 +58,7 @@ fn upper(text: &str) -> String {
     if text.is_ascii() {
         text.to_ascii_uppercase()
     } else {
-        letters(text).map(upper_char).collect()
+        interruptible_chars(text).map(upper_char).collect()
     }
 }
 
@@ -69,7 +69,7 @@ fn initcap(text: &str) -> String {
         inside = is_of_word(c);
         mapped
     };
-    letters(text).map(one).collect()
+    interruptible_chars(text).map(one).collect()
 }
 
 fn lower_of(_: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -163,7 +163,7 @@ impl Executor {
                 );
                 first.get_or_insert(value);
             }
-            memory_limit::made(order.len())?;
+            memory_limit::track_allocation(order.len())?;
             let owned = order.capacity();
             let place = Keyed {
                 partition: self.key_of(&call.partition, &env)?,
@@ -286,7 +286,7 @@ impl Executor {
             }
             covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
-            memory_limit::made(value.shallow_memory())?;
+            memory_limit::track_allocation(value.shallow_memory())?;
             out.push(value.clone());
             last = Some((frame, value));
         }

@@ -25,7 +25,7 @@ pub(super) enum Token {
     /// `)`
     Close,
     /// `(?=`, `(?!`, `(?<=`, `(?<!`
-    Around {
+    Lookaround {
         ahead: bool,
         negative: bool,
     },
@@ -291,14 +291,14 @@ impl<'a> Lexer<'a> {
 
     /// Parses the rest of a token that starts with `(?`.
     fn special(&mut self) -> Result<Token, PatternError> {
-        let around = |ahead, negative| Ok(Token::Around { ahead, negative });
+        let lookaround = |ahead, negative| Ok(Token::Lookaround { ahead, negative });
         match self.take() {
             Some(':') => Ok(Token::Open { captures: false }),
-            Some('=') => around(true, false),
-            Some('!') => around(true, true),
+            Some('=') => lookaround(true, false),
+            Some('!') => lookaround(true, true),
             Some('<') => match self.take() {
-                Some('=') => around(false, false),
-                Some('!') => around(false, true),
+                Some('=') => lookaround(false, false),
+                Some('!') => lookaround(false, true),
                 _ => Err(PatternError::Quantifier),
             },
             _ => Err(PatternError::Quantifier),

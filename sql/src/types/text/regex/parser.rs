@@ -23,7 +23,7 @@ pub(super) enum Condition {
     WordEdge,
     NotWordEdge,
     /// The look-around constraint of that index.
-    Around(usize),
+    Lookaround(usize),
 }
 
 /// A part of a pattern.
@@ -45,7 +45,7 @@ pub(super) enum Node {
 
 /// A lookahead or lookbehind constraint.
 #[derive(Clone, Debug)]
-pub(super) struct Around {
+pub(super) struct Lookaround {
     pub(super) node: Node,
     pub(super) ahead: bool,
     pub(super) negative: bool,
@@ -56,7 +56,7 @@ pub(super) struct Around {
 pub(super) struct Pattern {
     pub(super) root: Node,
     /// A nested constraint has a smaller index than the enclosing one.
-    pub(super) arounds: Vec<Around>,
+    pub(super) lookarounds: Vec<Lookaround>,
     pub(super) sets: Vec<CharSet>,
     /// Number of capturing groups.
     pub(super) groups: usize,
@@ -67,7 +67,7 @@ pub(super) struct Pattern {
 struct Parser<'a> {
     lexer: Lexer<'a>,
     token: Token,
-    arounds: Vec<Around>,
+    lookarounds: Vec<Lookaround>,
     sets: Vec<CharSet>,
     set_indexes: std::collections::HashMap<CharSet, usize>,
     /// Whether a group is complete, by its number.
@@ -85,7 +85,7 @@ pub(super) fn parse(pattern: &str, options: Options) -> Result<Pattern, PatternE
     let mut parser = Parser {
         lexer: Lexer::new(&pattern, options)?,
         token: Token::End,
-        arounds: Vec::new(),
+        lookarounds: Vec::new(),
         sets: Vec::new(),
         set_indexes: std::collections::HashMap::new(),
         closed: vec![false],
@@ -97,7 +97,7 @@ pub(super) fn parse(pattern: &str, options: Options) -> Result<Pattern, PatternE
     let root = parser.alternatives(&Token::End)?;
     Ok(Pattern {
         root,
-        arounds: parser.arounds,
+        lookarounds: parser.lookarounds,
         sets: parser.sets,
         groups: parser.lexer.groups,
         insensitive: parser.lexer.options.insensitive,
@@ -157,7 +157,7 @@ impl Parser<'_> {
             Token::WordEnd => Condition::WordEnd,
             Token::WordEdge => Condition::WordEdge,
             Token::NotWordEdge => Condition::NotWordEdge,
-            Token::Around { ahead, negative } => self.around(ahead, negative)?,
+            Token::Lookaround { ahead, negative } => self.lookaround(ahead, negative)?,
             token => {
                 let atom = self.atom(token)?;
                 return self.quantified(atom);
@@ -167,17 +167,17 @@ impl Parser<'_> {
         Ok(Node::Condition(condition))
     }
 
-    fn around(&mut self, ahead: bool, negative: bool) -> Result<Condition, PatternError> {
+    fn lookaround(&mut self, ahead: bool, negative: bool) -> Result<Condition, PatternError> {
         self.constraints += 1;
         self.advance()?;
         let node = self.alternatives(&Token::Close)?;
         self.constraints -= 1;
-        self.arounds.push(Around {
+        self.lookarounds.push(Lookaround {
             node,
             ahead,
             negative,
         });
-        Ok(Condition::Around(self.arounds.len() - 1))
+        Ok(Condition::Lookaround(self.lookarounds.len() - 1))
     }
 
     fn atom(&mut self, token: Token) -> Result<Node, PatternError> {

@@ -34,7 +34,7 @@ struct Traits {
 
 impl Traits {
     /// Whether the part cannot share a piece with its neighbours.
-    fn apart(self) -> bool {
+    fn needs_own_piece(self) -> bool {
         self.mixed || self.captures || self.backrefs
     }
 
@@ -177,7 +177,7 @@ fn sequence(nodes: &[Node]) -> Draft<'_> {
     for node in nodes {
         let item = draft(node);
         let together = run_traits.then(item.traits);
-        if !together.apart() {
+        if !together.needs_own_piece() {
             run.push(node);
             run_traits = together;
             continue;
@@ -217,7 +217,7 @@ fn either<'p>(node: &'p Node, nodes: &'p [Node]) -> Draft<'p> {
     let traits = branches
         .iter()
         .fold(longest, |all, branch| all.then(branch.traits));
-    if !traits.apart() {
+    if !traits.needs_own_piece() {
         return Draft::plain(vec![node], traits);
     }
     Draft {
@@ -250,7 +250,7 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
     let wish_granted = wish.is_none()
         || (!operand.traits.mixed
             && (operand.traits.preference.is_none() || operand.traits.preference == wish));
-    if !traits.apart() {
+    if !traits.needs_own_piece() {
         return Draft::plain(vec![node], traits);
     }
     let groups = operand.groups.clone();

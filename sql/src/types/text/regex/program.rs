@@ -82,7 +82,7 @@ impl Edges {
 
 /// A look-around constraint as a fragment.
 #[derive(Debug)]
-pub(super) struct AroundFragment {
+pub(super) struct LookaroundFragment {
     pub(super) fragment: Fragment,
     pub(super) ahead: bool,
     pub(super) negative: bool,
@@ -95,7 +95,7 @@ pub(super) struct Program {
     pub(super) forward: Edges,
     pub(super) backward: Edges,
     pub(super) conditions: Vec<Condition>,
-    pub(super) arounds: Vec<AroundFragment>,
+    pub(super) lookarounds: Vec<LookaroundFragment>,
     pub(super) alphabet: Alphabet,
     /// Case-insensitive matching.
     pub(super) insensitive: bool,
@@ -108,7 +108,7 @@ pub(super) struct Builder<'p> {
     visits: u32,
     edges: Vec<(State, Label, State)>,
     conditions: Vec<Condition>,
-    arounds: Vec<AroundFragment>,
+    lookarounds: Vec<LookaroundFragment>,
 }
 
 impl<'p> Builder<'p> {
@@ -120,15 +120,15 @@ impl<'p> Builder<'p> {
             visits: 0,
             edges: Vec::new(),
             conditions: Vec::new(),
-            arounds: Vec::new(),
+            lookarounds: Vec::new(),
         };
         builder.find_groups(&pattern.root);
-        for around in &pattern.arounds {
+        for around in &pattern.lookarounds {
             let entry = builder.state()?;
             let start = builder.follow(entry, Label::Nothing)?;
             let end = builder.add(&around.node, start)?;
             let exit = builder.follow(end, Label::Nothing)?;
-            builder.arounds.push(AroundFragment {
+            builder.lookarounds.push(LookaroundFragment {
                 fragment: Fragment { entry, exit },
                 ahead: around.ahead,
                 negative: around.negative,
@@ -166,7 +166,7 @@ impl<'p> Builder<'p> {
             forward: Edges::new(states, &self.edges),
             backward: Edges::new(states, &reversed),
             conditions: self.conditions,
-            arounds: self.arounds,
+            lookarounds: self.lookarounds,
             alphabet: Alphabet::new(&pattern.sets),
             insensitive: pattern.insensitive,
         }

@@ -57,7 +57,7 @@ pub(super) struct Scanner<'a> {
     program: &'a Program,
     text: &'a str,
     /// Where the look-around constraints hold.
-    arounds: Vec<Positions>,
+    lookarounds: Vec<Positions>,
     pub(super) cache: Cache,
     /// Whether the search backtracks and therefore has a work limit.
     tries: bool,
@@ -75,12 +75,12 @@ impl<'a> Scanner<'a> {
         let mut scanner = Self {
             program,
             text,
-            arounds: Vec::new(),
+            lookarounds: Vec::new(),
             cache,
             tries,
             looks: 0,
         };
-        for around in &program.arounds {
+        for around in &program.lookarounds {
             let mut holds = Positions::new(0, text.len());
             let (direction, from, to) = if around.ahead {
                 (Direction::Backward, text.len(), 0)
@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
                 holds.insert(at);
                 false
             })?;
-            scanner.arounds.push(holds);
+            scanner.lookarounds.push(holds);
         }
         Ok(scanner)
     }
@@ -140,7 +140,7 @@ impl<'a> Scanner<'a> {
         let context = Context {
             program,
             text: self.text,
-            arounds: &self.arounds,
+            lookarounds: &self.lookarounds,
         };
         let mut at = from;
         let mut state = DEAD;
@@ -150,7 +150,7 @@ impl<'a> Scanner<'a> {
             if marks.visits >= STEPS_PER_CHECK {
                 marks.visits = 0;
                 self.looks += 1;
-                look(self.looks, self.tries)?;
+                checkpoint(self.looks, self.tries)?;
             }
             if starts.contain(at, at == from, automaton.accepts(state)) {
                 state = automaton.begin(program, marks, state, mask);
@@ -194,7 +194,7 @@ impl Starts<'_> {
 }
 
 /// Fails if the statement is cancelled or backtracking exceeds its limit.
-fn look(looks: u32, tries: bool) -> Result<(), SqlError> {
+fn checkpoint(looks: u32, tries: bool) -> Result<(), SqlError> {
     if tries && looks > LOOKS_MAX {
         return Err(SqlError::new(
             SqlState::INVALID_REGULAR_EXPRESSION,
@@ -208,7 +208,7 @@ fn look(looks: u32, tries: bool) -> Result<(), SqlError> {
 struct Context<'a> {
     program: &'a Program,
     text: &'a str,
-    arounds: &'a [Positions],
+    lookarounds: &'a [Positions],
 }
 
 impl Context<'_> {
@@ -248,9 +248,13 @@ impl Context<'_> {
             Condition::WordEnd => word(Direction::Backward) && !word(Direction::Forward),
             Condition::WordEdge => word(Direction::Backward) != word(Direction::Forward),
             Condition::NotWordEdge => word(Direction::Backward) == word(Direction::Forward),
-            Condition::Around(index) => {
-                let negative = self.program.arounds.get(index).is_some_and(|a| a.negative);
-                let found = self.arounds.get(index).is_some_and(|a| a.contains(at));
+            Condition::Lookaround(index) => {
+                let negative = self
+                    .program
+                    .lookarounds
+                    .get(index)
+                    .is_some_and(|a| a.negative);
+                let found = self.lookarounds.get(index).is_some_and(|a| a.contains(at));
                 found != negative
             }
         }

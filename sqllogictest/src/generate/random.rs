@@ -5,9 +5,9 @@ use rand::{Rng, SeedableRng};
 
 /// A source of choices that a seed determines.
 #[derive(Debug)]
-pub(super) struct Dice(SmallRng);
+pub(super) struct Random(SmallRng);
 
-impl Dice {
+impl Random {
     pub(super) fn new(seed: u64) -> Self {
         Self(SmallRng::seed_from_u64(seed))
     }
