@@ -106,9 +106,8 @@ if [ -z "$only" ] || [[ idle == *$only* ]]; then
   for table in $(seq 1 200); do echo "CREATE TABLE idle_$table (id int PRIMARY KEY, v text);"; done | psql -Xq -v ON_ERROR_STOP=1
   for table in $(seq 1 98); do echo "ALTER TABLE idle_$table SPLIT AT VALUES (0);"; done | psql -Xq -v ON_ERROR_STOP=1
   until_replicated
-  # Idle ranges become quiescent after ten seconds; what was loaded before is put in order
-  # within a minute.
-  sleep 60
+  # Idle ranges become quiescent after ten seconds; an idle node frees its memory after a minute.
+  sleep 90
   before=()
   for node in $pn_more; do before[node]=$(ticks "$node"); done
   sleep $((idle_s * 4))

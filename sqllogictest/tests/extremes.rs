@@ -45,7 +45,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(60);
 /// How long a client waits for the end of a statement that has timed out, where times are judged.
 const STATEMENT_MAX: Duration = Duration::from_secs(20);
 /// The timeout for the release of memory and other expected events.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_secs(150);
 
 fn from_env(name: &str) -> Option<u64> {
     let given = std::env::var(name).ok();

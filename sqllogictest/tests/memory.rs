@@ -16,7 +16,7 @@ const BESIDE_MIB: u64 = 200;
 /// The memory that the store may keep: its block cache, its active memtables and their overhead.
 const STORE_MIB: u64 = 300;
 /// How long an answer, and the return of the memory, may take on a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(180);
+const WAIT_MAX: Duration = Duration::from_secs(210);
 
 /// Each makes or holds more when nothing stops it.
 const LARGE: &[&str] = &[

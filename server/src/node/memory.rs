@@ -30,8 +30,9 @@ pub(super) async fn release_when_idle(node: Weak<Node>) {
     const SAMPLE_EVERY: Duration = Duration::from_secs(10);
     /// Processor time between two samples from which on the node works.
     const BUSY: Duration = Duration::from_millis(500);
-    /// The node is idle after so many samples with less.
-    const IDLE_SAMPLES: u32 = 3;
+    /// The node is idle after so many samples with less. The work that follows a release starts with cold
+    /// caches, so a short pause does not count.
+    const IDLE_SAMPLES: u32 = 6;
 
     let (mut before, mut quiet) = (Duration::ZERO, 0_u32);
     loop {
