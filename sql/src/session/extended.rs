@@ -155,9 +155,9 @@ impl Session {
     ) -> Result<(), SqlError> {
         self.begin_bounds();
         let bounds = self.bounds();
-        let loaded = self.load_parameter_types(statement).await;
-        let result = loaded.and_then(|()| {
-            bounds.watch(|| self.try_bind(portal, statement, parameters, result_formats))
+        let loaded = self.statement_to_bind(statement).await;
+        let result = loaded.and_then(|prepared| {
+            bounds.watch(|| self.try_bind(portal, statement, prepared, parameters, result_formats))
         });
         if result.is_err() {
             self.abort();
@@ -165,25 +165,25 @@ impl Session {
         result
     }
 
-    /// Loads the current catalog if a parameter has a user-defined type, which may have new labels.
-    async fn load_parameter_types(&mut self, statement: &str) -> Result<(), SqlError> {
-        let prepared = self.statement_named(statement)?;
+    /// Looks a statement up. Loads the current catalog if a parameter has a user-defined type, which may have
+    /// new labels.
+    async fn statement_to_bind(&mut self, name: &str) -> Result<Arc<Prepared>, SqlError> {
+        let prepared = self.statement_named(name)?;
+        self.check_not_failed(&prepared.parsed.statement)?;
         if prepared.params.iter().any(|ty| ty.user_element().is_some()) {
-            self.check_not_failed(&prepared.parsed.statement)?;
             Box::pin(self.catalog_now()).await?;
         }
-        Ok(())
+        Ok(prepared)
     }
 
     fn try_bind(
         &mut self,
         portal: &str,
         statement: &str,
+        prepared: Arc<Prepared>,
         parameters: Vec<WireValue>,
         result_formats: &[Format],
     ) -> Result<(), SqlError> {
-        let prepared = self.statement_named(statement)?;
-        self.check_not_failed(&prepared.parsed.statement)?;
         if !portal.is_empty()
             && (self.portals.contains_key(portal) || self.cursors.contains_key(portal))
         {
