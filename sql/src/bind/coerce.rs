@@ -15,6 +15,39 @@ pub(crate) enum Context {
     Explicit,
 }
 
+/// The receiver of an assignment, which the error for a type mismatch names.
+#[derive(Clone, Copy, Debug)]
+pub enum Assignee<'a> {
+    /// A column of a row that is written.
+    Column(&'a str),
+    /// The default or the generation expression of a column.
+    Default(&'a str),
+    /// A parameter of EXECUTE, from 1.
+    Parameter(usize),
+}
+
+impl Assignee<'_> {
+    fn mismatch(self, from: &str, to: &str, position: usize) -> SqlError {
+        let error = |message: String| {
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("You will need to rewrite or cast the expression.")
+        };
+        match self {
+            Self::Column(name) => error(format!(
+                "column \"{name}\" is of type {to} but expression is of type {from}"
+            ))
+            .at(position),
+            Self::Default(name) => error(format!(
+                "column \"{name}\" is of type {to} but default expression is of type {from}"
+            )),
+            Self::Parameter(number) => error(format!(
+                "parameter ${number} of type {from} cannot be coerced to the expected type {to}"
+            ))
+            .at(position),
+        }
+    }
+}
+
 impl Context {
     fn allows(self, cast: CastContext) -> bool {
         match cast {
@@ -184,31 +217,18 @@ impl Binder<'_> {
         self.apply_typmod(typed, target, explicit)
     }
 
-    /// Coerces an expression to the type of the column it is assigned to.
+    /// Coerces an expression to the type of the column or parameter that it is assigned to.
     pub(crate) fn coerce_assign(
         &mut self,
         e: Expr,
         target: PgType,
         position: usize,
-        column: Option<&str>,
+        assignee: Assignee<'_>,
     ) -> Result<Expr, SqlError> {
         let from = e.ty().oid;
         if !self.can_coerce(from, target.oid, Context::Assignment) {
-            let message = match column {
-                Some(c) => format!(
-                    "column \"{c}\" is of type {} but expression is of type {}",
-                    format_type(PgType::new(target.oid), self),
-                    format_type(PgType::new(from), self)
-                ),
-                None => format!(
-                    "default expression is of type {}, not {}",
-                    format_type(PgType::new(from), self),
-                    format_type(PgType::new(target.oid), self)
-                ),
-            };
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                .with_hint("You will need to rewrite or cast the expression.")
-                .at(position));
+            let [from, to] = [from, target.oid].map(|ty| format_type(PgType::new(ty), self));
+            return Err(assignee.mismatch(&from, &to, position));
         }
         self.coerce(e, target, Context::Assignment, position)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use sqlparser::ast;
 use sqlparser::tokenizer::Span;
 
-use super::coerce::Context;
+use super::coerce::{Assignee, Context};
 use super::lock::LockedItems;
 use super::names::{Level, Namespace};
 use super::presence::Presences;
@@ -192,7 +192,7 @@ impl<'a> Binder<'a> {
     pub fn standalone(
         &mut self,
         e: &ast::Expr,
-        target: Option<PgType>,
+        target: Option<(PgType, Assignee<'_>)>,
         clause: &'static str,
     ) -> Result<Expr, SqlError> {
         crate::parse::depth::with_stack(|| {
@@ -201,7 +201,7 @@ impl<'a> Binder<'a> {
             let bound = self.expr(e, &level)?;
             let position = super::position_of(e);
             match target {
-                Some(t) => self.coerce_assign(bound, t, position, None),
+                Some((ty, assignee)) => self.coerce_assign(bound, ty, position, assignee),
                 None => self.resolve_unknown(bound),
             }
         })

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
+use super::coerce::Assignee;
 use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
@@ -181,7 +182,7 @@ impl Binder<'_> {
                     match (c.identity, overriding) {
                         (Some(_), Some(Overriding::User)) => self.default_of(t, *i)?,
                         (Some(Identity::Always), None) => return Err(generated_always(c).at(at)),
-                        _ => self.coerce_assign(bound, c.ty, at, Some(&c.name))?,
+                        _ => self.coerce_assign(bound, c.ty, at, Assignee::Column(&c.name))?,
                     }
                 }
                 None if c.generated.is_some() => Expr::Const(Datum::Null, c.ty),
@@ -230,7 +231,7 @@ impl Binder<'_> {
                         (Some(Identity::Always), None) => return Err(generated_always(c)),
                         _ => {
                             let e = Expr::Column(from.id, from.ty);
-                            self.coerce_assign(e, c.ty, 0, Some(&c.name))?
+                            self.coerce_assign(e, c.ty, 0, Assignee::Column(&c.name))?
                         }
                     }
                 }

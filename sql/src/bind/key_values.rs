@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Query;
 
+use super::coerce::Assignee;
 use super::context::Binder;
 use super::tree::{BoundQuery, Expr, OutputColumn, Rel};
 use crate::error::{SqlError, SqlState};
@@ -40,7 +41,7 @@ impl Binder<'_> {
             let mut exprs = Vec::with_capacity(keys.len());
             for (from, key) in bound.columns.iter().zip(keys) {
                 let value = Expr::Column(from.id, from.ty);
-                let value = self.coerce_assign(value, key.ty, 0, Some(key.name))?;
+                let value = self.coerce_assign(value, key.ty, 0, Assignee::Column(key.name))?;
                 exprs.push((value, self.new_column(key.name, key.ty)));
             }
             let columns: Vec<_> = exprs.iter().map(|(_, column)| column.clone()).collect();

@@ -36,6 +36,7 @@ mod window;
 mod write;
 
 pub(crate) use call::check_collation;
+pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub use key_values::KeyColumn;

@@ -1,11 +1,13 @@
 //! Expressions that the catalog stores as text: defaults, checks, generated columns. They are
 //! stored in canonical form and bound again where they are used.
 
-use sqlparser::ast::Expr as Ast;
+use sqlparser::ast::{Expr as Ast, Value};
 
+use super::coerce::Assignee;
 use super::context::{BindContext, Binder};
 use super::deparse::{deparse, identifier};
 use super::tree::{Column, Expr};
+use crate::catalog::desc::ColumnDesc;
 use crate::catalog::desc::{CatalogSnapshot, Relation};
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -25,9 +27,14 @@ pub fn expression_text(
 }
 
 /// Binds a stored default, cast to its column's type.
-pub fn default_value(cx: &BindContext<'_>, sql: &str, ty: PgType) -> Result<Expr, SqlError> {
+pub fn default_value(
+    cx: &BindContext<'_>,
+    sql: &str,
+    column: &ColumnDesc,
+) -> Result<Expr, SqlError> {
     let ast = crate::parse::expression(sql)?;
-    let bound = Binder::new(cx).standalone(&ast, Some(ty), "DEFAULT expressions");
+    let target = (column.ty, Assignee::Default(&column.name));
+    let bound = Binder::new(cx).standalone(&ast, Some(target), "DEFAULT expressions");
     bound.map_err(without_position)
 }
 
@@ -36,47 +43,60 @@ fn without_position(mut e: SqlError) -> SqlError {
     e
 }
 
+/// A DEFAULT is bound without columns, so each reference to one fails to resolve.
+fn refuse_column_reference(error: SqlError) -> SqlError {
+    if error.state != SqlState::UNDEFINED_COLUMN {
+        return error;
+    }
+    let message = "cannot use column reference in DEFAULT expression";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(error.position.unwrap_or(0))
+}
+
+/// Whether an expression is a literal that takes its type from the context.
+fn is_untyped(e: &Ast) -> bool {
+    matches!(super::position::bare(e), Ast::Value(literal)
+        if !matches!(literal.value, Value::Number(..) | Value::Boolean(_)))
+}
+
 /// The kind of a stored expression, which determines what it may contain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StoredKind {
-    /// DEFAULT, for a column of this type.
-    Default(PgType),
+pub enum StoredKind<'a> {
+    /// DEFAULT, for a column of this name and type.
+    Default(&'a str, PgType),
     /// CHECK.
     Check,
-    /// GENERATED ALWAYS AS, for a column of this type.
-    Generated(PgType),
-    /// USING of ALTER COLUMN TYPE, which makes values of this type.
-    Transform(PgType),
+    /// GENERATED ALWAYS AS, for a column of this name and type.
+    Generated(&'a str, PgType),
+    /// USING of ALTER COLUMN TYPE, for a column of this name and its new type.
+    Transform(&'a str, PgType),
 }
 
 /// Validates an expression for storage; returns its bound form and canonical text.
 pub fn canonical(
     cx: &BindContext<'_>,
     e: &Ast,
-    kind: StoredKind,
+    kind: StoredKind<'_>,
     table: &str,
     columns: &[Column],
 ) -> Result<(Expr, String), SqlError> {
     let mut binder = Binder::new(cx).without_folding();
+    let mut column_value = |column, ty: PgType, clause| {
+        if is_untyped(e) {
+            binder.standalone(
+                e,
+                Some((PgType::new(ty.oid), Assignee::Default(column))),
+                clause,
+            )
+        } else {
+            binder.over_columns(e, table, columns, clause)
+        }
+    };
     let (bound, what) = match kind {
-        StoredKind::Default(ty) => {
-            let what = "DEFAULT expressions";
-            let bound = binder.standalone(e, Some(ty), what).map_err(|error| {
-                // The column exists but may not be referenced here.
-                let column = error.state == SqlState::UNDEFINED_COLUMN
-                    && Binder::new(cx)
-                        .over_columns(e, table, columns, what)
-                        .is_ok();
-                if column {
-                    SqlError::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        "cannot use column reference in DEFAULT expression",
-                    )
-                    .at(super::position_of(e))
-                } else {
-                    error
-                }
-            })?;
+        StoredKind::Default(column, ty) => {
+            let target = Some((ty, Assignee::Default(column)));
+            let bound = binder
+                .standalone(e, target, "DEFAULT expressions")
+                .map_err(refuse_column_reference)?;
             (bound, "DEFAULT expression")
         }
         StoredKind::Check => {
@@ -84,28 +104,24 @@ pub fn canonical(
             let bound = binder.coerce_to_bool(bound, "CHECK", super::position_of(e))?;
             (bound, "check constraint")
         }
-        StoredKind::Generated(ty) => {
-            let clause = "column generation expressions";
-            let bound = match super::position::bare(e) {
-                Ast::Value(_) => binder.standalone(e, Some(PgType::new(ty.oid)), clause)?,
-                _ => binder.over_columns(e, table, columns, clause)?,
-            };
+        StoredKind::Generated(column, ty) => {
+            let bound = column_value(column, ty, "column generation expressions")?;
             if !immutable(&bound) {
                 return Err(SqlError::new(
                     SqlState::INVALID_OBJECT_DEFINITION,
                     "generation expression is not immutable",
                 ));
             }
-            let bound = binder.coerce_assign(bound, ty, super::position_of(e), None)?;
+            let bound = binder.coerce_assign(
+                bound,
+                ty,
+                super::position_of(e),
+                Assignee::Default(column),
+            )?;
             (bound, "column generation expression")
         }
-        StoredKind::Transform(ty) => {
-            let clause = "transform expressions";
-            let bound = match super::position::bare(e) {
-                // A literal has no type of its own.
-                Ast::Value(_) => binder.standalone(e, Some(PgType::new(ty.oid)), clause)?,
-                _ => binder.over_columns(e, table, columns, clause)?,
-            };
+        StoredKind::Transform(column, ty) => {
+            let bound = column_value(column, ty, "transform expressions")?;
             (bound, "transform expression")
         }
     };

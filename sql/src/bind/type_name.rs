@@ -94,6 +94,10 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
             .user_element()
             .and_then(|ty| scope.user_type(ty))
             .map(|_| oid),
+        [schema, _] if !scope.has_schema(schema) => {
+            let message = format!("schema \"{schema}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
+        }
         [schema, name] => scope.user_type_named(Some(schema), name),
         _ => None,
     };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 
+use super::coerce::Assignee;
 use super::context::Binder;
 use super::expr::row_items;
 use super::names::{Clause, Level, Namespace};
@@ -91,7 +92,7 @@ impl Binder<'_> {
         let bound = self.expr(e, level)?;
         Ok((
             position,
-            self.coerce_assign(bound, c.ty, at, Some(&c.name))?,
+            self.coerce_assign(bound, c.ty, at, Assignee::Column(&c.name))?,
         ))
     }
 
@@ -116,7 +117,10 @@ impl Binder<'_> {
             let position = column_position(t, name)?;
             let c = column(t, position)?;
             only_default(c, name)?;
-            out.push((position, self.coerce_assign(value, c.ty, 0, Some(&c.name))?));
+            out.push((
+                position,
+                self.coerce_assign(value, c.ty, 0, Assignee::Column(&c.name))?,
+            ));
         }
         Ok(out)
     }

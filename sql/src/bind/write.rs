@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr as Ast, Ident, ObjectName, SelectItem};
 
-use super::coerce::Context;
+use super::coerce::{Assignee, Context};
 use super::context::Binder;
 use super::from::Relation;
 use super::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
@@ -150,7 +150,7 @@ impl Binder<'_> {
                 let level = Level::new(Namespace::default(), None);
                 level.clause.set(Clause::Plain("DEFAULT expressions"));
                 let bound = self.expr(&ast, &level)?;
-                let bound = self.coerce_assign(bound, c.ty, 0, Some(&c.name));
+                let bound = self.coerce_assign(bound, c.ty, 0, Assignee::Default(&c.name));
                 bound.map_err(|mut e| {
                     e.0.position = None;
                     e
@@ -175,7 +175,7 @@ impl Binder<'_> {
             .clause
             .set(Clause::Plain("column generation expressions"));
         let bound = self.expr(&ast, &level)?;
-        self.coerce_assign(bound, ty, 0, None)
+        self.coerce(bound, ty, Context::Assignment, 0)
     }
 
     /// Adds the new values of generated columns to those that are set.

@@ -33,7 +33,7 @@ pub(crate) fn position(name: &ObjectName) -> usize {
 
 /// Position of an identifier in the statement.
 pub(crate) fn ident_position(ident: &Ident) -> usize {
-    usize::try_from(ident.span.start.line).unwrap_or(0)
+    crate::parse::lexer::char_position(ident.span.start)
 }
 
 /// Schema (if written) and name.

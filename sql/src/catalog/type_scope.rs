@@ -42,6 +42,10 @@ impl<T: TypeScope> UserTypes for T {
         }
     }
 
+    fn has_schema(&self, name: &str) -> bool {
+        self.scope().0.schema_named(name).is_some()
+    }
+
     fn qualifier(&self, ty: &TypeDesc) -> Option<&str> {
         let is_hidden = registry().types().any(|built_in| built_in.name == ty.name)
             || self.user_type_named(None, &ty.name) != Some(ty.oid);

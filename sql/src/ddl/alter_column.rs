@@ -211,7 +211,7 @@ impl Ddl {
         self.check_default_cast(old, ty)?;
         let (from, source) = match using {
             Some(expr) => {
-                let (bound, text) = self.bind_transform(expr, ty, table)?;
+                let (bound, text) = self.bind_transform(expr, &name.value, ty, table)?;
                 (bound.ty().oid, text)
             }
             None => (old.ty.oid, names::quote(&name.value)),

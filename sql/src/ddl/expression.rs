@@ -16,9 +16,8 @@ use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::{Lexed, lex};
-use crate::types::UserTypes;
 use crate::types::registry::{EvalContext, Volatility};
-use crate::types::{Oid, PgType, format_type};
+use crate::types::{Oid, PgType};
 
 /// The live columns of a table for the binder, with their positions as ids.
 pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
@@ -74,7 +73,7 @@ pub(crate) fn column_default(
         eval,
         virtual_table,
     };
-    default_value(&cx, &text, column.ty).map(Some)
+    default_value(&cx, &text, column).map(Some)
 }
 
 /// The default of a column as text that means the same under any search path.
@@ -115,7 +114,7 @@ impl Ddl {
     fn bind_stored(
         &mut self,
         expr: &ast::Expr,
-        kind: StoredKind,
+        kind: StoredKind<'_>,
         table: &str,
         columns: &[Column],
     ) -> Result<(Expr, String), SqlError> {
@@ -138,9 +137,7 @@ impl Ddl {
         column: &str,
         ty: PgType,
     ) -> Result<(String, Expr), SqlError> {
-        let (bound, text) = self
-            .bind_stored(expr, StoredKind::Default(ty), "", &[])
-            .map_err(|e| default_mismatch(e, column, ty, self))?;
+        let (bound, text) = self.bind_stored(expr, StoredKind::Default(column, ty), "", &[])?;
         Ok((to_store(&text, self.catalog(), self.search_path()), bound))
     }
 
@@ -160,11 +157,17 @@ impl Ddl {
     pub(crate) fn bind_transform(
         &mut self,
         expr: &ast::Expr,
+        column: &str,
         ty: PgType,
         table: &TableDesc,
     ) -> Result<(Expr, String), SqlError> {
         let columns = table_columns(&table.columns);
-        self.bind_stored(expr, StoredKind::Transform(ty), &table.name, &columns)
+        self.bind_stored(
+            expr,
+            StoredKind::Transform(column, ty),
+            &table.name,
+            &columns,
+        )
     }
 
     /// Binds the expression of a generated column; returns the text to store.
@@ -176,8 +179,11 @@ impl Ddl {
         columns: &[ColumnDesc],
     ) -> Result<String, SqlError> {
         let visible = table_columns(columns);
-        let ty = columns.get(column).map_or(PgType::new(Oid::TEXT), |c| c.ty);
-        let (bound, text) = self.bind_stored(expr, StoredKind::Generated(ty), table, &visible)?;
+        let target = columns
+            .get(column)
+            .ok_or_else(|| SqlError::internal("a generated column is not in its table"))?;
+        let kind = StoredKind::Generated(&target.name, target.ty);
+        let (bound, text) = self.bind_stored(expr, kind, table, &visible)?;
         for used in bound.columns() {
             let position = used.0 as usize;
             let Some(used) = columns.get(position) else {
@@ -216,34 +222,6 @@ impl Ddl {
         let bound = expression_text(&cx, text, &columns)?;
         Ok(bound.columns().into_iter().map(|c| c.0 as usize).collect())
     }
-}
-
-fn default_mismatch(error: SqlError, column: &str, ty: PgType, scope: &dyn UserTypes) -> SqlError {
-    if error.state == SqlState::UNDEFINED_COLUMN {
-        let refused = SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "cannot use column reference in DEFAULT expression",
-        );
-        return refused.at(error.position.unwrap_or(0));
-    }
-    if error.state != SqlState::DATATYPE_MISMATCH {
-        return error;
-    }
-    let from = error
-        .message
-        .rsplit_once("is of type ")
-        .map_or_else(String::new, |(_, from)| from.to_owned());
-    if from.is_empty() {
-        return error;
-    }
-    SqlError::new(
-        SqlState::DATATYPE_MISMATCH,
-        format!(
-            "column \"{column}\" is of type {} but default expression is of type {from}",
-            format_type(ty, scope)
-        ),
-    )
-    .with_hint("You will need to rewrite or cast the expression.")
 }
 
 /// Whether the word at that position can be a column: no function and no qualifier.

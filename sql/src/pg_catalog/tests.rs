@@ -251,7 +251,7 @@ fn keys_and_conditions_name_their_columns() {
 #[test]
 fn definitions() {
     let s = sample();
-    let told = |function: &str, args: &[Datum]| match describe(
+    let text_of_call = |function: &str, args: &[Datum]| match describe(
         &s,
         &CONTEXT,
         &["public".to_owned()],
@@ -265,44 +265,44 @@ fn definitions() {
     };
     let of = |oid: u32| [Datum::Oid(Oid(oid))];
     assert_eq!(
-        text_or_null("pg_get_indexdef", &of(20_004)),
+        text_of_call("pg_get_indexdef", &of(20_004)),
         "CREATE INDEX thing_i ON public.thing USING btree (price DESC, \"Label\")"
     );
     let second = [Datum::Oid(Oid(20_004)), Datum::Int4(2), Datum::Bool(true)];
-    assert_eq!(text_or_null("pg_get_indexdef", &second), "\"Label\"");
+    assert_eq!(text_of_call("pg_get_indexdef", &second), "\"Label\"");
     assert_eq!(
-        text_or_null("pg_get_constraintdef", &of(20_003)),
+        text_of_call("pg_get_constraintdef", &of(20_003)),
         "PRIMARY KEY (id)"
     );
     assert_eq!(
-        text_or_null("pg_get_constraintdef", &of(20_005)),
+        text_of_call("pg_get_constraintdef", &of(20_005)),
         "CHECK ((price > 0.5) AND (\"Label\" <> 'id'))"
     );
     assert_eq!(
-        text_or_null("pg_get_viewdef", &of(20_010)),
+        text_of_call("pg_get_viewdef", &of(20_010)),
         " SELECT id FROM thing;"
     );
     let args = [Datum::text("public.thing"), Datum::text("id")];
     assert_eq!(
-        text_or_null("pg_get_serial_sequence", &args),
+        text_of_call("pg_get_serial_sequence", &args),
         "public.thing_id_seq"
     );
     assert_eq!(
-        text_or_null(
+        text_of_call(
             "obj_description",
             &[Datum::Oid(Oid(20_000)), Datum::text("pg_class")]
         ),
         "things"
     );
     assert_eq!(
-        text_or_null(
+        text_of_call(
             "col_description",
             &[Datum::Oid(Oid(20_000)), Datum::Int4(2)]
         ),
         "a label"
     );
-    assert_eq!(text_or_null("pg_get_userbyid", &of(10)), "postgres");
-    assert_eq!(text_or_null("pg_get_userbyid", &of(99)), "unknown (OID=99)");
+    assert_eq!(text_of_call("pg_get_userbyid", &of(10)), "postgres");
+    assert_eq!(text_of_call("pg_get_userbyid", &of(99)), "unknown (OID=99)");
     assert!(describe(&s, &CONTEXT, &["public".to_owned()], "no_such_thing", &[]).is_err());
 }
 

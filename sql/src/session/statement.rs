@@ -296,10 +296,10 @@ impl Session {
             virtual_table: crate::engine::node::virtual_table,
         };
         let mut values = Vec::with_capacity(args.len());
-        for (arg, oid) in args.iter().zip(&prepared.params) {
+        for (number, (arg, oid)) in (1..).zip(args.iter().zip(&prepared.params)) {
             let expr = crate::bind::Binder::new(&cx).standalone(
                 arg,
-                Some(PgType::new(*oid)),
+                Some((PgType::new(*oid), crate::bind::Assignee::Parameter(number))),
                 "EXECUTE parameters",
             )?;
             values.push(crate::eval::eval(

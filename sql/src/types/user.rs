@@ -39,6 +39,8 @@ pub trait UserTypes {
     fn user_type(&self, oid: Oid) -> Option<&TypeDesc>;
     /// The type or array type of that name, in `schema` or else in the search path.
     fn user_type_named(&self, schema: Option<&str>, name: &str) -> Option<Oid>;
+    /// Whether a schema of that name exists.
+    fn has_schema(&self, name: &str) -> bool;
     /// The schema by which a type must be qualified; `None` if its name alone finds it.
     fn qualifier(&self, ty: &TypeDesc) -> Option<&str>;
 }
@@ -47,6 +49,10 @@ pub trait UserTypes {
 pub struct NoUserTypes;
 
 impl UserTypes for NoUserTypes {
+    fn has_schema(&self, _: &str) -> bool {
+        true
+    }
+
     fn user_type(&self, _: Oid) -> Option<&TypeDesc> {
         None
     }

@@ -382,11 +382,11 @@ impl Fixture {
                 continue;
             };
             if let Some(e) = &def.default {
-                let kind = StoredKind::Default(desc.ty);
+                let kind = StoredKind::Default(&desc.name, desc.ty);
                 desc.default = Some(canonical(&cx, e, kind, &table, &numbered)?.1);
             }
             if let Some(e) = &def.generated {
-                let kind = StoredKind::Generated(desc.ty);
+                let kind = StoredKind::Generated(&desc.name, desc.ty);
                 desc.generated = Some(canonical(&cx, e, kind, &table, &numbered)?.1);
             }
         }
