@@ -50,8 +50,8 @@ pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
     CatalogCacheEntry, CommitInfo, IsolationLevel, KvBatch, LeaderSpan, LongWait, PRIVATE_TABLES,
-    PrivateRows, Referred, Relationship, RequestStats, RowNumbers, Savepoint, Scan, ScanOptions,
-    SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
+    ParentLookup, PrivateRows, Relationship, RequestStats, RowNumbers, Savepoint, Scan,
+    ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

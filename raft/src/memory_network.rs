@@ -205,23 +205,23 @@ impl Transport for MemoryNetwork {
         envelope: Envelope,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Reply, TransportError>> {
-        let fate = self.plan_delivery(&envelope);
+        let delivery = self.plan_delivery(&envelope);
         Box::pin(async move {
-            let Some(host) = fate.host else {
+            let Some(host) = delivery.host else {
                 return Err(TransportError::Unreachable {
                     reason: "link is down".to_owned(),
                 });
             };
             let exchange = async {
-                if fate.lost {
+                if delivery.lost {
                     return futures::future::pending().await;
                 }
-                pause(fate.delay).await;
+                pause(delivery.delay).await;
                 let reply = host.handle(envelope).await;
-                if fate.reply_lost {
+                if delivery.reply_lost {
                     return futures::future::pending().await;
                 }
-                pause(fate.reply_delay).await;
+                pause(delivery.reply_delay).await;
                 reply.map_err(TransportError::from)
             };
             let answer = tokio::time::timeout(timeout, exchange).await;

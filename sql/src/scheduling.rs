@@ -119,13 +119,15 @@ pub(crate) fn vacate_when_long(now: Instant) {
     {
         return;
     }
-    let home = Handle::try_current().ok();
-    let Some(home) = home.filter(|home| home.runtime_flavor() == RuntimeFlavor::MultiThread) else {
+    let runtime = Handle::try_current().ok();
+    let Some(runtime) =
+        runtime.filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+    else {
         return;
     };
     tokio::task::block_in_place(|| {
         let (runs, has_run) = std::sync::mpsc::channel();
-        home.spawn(async move { runs.send(()) });
+        runtime.spawn(async move { runs.send(()) });
         // After a timeout, a later call retries.
         let _ = has_run.recv_timeout(TAKEOVER_MAX);
     });

@@ -29,14 +29,17 @@ type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
 
 /// Publishes addresses and sends heartbeats until the node is dropped.
 pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
-    let mut told = PublishedVersions::new();
+    let mut published_versions = PublishedVersions::new();
     loop {
         {
             let Some(coordinator) = coordinator.upgrade() else {
                 return;
             };
             let report = coordinator.store.report();
-            if let Err(error) = coordinator.publish_addresses(&report, &mut told).await {
+            if let Err(error) = coordinator
+                .publish_addresses(&report, &mut published_versions)
+                .await
+            {
                 tracing::debug!(%error, "where ranges are could not be made known");
             }
             coordinator.send_heartbeat(report).await;
@@ -55,12 +58,12 @@ impl Coordinator {
     async fn publish_addresses(
         &self,
         own: &Report,
-        told: &mut PublishedVersions,
+        published_versions: &mut PublishedVersions,
     ) -> Result<(), Error> {
         let mut changed = Vec::new();
         for report in &own.leads {
             let now = (report.descriptor.generation, report.membership.position);
-            if report.settled && told.get(&report.descriptor.range) != Some(&now) {
+            if report.settled && published_versions.get(&report.descriptor.range) != Some(&now) {
                 changed.push((report, now));
             }
         }
@@ -98,18 +101,18 @@ impl Coordinator {
             txn.rollback();
         }
         let changed = changed.into_iter();
-        told.extend(changed.map(|(report, now)| (report.descriptor.range, now)));
+        published_versions.extend(changed.map(|(report, now)| (report.descriptor.range, now)));
         Ok(())
     }
 
     /// Sends a heartbeat to the coordinator, which may be this node.
     async fn send_heartbeat(&self, report: Report) {
-        let said = self.runtime.monotonic();
+        let sent_at = self.runtime.monotonic();
         let own = self
             .router
             .system()
             .filter(|system| system.leadership().is_some());
-        let heard = match (own, &self.router.peers) {
+        let response = match (own, &self.router.peers) {
             (Some(_), _) => self.receive_report(report),
             (None, Some(peers)) => {
                 let Some(recipient) = self.router.next_coordinator() else {
@@ -134,13 +137,13 @@ impl Coordinator {
             }
             (None, None) => return,
         };
-        match heard {
+        match response {
             Ok(view) => {
-                self.gateway.renew_lease(said);
+                self.gateway.renew_lease(sent_at);
                 self.learn(view).await;
             }
             Err(refusal) => {
-                tracing::debug!(error = %crate::range::into_error(refusal), "not heard");
+                tracing::debug!(error = %crate::range::into_error(refusal), "heartbeat failed");
             }
         }
     }
@@ -151,7 +154,7 @@ impl Coordinator {
         let from = report.row.place.node;
         let refused = match self.receive_report(report.clone()) {
             Err(Refusal::NotLeader(Some(leader))) if leader.place.node != from => leader,
-            heard => return heard.map(Answer::View),
+            response => return response.map(Answer::View),
         };
         let elsewhere = Err(Refusal::NotLeader(Some(refused)));
         let Some(peers) = &self.router.peers else {

@@ -159,8 +159,8 @@ impl Coordinator {
 
 /// The row of a node that has joined before; `None` if it is new.
 fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
-    let mut born = known.iter();
-    match born.find(|row| row.birth == candidate.row.birth) {
+    let mut candidates = known.iter();
+    match candidates.find(|row| row.birth == candidate.row.birth) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),
         Some(row) => Ok(Some(row.clone())),
         None if candidate.row.place == Place::default() => Ok(None),

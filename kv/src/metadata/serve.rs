@@ -86,10 +86,10 @@ impl MetadataWatch {
     ) -> Result<(), Refusal> {
         loop {
             let left = until.saturating_sub(self.runtime.monotonic());
-            let look = left.min(POLL_INTERVAL);
+            let poll_interval = left.min(POLL_INTERVAL);
             let metadata_writes = system.state().metadata_writes.wait_past(seen);
-            let heard = self.runtime.timeout(look, metadata_writes).await;
-            if heard.is_some() || look == left {
+            let woken = self.runtime.timeout(poll_interval, metadata_writes).await;
+            if woken.is_some() || poll_interval == left {
                 return Ok(());
             }
             self.router.coordinating()?;
@@ -105,14 +105,14 @@ impl MetadataWatch {
         asked: &WatchRequest,
     ) -> Result<WatchResponse, Refusal> {
         let spans: Vec<Span> = asked.topics.iter().map(|topic| topic.span()).collect();
-        let told = loop {
+        let change_page = loop {
             let at = match self.router.timestamps.try_now() {
                 Some(now) => now,
                 None => self.router.timestamps.now().await?,
             };
-            let told = system.changes(&spans, asked.since, at, CHANGES_MAX).await;
-            match told {
-                Ok(told) => break (told, at),
+            let change_page = system.changes(&spans, asked.since, at, CHANGES_MAX).await;
+            match change_page {
+                Ok(change_page) => break (change_page, at),
                 Err(Refusal::Intent(foreign)) => {
                     let policy = PushPolicy {
                         upto: at,
@@ -127,7 +127,7 @@ impl MetadataWatch {
                 }
             }
         };
-        Ok(match told {
+        Ok(match change_page {
             (ChangePage::Changes(changes, upto), _) => {
                 debug_assert!(asked.since <= upto, "Invariant: revisions do not go back");
                 WatchResponse {

@@ -144,7 +144,7 @@ impl Changes {
             self.found
                 .keys()
                 .all(|(commit, _)| self.since < *commit && *commit <= self.upto),
-            "Invariant: a change lies behind what was seen and not behind what is told"
+            "Invariant: a change is after the requested revision and not after the returned one"
         );
         self.found.into_values().collect()
     }

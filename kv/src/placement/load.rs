@@ -128,10 +128,10 @@ impl<'a> Plan<'a> {
             .filter_map(|to| Some((to, self.node_state(range, to)?)))
             .collect();
         others.sort_by_key(|(to, node_state)| (node_state.requests, *to));
-        let mut reliefs = others.into_iter().filter_map(|(to, node_state)| {
+        let mut targets = others.into_iter().filter_map(|(to, node_state)| {
             Some((to, self.counter_move(range, leader, node_state, stable)?))
         });
-        reliefs.next()
+        targets.next()
     }
 
     /// The leadership that `other` must give up in exchange for this range: `Some(None)` if the
@@ -170,8 +170,8 @@ impl<'a> Plan<'a> {
         });
         let (back, transfer_target) = led.find_map(|of| {
             let transfer_target = voter(of, node)?;
-            let heirs = self.successors(of, &self.leader_candidates(of));
-            heirs
+            let successors = self.successors(of, &self.leader_candidates(of));
+            successors
                 .contains(&transfer_target)
                 .then_some((*of, transfer_target))
         })?;
@@ -266,11 +266,11 @@ impl<'a> Plan<'a> {
         }
         // The target has at least as many replicas as the source. Move another replica the opposite
         // way, unless counts would be too uneven while both moves run.
-        let takers = self
+        let receivers = self
             .node_states
             .values()
             .filter(|node_state| node_state.accepts_replicas);
-        let fewest = takers.map(|node_state| node_state.replicas).min();
+        let fewest = receivers.map(|node_state| node_state.replicas).min();
         if fewest.is_none_or(|fewest| here > fewest) {
             return Vec::new();
         }

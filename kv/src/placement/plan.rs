@@ -193,8 +193,10 @@ pub fn stuck(
     let plan = Plan::new(planner_input, placement_config);
     let members = Members::of(&plan, range);
     let learners = members.learners.iter();
-    let coming = learners.filter(|learner| !plan.needs_replacement(range, **learner));
-    let needed = members.needed(&plan, range).saturating_sub(coming.count());
+    let incoming = learners.filter(|learner| !plan.needs_replacement(range, **learner));
+    let needed = members
+        .needed(&plan, range)
+        .saturating_sub(incoming.count());
     if needed == 0 || !range.settled {
         return None;
     }
@@ -252,8 +254,8 @@ impl Members {
         let accepts_replicas = |node_state: &&PlannedNode<'_>| {
             node_state.accepts_replicas && plan.admits(range, node_state.status)
         };
-        let takers = plan.node_states.values().filter(accepts_replicas).count();
-        let possible = round_down_to_odd(wanted.min(takers));
+        let eligible = plan.node_states.values().filter(accepts_replicas).count();
+        let possible = round_down_to_odd(wanted.min(eligible));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
         let mut kept = self.good.len() + self.bad.len();
@@ -480,8 +482,8 @@ impl<'a> Plan<'a> {
         }
         let target = members.target(self, range);
         let needed = target.saturating_sub(members.good.len());
-        let seats = usize::from(self.needs_preferred_voter(range, &members));
-        if members.learners.len() < needed.max(seats)
+        let preferred_slots = usize::from(self.needs_preferred_voter(range, &members));
+        if members.learners.len() < needed.max(preferred_slots)
             && let Some(node) = self.candidate(range)
         {
             let why = if needed == 0 {
@@ -544,9 +546,10 @@ impl<'a> Plan<'a> {
             .filter(|_| self.without_preferred_voter(range, &stay));
         self.candidates(range)
             .min_by_key(|(node, node_state)| {
-                let seat = rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
+                let is_preferred_voter =
+                    rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
                 let near: usize = others.iter().map(|o| shared(node_state.status, o)).sum();
-                (!seat, near, node_state.replicas, **node)
+                (!is_preferred_voter, near, node_state.replicas, **node)
             })
             .map(|(node, _)| *node)
             .or_else(|| self.last_resort(range))
@@ -596,12 +599,12 @@ impl<'a> Plan<'a> {
                 let bad = self.needs_replacement(range, **replica);
                 let many = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
-                let seat = self.is_only_preferred_voter(range, voters, **replica);
+                let is_preferred_voter = self.is_only_preferred_voter(range, voters, **replica);
                 let silent = node_state.is_none_or(|node_state| !node_state.status.alive);
                 (
                     bad,
                     silent,
-                    !seat,
+                    !is_preferred_voter,
                     near(**replica),
                     many,
                     follows,

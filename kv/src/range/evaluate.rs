@@ -100,15 +100,15 @@ pub(super) fn check_writes(
     let mut replaced = Vec::with_capacity(request.writes.len());
     let mut conflict = false;
     let quiet_from = quiet_from(state, request, timestamps);
-    let believes = state.planted.has(Fault::SkipsInsertCheck);
+    let skips_check = state.planted.has(Fault::SkipsInsertCheck);
     let last = request.writes.last_key_value();
     let last = last.map_or(&[][..], |(key, _)| key);
     let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);
     for (key, write) in request.writes.iter() {
-        let quiet = believes || quiet_from.is_some_and(|from| write.base >= from);
+        let quiet = skips_check || quiet_from.is_some_and(|from| write.base >= from);
         if write.unwritten && quiet {
             debug_assert!(
-                believes || mvcc::newest(&*state.engine, key)?.is_none(),
+                skips_check || mvcc::newest(&*state.engine, key)?.is_none(),
                 "Invariant: a key that had no version has none while nothing is written"
             );
             replaced.push(Replaced::Nothing);

@@ -28,11 +28,11 @@ impl EventCounter {
     pub(crate) async fn wait_past(&self, seen: u64) {
         loop {
             // Register before checking the count, so that no notification is missed.
-            let rung = self.notify.notified();
+            let notified = self.notify.notified();
             if self.count() > seen {
                 return;
             }
-            rung.await;
+            notified.await;
         }
     }
 }

@@ -297,8 +297,8 @@ impl Replica {
         }
         let fenced = |key: &Bytes| Ok::<_, Error>(self.record(key, *start)?.is_some());
         if !all {
-            let home = writes.contains_key(primary);
-            return if home && fenced(primary)? {
+            let has_primary = writes.contains_key(primary);
+            return if has_primary && fenced(primary)? {
                 Err(conflict())
             } else {
                 Ok(())

@@ -50,7 +50,7 @@ struct Written {
 }
 
 impl Written {
-    fn note_lost_member(&mut self) {
+    fn invalidate(&mut self) {
         self.keys.clear();
         self.bytes = 0;
         self.lost = true;
@@ -60,7 +60,7 @@ impl Written {
         if let Some(first) = self.keys.get(key) {
             debug_assert!(*first <= commit, "versions of a key are applied in order");
         } else if self.lost || self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX {
-            self.note_lost_member();
+            self.invalidate();
         } else {
             self.bytes += key.len();
             // Copy the key: a slice would pin its whole command in memory.
@@ -101,11 +101,11 @@ impl Watches {
         for start in in_the_way {
             let ended = by_start.remove(&start);
             if let Some(ended) = ended.and_then(|entry| entry.written.upgrade()) {
-                ended.lock().note_lost_member();
+                ended.lock().invalidate();
             }
         }
         if by_start.len() >= WATCHES_MAX || span.start >= span.end {
-            written.lock().note_lost_member();
+            written.lock().invalidate();
         } else {
             let entry = Entry {
                 end: span.end.clone(),
@@ -143,7 +143,7 @@ impl Watches {
     pub(crate) fn forget(&self) {
         for (_, entry) in std::mem::take(&mut *self.by_start.write()) {
             if let Some(written) = entry.written.upgrade() {
-                written.lock().note_lost_member();
+                written.lock().invalidate();
             }
         }
     }
@@ -236,7 +236,7 @@ mod tests {
         }
     }
 
-    fn told(watch: &Watch, at: u64) -> Option<Vec<Bytes>> {
+    fn written_keys(watch: &Watch, at: u64) -> Option<Vec<Bytes>> {
         watch.written_until(watch.span(), Timestamp(at))
     }
 
@@ -246,10 +246,10 @@ mod tests {
         let watch = watches.begin(span(10, 20), Timestamp(5));
         watches.note(Timestamp(6), [key(10), key(9), key(20)].iter());
         watches.note(Timestamp(8), [key(10), key(19)].iter());
-        assert_eq!(told(&watch, 4), None);
-        assert_eq!(told(&watch, 5), Some(vec![]));
-        assert_eq!(told(&watch, 7), Some(vec![key(10)]));
-        assert_eq!(told(&watch, 8), Some(vec![key(10), key(19)]));
+        assert_eq!(written_keys(&watch, 4), None);
+        assert_eq!(written_keys(&watch, 5), Some(vec![]));
+        assert_eq!(written_keys(&watch, 7), Some(vec![key(10)]));
+        assert_eq!(written_keys(&watch, 8), Some(vec![key(10), key(19)]));
         let some = |from, to| watch.written_until(&span(from, to), Timestamp(8));
         assert_eq!(some(11, 20), Some(vec![key(19)]));
         assert_eq!(some(9, 20), None);
@@ -262,11 +262,11 @@ mod tests {
         watches.note(Timestamp(1), [key(3), key(50)].iter());
         let right = left.split_off(key(50));
         watches.note(Timestamp(2), [key(4), key(51)].iter());
-        assert_eq!(told(&left, 2), Some(vec![key(3), key(4)]));
-        assert_eq!(told(&right, 2), Some(vec![key(50), key(51)]));
+        assert_eq!(written_keys(&left, 2), Some(vec![key(3), key(4)]));
+        assert_eq!(written_keys(&right, 2), Some(vec![key(50), key(51)]));
         drop(left);
         watches.note(Timestamp(3), [key(5), key(99)].iter());
-        assert_eq!(told(&right, 3).unwrap().len(), 3);
+        assert_eq!(written_keys(&right, 3).unwrap().len(), 3);
     }
 
     #[test]
@@ -277,20 +277,20 @@ mod tests {
             watches.begin(span(10, 20), Timestamp(0)),
         );
         let over = watches.begin(span(9, 15), Timestamp(0));
-        assert_eq!(told(&one, 9), None);
-        assert_eq!(told(&two, 9), None);
+        assert_eq!(written_keys(&one, 9), None);
+        assert_eq!(written_keys(&two, 9), None);
         drop((one, two));
         watches.note(Timestamp(1), [key(9)].iter());
-        assert_eq!(told(&over, 9), Some(vec![key(9)]));
+        assert_eq!(written_keys(&over, 9), Some(vec![key(9)]));
         watches.forget();
-        assert_eq!(told(&over, 9), None);
+        assert_eq!(written_keys(&over, 9), None);
 
         let wide = watches.begin(span(0, 255), Timestamp(0));
         let many: Vec<Bytes> = (0..=u16::try_from(KEYS_MAX).unwrap())
             .map(|n| Bytes::copy_from_slice(&[&[1], n.to_be_bytes().as_slice()].concat()))
             .collect();
         watches.note(Timestamp(1), many.iter());
-        assert_eq!(told(&wide, 9), None);
+        assert_eq!(written_keys(&wide, 9), None);
     }
 
     #[test]
@@ -302,8 +302,8 @@ mod tests {
         watches.note(Timestamp(1), keys.iter());
         watches.note(Timestamp(2), keys.iter());
         assert!(keys.iter().all(Bytes::is_unique));
-        assert_eq!(told(&watch, 9).map(|keys| keys.len()), Some(32));
+        assert_eq!(written_keys(&watch, 9).map(|keys| keys.len()), Some(32));
         watches.note(Timestamp(3), [long(32)].iter());
-        assert!(told(&watch, 9).is_none());
+        assert!(written_keys(&watch, 9).is_none());
     }
 }

@@ -372,7 +372,7 @@ impl OracleClient {
             // Without another candidate, this node may be about to become the leader.
             let answer = match recipient.unwrap_or(here.clone()) {
                 recipient if recipient == here => self.request_local(wanted).await,
-                recipient => self.try_other_node(recipient, wanted).await,
+                recipient => self.request_remote(recipient, wanted).await,
             };
             let reason = match answer {
                 Ok(now) => return Ok(now),
@@ -404,7 +404,7 @@ impl OracleClient {
         Err(reason)
     }
 
-    async fn try_other_node(
+    async fn request_remote(
         &self,
         recipient: Recipient,
         wanted: OracleRequest,

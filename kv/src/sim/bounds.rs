@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::keys::{Key, Span, meta};
 use crate::range::{Descriptor, Refusal};
 use crate::sim::cluster::Bug;
-use crate::sim::locks::{among_three, rows, well};
+use crate::sim::locks::{among_three, rows, without_faults};
 use crate::storage::{Space, WriteBatch};
 
 /// Asks a leader for two splits at one key at once. Returns whether the second one saw the first.
@@ -60,7 +60,7 @@ fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
 
 #[test]
 fn keys_of_a_child_that_is_not_open_yet_are_claimed() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
         let (mut batch, child) = (WriteBatch::default(), opening(900, 1, [0, 4]).descriptor);
         batch.put(Space::Meta, meta::descriptor(900), child.encode());
@@ -74,7 +74,7 @@ fn keys_of_a_child_that_is_not_open_yet_are_claimed() {
 
 #[test]
 fn an_empty_replica_keeps_its_claim_when_its_range_splits() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
         for (wanted, opens) in [
             (opening(900, 1, [0, 4]), true),

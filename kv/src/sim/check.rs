@@ -2,25 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::sim::clients::{ACCOUNTS, CATALOG, End, FUNDS, REGISTERS, Record, What};
+use crate::sim::clients::{ACCOUNTS, CATALOG, End, FUNDS, Operation, REGISTERS, Record};
 use crate::timestamp::Timestamp;
 
 /// Checks everything that can be checked without the cluster.
 pub(super) fn check(history: &[Record]) -> Result<(), String> {
     real_time(history)?;
-    (0..REGISTERS).try_for_each(|register| explained(history, register))?;
+    (0..REGISTERS).try_for_each(|register| check_register(history, register))?;
     inserted_once(history)?;
     for record in history
         .iter()
         .filter(|record| matches!(record.end, End::Done(_)))
     {
         match record.what {
-            What::Total { total, accounts }
+            Operation::Total { total, accounts }
                 if total != ACCOUNTS * FUNDS || accounts != ACCOUNTS =>
             {
                 return Err(format!("the bank does not add up: {record:?}"));
             }
-            What::OnCall { people: 0 } => return Err(format!("nobody is on call: {record:?}")),
+            Operation::OnCall { people: 0 } => {
+                return Err(format!("nobody is on call: {record:?}"));
+            }
             _ => {}
         }
     }
@@ -63,7 +65,7 @@ fn real_time(history: &[Record]) -> Result<(), String> {
 fn inserted_once(history: &[Record]) -> Result<(), String> {
     let mut by_key = BTreeMap::new();
     for record in history {
-        if let (What::Insert { key, there: false }, End::Done(_)) = (&record.what, record.end)
+        if let (Operation::Insert { key, there: false }, End::Done(_)) = (&record.what, record.end)
             && let Some(other) = by_key.insert(*key, record)
         {
             return Err(format!("inserted twice: {other:?} and {record:?}"));
@@ -74,15 +76,15 @@ fn inserted_once(history: &[Record]) -> Result<(), String> {
 
 /// The operations on a register, in the order of their timestamps, explain every read. A write
 /// whose outcome is unknown may take effect at any moment, once.
-fn explained(history: &[Record], register: u64) -> Result<(), String> {
+fn check_register(history: &[Record], register: u64) -> Result<(), String> {
     let mut events: BTreeMap<(Timestamp, u64), &Record> = BTreeMap::new();
     let mut possible: BTreeSet<u64> = BTreeSet::new();
     for record in history {
         let of = match record.what {
-            What::Write { register, .. }
-            | What::Read { register, .. }
-            | What::Swap { register, .. } => register,
-            What::Rest { .. } => CATALOG,
+            Operation::Write { register, .. }
+            | Operation::Read { register, .. }
+            | Operation::Swap { register, .. } => register,
+            Operation::CatalogWrite { .. } => CATALOG,
             _ => continue,
         };
         if of != register {
@@ -92,7 +94,7 @@ fn explained(history: &[Record], register: u64) -> Result<(), String> {
             (End::Done(at), _) => {
                 events.insert((at, record.began), record);
             }
-            (End::Unknown, What::Write { value, .. } | What::Swap { value, .. }) => {
+            (End::Unknown, Operation::Write { value, .. } | Operation::Swap { value, .. }) => {
                 possible.insert(*value);
             }
             _ => {}
@@ -101,9 +103,11 @@ fn explained(history: &[Record], register: u64) -> Result<(), String> {
     let mut current = 0;
     for (_, record) in events {
         let (seen, next) = match record.what {
-            What::Read { value, .. } | What::Rest { version: value, .. } => (Some(value), None),
-            What::Write { value, .. } => (None, Some(value)),
-            What::Swap { old, value, .. } => (Some(old), Some(value)),
+            Operation::Read { value, .. } | Operation::CatalogWrite { version: value, .. } => {
+                (Some(value), None)
+            }
+            Operation::Write { value, .. } => (None, Some(value)),
+            Operation::Swap { old, value, .. } => (Some(old), Some(value)),
             _ => (None, None),
         };
         if let Some(seen) = seen
@@ -125,7 +129,7 @@ fn explained(history: &[Record], register: u64) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn record(what: What, began: u64, ended: u64, end: End) -> Record {
+    fn record(what: Operation, began: u64, ended: u64, end: End) -> Record {
         Record {
             what,
             began,
@@ -138,12 +142,12 @@ mod tests {
         End::Done(Timestamp(at))
     }
 
-    fn write(value: u64) -> What {
-        What::Write { register: 0, value }
+    fn write(value: u64) -> Operation {
+        Operation::Write { register: 0, value }
     }
 
-    fn read(value: u64) -> What {
-        What::Read { register: 0, value }
+    fn read(value: u64) -> Operation {
+        Operation::Read { register: 0, value }
     }
 
     #[test]
@@ -185,7 +189,7 @@ mod tests {
                 record(read(7), 6, 7, done(7)),
             ],
             vec![record(
-                What::Total {
+                Operation::Total {
                     total: 499,
                     accounts: 5,
                 },
@@ -193,7 +197,7 @@ mod tests {
                 1,
                 done(1),
             )],
-            vec![record(What::OnCall { people: 0 }, 0, 1, done(1))],
+            vec![record(Operation::OnCall { people: 0 }, 0, 1, done(1))],
         ];
         for history in histories {
             assert!(check(&history).is_err(), "{history:?}");

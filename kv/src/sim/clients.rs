@@ -14,8 +14,8 @@ use crate::db::Db;
 use crate::error::Error;
 use crate::keys::{self, Key, Span};
 use crate::range::{PrefetchLock, PrefetchRow};
+use crate::sim::cached_span::{self, CachedSpan};
 use crate::sim::cluster::{Cluster, Stress};
-use crate::sim::kept::{self, Kept};
 use crate::timestamp::Timestamp;
 use crate::txn::{CatalogCacheEntry, IsolationLevel, ScanOptions, Txn, TxnOptions};
 
@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_millis(4_000);
 
 /// An operation and the values that it observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum What {
+pub(super) enum Operation {
     Write {
         register: u64,
         value: u64,
@@ -52,7 +52,7 @@ pub(super) enum What {
         value: u64,
     },
     /// Writes a row that depends on the catalog version read; `row` selects the isolation level.
-    Rest {
+    CatalogWrite {
         version: u64,
         row: u64,
     },
@@ -86,7 +86,7 @@ pub(super) enum End {
 /// An entry of the history. `began` and `ended` are event numbers in real-time order.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
-    pub(super) what: What,
+    pub(super) what: Operation,
     pub(super) began: u64,
     pub(super) ended: u64,
     pub(super) end: End,
@@ -201,7 +201,7 @@ pub(super) struct Client {
     rng: SmallRng,
     node: usize,
     /// The cached rows of the bank table.
-    bank: Option<Kept>,
+    bank: Option<CachedSpan>,
     /// The cached catalog version.
     catalog: CatalogCacheEntry<u64>,
     /// A historical read of the bank, to be repeated and compared.
@@ -211,8 +211,8 @@ pub(super) struct Client {
 }
 
 /// The period and the duration of the pause that all clients take together.
-const SIESTA_EVERY_MS: u128 = 2_000;
-const SIESTA_MS: u128 = 500;
+const IDLE_EVERY_MS: u128 = 2_000;
+const IDLE_MS: u128 = 500;
 
 impl Client {
     pub(super) fn new(cluster: &Cluster, history: &History, seed: u64) -> Self {
@@ -235,8 +235,8 @@ impl Client {
         let from = tokio::time::Instant::now();
         while tokio::time::Instant::now() < until {
             // All clients pause together periodically, so that ranges become quiescent.
-            let phase = from.elapsed().as_millis() % SIESTA_EVERY_MS;
-            if let Some(rest) = SIESTA_MS.checked_sub(phase) {
+            let phase = from.elapsed().as_millis() % IDLE_EVERY_MS;
+            if let Some(rest) = IDLE_MS.checked_sub(phase) {
                 tokio::time::sleep(Duration::from_millis(rest as u64)).await;
             }
             let what = self.draw();
@@ -251,34 +251,34 @@ impl Client {
         }
     }
 
-    fn draw(&mut self) -> What {
-        if self.cluster.stress() == Stress::Storms && self.rng.random_bool(0.5) {
-            return What::Transfer;
+    fn draw(&mut self) -> Operation {
+        if self.cluster.stress() == Stress::LossyNetwork && self.rng.random_bool(0.5) {
+            return Operation::Transfer;
         }
         let register = self.rng.random_range(0..REGISTERS);
         match self.rng.random_range(0..13) {
-            0..2 => What::Write {
+            0..2 => Operation::Write {
                 register,
                 value: self.history.value(),
             },
-            2 => What::Swap {
+            2 => Operation::Swap {
                 register,
                 old: 0,
                 value: self.history.value(),
             },
-            3..5 => What::Read { register, value: 0 },
-            5..7 => What::Transfer,
-            7 => What::Total {
+            3..5 => Operation::Read { register, value: 0 },
+            5..7 => Operation::Transfer,
+            7 => Operation::Total {
                 total: 0,
                 accounts: 0,
             },
-            8 => What::OnCall { people: 0 },
-            9 => What::Insert {
+            8 => Operation::OnCall { people: 0 },
+            9 => Operation::Insert {
                 key: self.history.fresh_key(),
                 there: false,
             },
-            10 => What::LeaveOrReturn,
-            _ => What::Rest {
+            10 => Operation::LeaveOrReturn,
+            _ => Operation::CatalogWrite {
                 version: 0,
                 row: self.rng.random_range(0..REGISTERS),
             },
@@ -286,7 +286,7 @@ impl Client {
     }
 
     /// Runs one operation on the current node and records it; returns whether it succeeded.
-    pub(super) async fn perform(&mut self, mut what: What) -> bool {
+    pub(super) async fn perform(&mut self, mut what: Operation) -> bool {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
         };
@@ -312,15 +312,15 @@ impl Client {
         matches!(end, End::Done(_))
     }
 
-    async fn attempt(&mut self, db: &Db, what: &mut What) -> Result<Timestamp, Error> {
+    async fn attempt(&mut self, db: &Db, what: &mut Operation) -> Result<Timestamp, Error> {
         let reads = matches!(
             what,
-            What::Read { .. } | What::Total { .. } | What::OnCall { .. }
+            Operation::Read { .. } | Operation::Total { .. } | Operation::OnCall { .. }
         );
         let isolation = match what {
-            What::Insert { .. } => IsolationLevel::RepeatableRead,
-            What::Rest { row: 0, .. } => IsolationLevel::ReadCommitted,
-            What::Rest { row: 1, .. } => IsolationLevel::RepeatableRead,
+            Operation::Insert { .. } => IsolationLevel::RepeatableRead,
+            Operation::CatalogWrite { row: 0, .. } => IsolationLevel::ReadCommitted,
+            Operation::CatalogWrite { row: 1, .. } => IsolationLevel::RepeatableRead,
             _ => IsolationLevel::Serializable,
         };
         let options = TxnOptions {
@@ -331,19 +331,19 @@ impl Client {
         let txn = db.begin(options).await?;
         txn.begin_statement(false).await?;
         match what {
-            What::Write { register, value } => {
+            Operation::Write { register, value } => {
                 txn.put(register_key(*register), encode(*value))?;
                 if self.cluster.stress() == Stress::Large {
                     txn.spill().await?;
                 }
             }
-            What::Read { register, value } => {
+            Operation::Read { register, value } => {
                 *value = match *register {
                     CATALOG => self.version(&txn).await?,
                     _ => get(&txn, &register_key(*register)).await?,
                 };
             }
-            What::Rest { version, row } => {
+            Operation::CatalogWrite { version, row } => {
                 *version = self.version(&txn).await?;
                 txn.require_catalog();
                 let row = key(ROWS_TABLE, *row);
@@ -360,7 +360,7 @@ impl Client {
                 }
                 txn.put(row, encode(*version))?;
             }
-            What::Swap {
+            Operation::Swap {
                 register,
                 old,
                 value,
@@ -380,24 +380,24 @@ impl Client {
                 *old = get(&txn, &key).await?;
                 txn.put(key, encode(*value))?;
             }
-            What::Transfer => self.transfer(&txn).await?,
-            What::Total { total, accounts } => {
+            Operation::Transfer => self.transfer(&txn).await?,
+            Operation::Total { total, accounts } => {
                 if self.rng.random_bool(0.5) {
-                    self.look_back(db).await;
+                    self.read_past_total(db).await;
                 }
                 if self.rng.random_bool(0.2) {
                     // Its snapshot's rows may be overwritten and garbage-collected meanwhile.
-                    let thinks = self.rng.random_range(1..1_500);
-                    tokio::time::sleep(Duration::from_millis(thinks)).await;
+                    let think_ms = self.rng.random_range(1..1_500);
+                    tokio::time::sleep(Duration::from_millis(think_ms)).await;
                 }
                 let rows = rows(&txn, keys::table_span(BANK_TABLE)).await?;
                 (*total, *accounts) = (rows.iter().sum(), rows.len() as u64);
                 let bank = keys::table_span(BANK_TABLE);
-                if let Err(differs) = kept::compare(&mut self.bank, &txn, &bank).await? {
+                if let Err(differs) = cached_span::compare(&mut self.bank, &txn, &bank).await? {
                     self.cluster.fail(differs);
                 }
             }
-            What::Insert { key: n, there } => {
+            Operation::Insert { key: n, there } => {
                 let key = key(FRESH_TABLE, *n);
                 let wait = LockWait::Wait(Some(500));
                 txn.lock(std::slice::from_ref(&key), LockStrength::Update, wait)
@@ -405,17 +405,17 @@ impl Client {
                 *there = txn.get(&key).await?.is_some();
                 if self.rng.random_bool(0.3) {
                     // A leader failure may drop the lock meanwhile.
-                    let thinks = self.rng.random_range(1..400);
-                    tokio::time::sleep(Duration::from_millis(thinks)).await;
+                    let think_ms = self.rng.random_range(1..400);
+                    tokio::time::sleep(Duration::from_millis(think_ms)).await;
                 }
                 if !*there {
                     txn.put(key, encode(*n))?;
                 }
             }
-            What::OnCall { people } => {
+            Operation::OnCall { people } => {
                 *people = rows(&txn, keys::table_span(CALL_TABLE)).await?.iter().sum();
             }
-            What::LeaveOrReturn => {
+            Operation::LeaveOrReturn => {
                 let people: u64 = rows(&txn, keys::table_span(CALL_TABLE)).await?.iter().sum();
                 // One person leaves only if both are on call; otherwise the absent one returns.
                 let who = self.rng.random_range(0..2);
@@ -450,7 +450,7 @@ impl Client {
     }
 
     /// Checks the bank's total by a historical read, which a follower may serve.
-    async fn look_back(&mut self, db: &Db) {
+    async fn read_past_total(&mut self, db: &Db) {
         let ago = self.rng.random_range(100..1_500);
         let seen = self.past.take();
         let counted = async {

@@ -46,7 +46,7 @@ pub(super) enum Bug {
     ReuseReplicas,
 }
 
-/// The maximum delay between evaluation and proposal under `Stress::Bounces` and `Stress::Storms`.
+/// The maximum delay between evaluation and proposal under `Stress::Bounces` and `Stress::LossyNetwork`.
 const PROPOSAL_DELAY_MS: u64 = 1_500;
 
 /// The maximum extra delay of a request or response on a lossy network.
@@ -75,7 +75,7 @@ pub(super) enum Stress {
     /// Leaders change, and change back at once.
     Bounces,
     /// Messages are delayed and lost, while many transactions contend for the same rows.
-    Storms,
+    LossyNetwork,
     /// Writes of registers commit as large transactions, and commits decide long after their timestamp.
     Large,
 }
@@ -94,7 +94,7 @@ struct Slot {
     /// The node has lost its disks, and with them its initial replicas.
     empty: bool,
     /// The incarnation, so that errors of a crashed process are not attributed to its successor.
-    life: u64,
+    incarnation: u64,
 }
 
 /// A handle to the simulated cluster; clones share it.
@@ -179,7 +179,7 @@ fn config(shape: Shape) -> DbConfig {
 struct Events {
     cluster: Weak<Inner>,
     node: usize,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Events {
@@ -191,7 +191,7 @@ impl Events {
             .slots
             .lock()
             .get(self.node)
-            .is_some_and(|slot| slot.life == self.life && slot.db.is_some());
+            .is_some_and(|slot| slot.incarnation == self.incarnation && slot.db.is_some());
         if current {
             cluster
                 .failures
@@ -215,7 +215,7 @@ impl HostEvents for Events {
 struct SimPeers {
     cluster: Weak<Inner>,
     node: usize,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Peers for SimPeers {
@@ -224,7 +224,7 @@ impl Peers for SimPeers {
         recipient: Recipient,
         call: Call,
     ) -> BoxFuture<'static, Result<Answer, PeerError>> {
-        let (cluster, from, from_life) = (Weak::clone(&self.cluster), self.node, self.life);
+        let (cluster, from, from_life) = (Weak::clone(&self.cluster), self.node, self.incarnation);
         let to = match recipient {
             Recipient::Node(node) => node.0 as usize - 1,
             Recipient::Address(address) => address.parse().unwrap_or(usize::MAX),
@@ -235,22 +235,25 @@ impl Peers for SimPeers {
             };
             let inner = cluster.upgrade().ok_or_else(unreachable)?;
             // Futures of a crashed node keep running in the simulator, but must not send anything.
-            let lives = inner.slots.lock().get(from).map(|slot| slot.life);
+            let lives = inner.slots.lock().get(from).map(|slot| slot.incarnation);
             if lives != Some(from_life) {
                 return Err(unreachable());
             }
             let cluster = Cluster { inner };
             // The sender does not learn at which end a message was lost.
-            cluster.travel(from, to).await.ok_or(PeerError::Lost)?;
-            let (db, life) = (cluster.db(to).ok_or_else(unreachable)?, cluster.life(to));
+            cluster.transmit(from, to).await.ok_or(PeerError::Lost)?;
+            let (db, incarnation) = (
+                cluster.db(to).ok_or_else(unreachable)?,
+                cluster.incarnation(to),
+            );
             let carried_out = async move { db.node().answer(call).await };
             // The request keeps running if its sender is cancelled.
             let answer = tokio::spawn(carried_out).await;
             // A crashed node's remaining tasks work on detached disks; drop their responses.
-            if cluster.life(to) != life {
+            if cluster.incarnation(to) != incarnation {
                 return Err(PeerError::Lost);
             }
-            cluster.travel(to, from).await.ok_or(PeerError::Lost)?;
+            cluster.transmit(to, from).await.ok_or(PeerError::Lost)?;
             answer
                 .map_err(|_| PeerError::Lost)?
                 .map_err(PeerError::Refused)
@@ -269,7 +272,7 @@ impl Cluster {
                 engine: Arc::new(MemoryEngine::with_crashes()),
                 db: None,
                 empty: false,
-                life: 0,
+                incarnation: 0,
             }
         };
         let inner = Inner {
@@ -294,10 +297,10 @@ impl Cluster {
     }
 
     /// A node's current incarnation; `None` while it is down.
-    fn life(&self, node: usize) -> Option<u64> {
+    fn incarnation(&self, node: usize) -> Option<u64> {
         let slots = self.inner.slots.lock();
         let runs = slots.get(node).filter(|slot| slot.db.is_some());
-        runs.map(|slot| slot.life)
+        runs.map(|slot| slot.incarnation)
     }
 
     /// Number of nodes.
@@ -371,7 +374,7 @@ impl Cluster {
     }
 
     /// Writes the rows of all nodes; returns false on failure.
-    pub(super) async fn introduce(&self) -> bool {
+    pub(super) async fn register_nodes(&self) -> bool {
         let rows = (0..self.nodes()).map(|node| NodeRow {
             place: peer(node).place,
             ..NodeRow::default()
@@ -384,7 +387,7 @@ impl Cluster {
     }
 
     /// Adds a replica, transfers leadership or removes a voter in a random range, in the background.
-    pub(super) fn shuffle(&self) {
+    pub(super) fn change_random_range(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let reports = nodes.iter().flat_map(|db| db.node().store.report().leads);
         let reports: Vec<RangeReport> = reports.filter(|range| range.settled).collect();
@@ -424,7 +427,7 @@ impl Cluster {
     }
 
     /// Transfers a random range's leadership away and back, in the background.
-    pub(super) fn bounce(&self) {
+    pub(super) fn bounce_leadership(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let groups: Vec<Group> = nodes
             .iter()
@@ -462,7 +465,7 @@ impl Cluster {
     }
 
     /// Simulates the transit of a message; `None` if it is lost.
-    async fn travel(&self, from: usize, to: usize) -> Option<()> {
+    async fn transmit(&self, from: usize, to: usize) -> Option<()> {
         let mut delay = self.draw(1..30);
         let loss = *self.inner.loss.lock();
         if loss > 0.0 {
@@ -496,7 +499,7 @@ impl Cluster {
 
     /// Starts a node that is down.
     pub(super) async fn start(&self, node: usize, found: bool) {
-        let (disk, engine, life, empty) = {
+        let (disk, engine, incarnation, empty) = {
             let mut slots = self.inner.slots.lock();
             let Some(slot) = slots.get_mut(node) else {
                 return;
@@ -504,12 +507,15 @@ impl Cluster {
             if slot.db.is_some() {
                 return;
             }
-            slot.life += 1;
+            slot.incarnation += 1;
             let engine = Arc::clone(&slot.engine);
-            (slot.disk.clone(), engine, slot.life, slot.empty)
+            (slot.disk.clone(), engine, slot.incarnation, slot.empty)
         };
         let bootstrap = self.bootstrap(node, found, empty);
-        if let Err(error) = self.try_start(node, disk, engine, life, bootstrap).await {
+        if let Err(error) = self
+            .try_start(node, disk, engine, incarnation, bootstrap)
+            .await
+        {
             self.inner
                 .failures
                 .lock()
@@ -534,7 +540,7 @@ impl Cluster {
         node: usize,
         disk: SimDisk,
         engine: Arc<MemoryEngine>,
-        life: u64,
+        incarnation: u64,
         bootstrap: Bootstrap,
     ) -> Result<(), Error> {
         let me = peer(node);
@@ -551,12 +557,12 @@ impl Cluster {
         let events = Events {
             cluster: Weak::clone(&cluster),
             node,
-            life,
+            incarnation,
         };
         let peers = SimPeers {
             cluster: Weak::clone(&cluster),
             node,
-            life,
+            incarnation,
         };
         let mut config = config(self.inner.shape);
         if self.inner.bug == Bug::LongLease {
@@ -570,13 +576,13 @@ impl Cluster {
             // A snapshot is installed in one step here: no crash comes between.
             spool: Arc::new(MemorySpool::default()),
             transport: Arc::clone(&self.inner.network) as Arc<_>,
-            clock: SimClock::new(1_700_000_000_000 + life * 7_000 + self.draw(0..2_000)),
+            clock: SimClock::new(1_700_000_000_000 + incarnation * 7_000 + self.draw(0..2_000)),
             events: Arc::new(events),
             seed: self
                 .inner
                 .seed
                 .wrapping_mul(1_000)
-                .wrapping_add(life * 10 + node as u64),
+                .wrapping_add(incarnation * 10 + node as u64),
             me,
             bootstrap,
             row: NodeRow::default(),
@@ -597,9 +603,9 @@ impl Cluster {
             late.store(DECIDES_LATE_MS, Ordering::Relaxed);
         }
         for replica in started.router.replicas() {
-            if matches!(self.stress(), Stress::Bounces | Stress::Storms) {
-                let lingers = &replica.state().proposal_delay_ms;
-                lingers.store(PROPOSAL_DELAY_MS, Ordering::Relaxed);
+            if matches!(self.stress(), Stress::Bounces | Stress::LossyNetwork) {
+                let delay_ms = &replica.state().proposal_delay_ms;
+                delay_ms.store(PROPOSAL_DELAY_MS, Ordering::Relaxed);
             }
             if let Bug::Protocol(fault) = self.inner.bug {
                 let (state, oracle) = (replica.state(), &started.store.oracle);
@@ -631,7 +637,7 @@ impl Cluster {
                 return;
             };
             let Some(db) = slot.db.take() else { return };
-            slot.life += 1;
+            slot.incarnation += 1;
             slot.disk.crash();
             slot.engine = Arc::new(slot.engine.after_crash());
             if self.inner.bug == Bug::ReuseReplicas && self.draw(0..2) == 0 {
@@ -663,7 +669,7 @@ impl Cluster {
     }
 
     /// Sets the network's loss probability and maximum delay.
-    pub(super) fn weather(&self, loss: f64, delay_max_ms: u64) {
+    pub(super) fn set_network(&self, loss: f64, delay_max_ms: u64) {
         *self.inner.loss.lock() = loss;
         self.inner.network.set_default_link(Link {
             loss,

@@ -96,7 +96,7 @@ pub(super) fn check_cluster(cluster: &Cluster, with_rows: bool) -> Result<(), St
 
 #[test]
 fn a_stored_intent_that_is_not_indexed_is_found() {
-    super::locks::well(1, |cluster| async move {
+    super::locks::without_faults(1, |cluster| async move {
         assert_eq!(check_cluster(&cluster, true), Ok(()));
         let (key, mut batch) = (
             super::locks::rows().0,

@@ -34,13 +34,13 @@ pub(super) fn among_three<F: Future<Output = ()>>(
         .unwrap();
     runtime.block_on(async {
         let cluster = Cluster::new(THREE_SPLIT, seed, bug);
-        cluster.weather(0.0, 3);
+        cluster.set_network(0.0, 3);
         for node in 0..cluster.nodes() {
             cluster.start(node, node == 0).await;
         }
         let mut setup = Client::new(&cluster, &History::default(), seed);
         let since = Instant::now();
-        while !(cluster.introduce().await && setup.set_up().await) {
+        while !(cluster.register_nodes().await && setup.set_up().await) {
             assert!(since.elapsed() < TIMEOUT, "the cluster does not start");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -55,7 +55,7 @@ pub(super) fn among_three<F: Future<Output = ()>>(
     })
 }
 
-pub(super) fn well<F: Future<Output = ()>>(seed: u64, what: impl FnOnce(Cluster) -> F) {
+pub(super) fn without_faults<F: Future<Output = ()>>(seed: u64, what: impl FnOnce(Cluster) -> F) {
     assert_eq!(among_three(seed, Bug::None, what), Vec::<String>::new());
 }
 
@@ -96,7 +96,7 @@ pub(super) fn rows() -> (Key, Key) {
 #[test]
 fn a_lock_excludes_transactions_of_all_nodes() {
     for seed in 0..3 {
-        well(seed, |cluster| async move {
+        without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
             let (a, b) = rows();
             for row in [a, b] {
@@ -143,9 +143,9 @@ fn a_lock_excludes_transactions_of_all_nodes() {
 }
 
 #[test]
-fn of_a_circle_over_nodes_and_ranges_the_youngest_gives_up() {
+fn a_deadlock_across_nodes_aborts_the_youngest_transaction() {
     for seed in 0..3 {
-        well(seed, |cluster| async move {
+        without_faults(seed, |cluster| async move {
             let (a, b) = rows();
             let (older, younger) = (
                 begin(&cluster.db(1).unwrap(), 11).await,
@@ -179,7 +179,7 @@ fn of_a_circle_over_nodes_and_ranges_the_youngest_gives_up() {
 
 #[test]
 fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let (a, b) = rows();
         let (one, other) = (cluster.db(1).unwrap(), cluster.db(2).unwrap());
         let (holds_a, holds_b) = (begin(&one, 11).await, begin(&other, 12).await);
@@ -199,7 +199,7 @@ fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
 
 #[test]
 fn a_transaction_that_begins_again_keeps_its_locks() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, read) = rows();
         for db in &dbs {
@@ -237,7 +237,7 @@ fn a_transaction_that_begins_again_keeps_its_locks() {
 
 #[test]
 fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let (row, _) = rows();
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (leader, other) = leader_and_other(&dbs, &row).await;
@@ -272,7 +272,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
 
 #[test]
 fn a_prefetch_stops_at_the_first_locked_row() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, _) = rows();
         let (leader, other) = leader_and_other(&dbs, &row).await;
@@ -331,7 +331,7 @@ fn a_prefetch_stops_at_the_first_locked_row() {
 
 #[test]
 fn locks_of_a_node_that_is_gone_end() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let (a, b) = rows();
         let (gone, other) = (cluster.db(2).unwrap(), cluster.db(0).unwrap());
         let holder = begin(&gone, 1).await;
@@ -369,7 +369,7 @@ async fn transfer_leadership(row: &Key, leader: &Db, next: &Db) {
 #[test]
 fn locks_go_with_a_range_to_its_next_leader() {
     for seed in 0..3 {
-        well(seed, |cluster| async move {
+        without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
             let (row, _) = rows();
             for holds_on_leader in [true, false] {
@@ -397,7 +397,7 @@ fn locks_go_with_a_range_to_its_next_leader() {
 #[test]
 fn a_commit_gives_back_locks_that_came_home_with_their_range() {
     for seed in 0..3 {
-        well(seed, |cluster| async move {
+        without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
             let (row, _) = rows();
             let (leader, home) = leader_and_other(&dbs, &row).await;

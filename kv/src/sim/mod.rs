@@ -31,12 +31,12 @@
 )]
 
 mod bounds;
+mod cached_span;
 mod check;
 mod clients;
 mod cluster;
 mod deadline;
 mod invariants;
-mod kept;
 mod locks;
 mod panics;
 mod past;
@@ -88,10 +88,10 @@ const THREE_BOUNCES: Shape = Shape {
     split: true,
     stress: Stress::Bounces,
 };
-const THREE_STORMS: Shape = Shape {
+const THREE_LOSSY: Shape = Shape {
     nodes: 3,
     split: true,
-    stress: Stress::Storms,
+    stress: Stress::LossyNetwork,
 };
 const THREE_LARGE: Shape = Shape {
     nodes: 3,
@@ -119,22 +119,22 @@ fn run_shard(shard: u64) {
 }
 
 fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
-    let (mut runs, mut acknowledged, mut held, mut rests, mut hashes) = (0, 0, 0, 0, 0);
-    let (mut merges, mut told) = (0, 0);
+    let (mut runs, mut acknowledged, mut held, mut quiescent_total, mut hashes) = (0, 0, 0, 0, 0);
+    let (mut merges, mut received) = (0, 0);
     for seed in seeds {
         match run_seed(shape, seed, Bug::None) {
             Ok(Report {
                 operations,
                 ranges,
                 hash,
-                rested,
+                quiescent_samples,
                 merged,
                 watched,
                 ..
             }) => {
                 merges += merged;
-                told += watched;
-                rests += rested;
+                received += watched;
+                quiescent_total += quiescent_samples;
                 acknowledged += operations;
                 held += ranges;
                 hashes ^= hash;
@@ -149,11 +149,14 @@ fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
     // The last number is the same in every run of the same seeds.
     println!(
         "{runs} seeds, {acknowledged} acknowledged operations, {held} ranges in the end, {merges} \
-         merged, {told} changes watched, {rests} looks at quiescent replicas, {hashes:x}"
+         merged, {received} changes watched, {quiescent_total} samples of quiescent replicas, {hashes:x}"
     );
-    assert!(runs == 0 || told > 0, "no change of metadata was watched");
+    assert!(
+        runs == 0 || received > 0,
+        "no change of metadata was watched"
+    );
     let some = !shape.split || runs < 10 || merges > 0;
-    assert!(some, "no range was ever absorbed by another");
+    assert!(some, "no range was ever merged");
 }
 
 #[test]
@@ -222,8 +225,8 @@ fn seeds_without_failure_while_leaders_change() {
 }
 
 #[test]
-fn seeds_without_failure_in_bad_weather() {
-    run_seeds(THREE_STORMS, seeds(6));
+fn seeds_without_failure_on_a_lossy_network() {
+    run_seeds(THREE_LOSSY, seeds(6));
 }
 
 #[test]
@@ -240,7 +243,7 @@ fn a_seed_repeats_itself() {
         ONE_SPLIT,
         FOUR_MOVES,
         THREE_BOUNCES,
-        THREE_STORMS,
+        THREE_LOSSY,
     ];
     for (shape, seed) in shapes.into_iter().zip(5..) {
         let (one, two) = (
@@ -256,7 +259,7 @@ fn a_seed_repeats_itself() {
         }
         assert_eq!(one.hash, two.hash, "seed {seed}");
         // Where leaders bounce, some proposals are held up on purpose.
-        let least = if matches!(shape.stress, Stress::Bounces | Stress::Storms) {
+        let least = if matches!(shape.stress, Stress::Bounces | Stress::LossyNetwork) {
             20
         } else {
             50
@@ -297,7 +300,7 @@ fn watches_that_do_not_wait_are_found() {
 }
 
 #[test]
-fn inserts_that_are_believed_are_found() {
+fn unchecked_inserts_are_found() {
     // Only a leader change lets two transactions lock the same key.
     is_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipsInsertCheck), 1_000);
 }
@@ -342,12 +345,12 @@ fn splits_without_bounds_are_found() {
 }
 
 #[test]
-fn ranges_that_are_absorbed_unfrozen_are_found() {
+fn merges_without_a_freeze_are_found() {
     is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 200);
 }
 
 #[test]
-fn ranges_that_are_absorbed_too_early_are_found() {
+fn early_merges_are_found() {
     is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 200);
 }
 
@@ -386,7 +389,7 @@ fn intents_that_come_too_late_are_found() {
 }
 
 #[test]
-fn transactions_that_are_given_up_by_one_alone_are_found() {
+fn unreplicated_rollbacks_are_found() {
     is_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::UnreplicatedRollback),
@@ -400,7 +403,7 @@ fn commits_that_are_done_again_are_found() {
 }
 
 #[test]
-fn snapshots_that_move_blindly_are_found() {
+fn unvalidated_refreshes_are_found() {
     is_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 200);
 }
 

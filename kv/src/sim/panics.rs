@@ -36,7 +36,7 @@ impl Panics {
     }
 
     /// Waits for the first panic, after which the run may never terminate.
-    pub(super) async fn happen(&self) {
+    pub(super) async fn wait_for_first(&self) {
         let happened = |context: &mut std::task::Context<'_>| match self.first() {
             Some(_) => Poll::Ready(()),
             None => {

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Span, Value};
 use crate::sim::cluster::{Bug, Cluster};
-use crate::sim::locks::{among_three, begin, rows, well};
+use crate::sim::locks::{among_three, begin, rows, without_faults};
 use crate::timestamp::Timestamp;
 use crate::txn::{IsolationLevel, ScanOptions, Txn, TxnOptions};
 
@@ -30,7 +30,7 @@ async fn as_of(db: &Db, at: Timestamp) -> Result<Txn, Error> {
 #[test]
 fn the_past_is_read_from_any_replica_also_without_a_leader() {
     for seed in 0..3 {
-        well(seed, |cluster| async move {
+        without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
             let (row, _) = rows();
             write(&dbs[0], "old").await;
@@ -128,7 +128,7 @@ fn a_moment_that_was_read_stays_as_it_was() {
 
 #[test]
 fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, other) = rows();
         write(&dbs[0], "old").await;
@@ -157,7 +157,7 @@ fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
 
 #[test]
 fn a_leader_without_transactions_or_the_oracle_advances_its_safe_point() {
-    well(1, |cluster| async move {
+    without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let then = dbs[0].now().await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;

@@ -17,7 +17,7 @@ use crate::keys::{Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, started};
 use crate::sim::{THREE_BOUNCES, seeds};
-use crate::txn::{IsolationLevel, Referred, Relationship, ScanOptions, Txn, TxnOptions};
+use crate::txn::{IsolationLevel, ParentLookup, Relationship, ScanOptions, Txn, TxnOptions};
 
 const PARENT_TABLE: u32 = 2;
 const CHILD_TABLE: u32 = 6;
@@ -129,9 +129,9 @@ impl Referrer {
         let parents = [row];
         loop {
             match txn.refer(&self.relationship, &parents, WAIT).await? {
-                Referred::Outdated => txn.advance().await?,
-                Referred::Missing(missing) if missing.is_empty() => break,
-                Referred::Missing(_) => return Ok(()),
+                ParentLookup::Outdated => txn.advance().await?,
+                ParentLookup::Missing(missing) if missing.is_empty() => break,
+                ParentLookup::Missing(_) => return Ok(()),
             }
         }
         self.commit(&txn).await?;

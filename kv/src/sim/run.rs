@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use crate::db::Db;
 use crate::keys::{self, Span};
 use crate::sim::check::check;
-use crate::sim::clients::{Client, End, History, REGISTERS, What, later_splits, splits};
+use crate::sim::clients::{Client, End, History, Operation, REGISTERS, later_splits, splits};
 use crate::sim::cluster::{Bug, Cluster, Shape, Stress};
 use crate::sim::invariants::check_cluster;
 use crate::sim::panics::Panics;
-use crate::sim::watcher::{Watcher, tinker};
+use crate::sim::watcher::{Watcher, change_metadata};
 use crate::storage::Space;
 
 /// The statistics of a successful run.
@@ -31,7 +31,7 @@ pub(super) struct Report {
     /// The final number of ranges.
     pub(super) ranges: usize,
     /// Quiescent replicas, summed over all samples.
-    pub(super) rested: usize,
+    pub(super) quiescent_samples: usize,
     /// Completed merges.
     pub(super) merged: usize,
     /// Metadata changes that the watcher received.
@@ -45,7 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SAMPLES_PER_SCAN: u64 = 8;
 
 /// Checks invariants and counts quiescent replicas for as long as it is polled.
-async fn sample(cluster: &Cluster, rested: &mut usize) {
+async fn sample(cluster: &Cluster, quiescent_samples: &mut usize) {
     for number in 1_u64.. {
         if let Err(violation) = check_cluster(cluster, number.is_multiple_of(SAMPLES_PER_SCAN)) {
             cluster.fail(violation);
@@ -53,7 +53,7 @@ async fn sample(cluster: &Cluster, rested: &mut usize) {
         let nodes = (0..cluster.nodes()).filter_map(|node| cluster.db(node));
         let replicas = nodes.flat_map(|db| db.node().router.replicas());
         let rest = replicas.filter(|replica| replica.group().is_quiescent());
-        *rested += rest.count();
+        *quiescent_samples += rest.count();
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Resul
         tokio::select! {
             biased;
             // The panic is reported below.
-            () = panics.happen() => Err(String::new()),
+            () = panics.wait_for_first() => Err(String::new()),
             outcome = run => outcome,
         }
     });
@@ -100,14 +100,14 @@ pub(super) async fn started(
     bug: Bug,
 ) -> Result<(Cluster, History), String> {
     let cluster = Cluster::new(shape, seed, bug);
-    cluster.weather(0.0, 3);
+    cluster.set_network(0.0, 3);
     for node in 0..cluster.nodes() {
         cluster.start(node, node == 0).await;
     }
     let history = History::default();
     let mut setup = Client::new(&cluster, &history, seed);
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
-    while !(cluster.introduce().await && setup.set_up().await) {
+    while !(cluster.register_nodes().await && setup.set_up().await) {
         if Instant::now() > deadline {
             return Err(format!(
                 "the cluster does not start: {:?}",
@@ -127,10 +127,10 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
         .map(|client| tokio::spawn(client.work(until)))
         .collect();
     let watcher = tokio::spawn(Watcher::new(&cluster, seed).work(until));
-    let tinker = tokio::spawn(tinker(cluster.clone(), seed, until));
-    let mut rested = 0;
+    let change_metadata = tokio::spawn(change_metadata(cluster.clone(), seed, until));
+    let mut quiescent_samples = 0;
     {
-        let watched = std::pin::pin!(sample(&cluster, &mut rested));
+        let watched = std::pin::pin!(sample(&cluster, &mut quiescent_samples));
         let faults = std::pin::pin!(faults(&cluster, seed, until));
         futures::future::select(faults, watched).await;
     }
@@ -141,7 +141,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     }
     let panicked = |error| format!("a watcher panicked: {error}");
     let watcher = watcher.await.map_err(panicked)?;
-    tinker.await.map_err(panicked)?;
+    change_metadata.await.map_err(panicked)?;
     heal(&cluster).await;
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     let watched = watcher.final_check(deadline).await;
@@ -178,7 +178,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
         hash: hasher.finish(),
         lines,
         operations,
-        rested,
+        quiescent_samples,
         merged: cluster.merged(),
         watched,
     })
@@ -189,28 +189,28 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0xfa17);
     while Instant::now() < until {
         let stress = cluster.stress();
-        let hurry = if stress == Stress::Bounces { 6 } else { 1 };
-        let calm = rng.random_range(50..900) / hurry;
-        tokio::time::sleep(Duration::from_millis(calm)).await;
+        let speedup = if stress == Stress::Bounces { 6 } else { 1 };
+        let pause_ms = rng.random_range(50..900) / speedup;
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         let node = rng.random_range(0..cluster.nodes());
         let down = Duration::from_millis(rng.random_range(1..1_200));
         let (bounces, shuffles, storms) = match stress {
             Stress::None | Stress::Large => (0, 0, 0),
             Stress::Moves => (2, 4, 0),
             Stress::Bounces => (9, 0, 0),
-            Stress::Storms => (0, 0, 9),
+            Stress::LossyNetwork => (0, 0, 9),
         };
         match rng.random_range(0..12) {
             n if n < bounces => {
-                cluster.bounce();
+                cluster.bounce_leadership();
                 continue;
             }
             n if n < bounces + shuffles => {
-                cluster.shuffle();
+                cluster.change_random_range();
                 continue;
             }
             n if n < bounces + shuffles + storms => {
-                cluster.weather(rng.random_range(0.02..0.15), rng.random_range(2..40));
+                cluster.set_network(rng.random_range(0.02..0.15), rng.random_range(2..40));
                 continue;
             }
             _ => {}
@@ -241,8 +241,8 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
                 tokio::time::sleep(down).await;
                 cluster.heal();
             }
-            5 => cluster.weather(rng.random_range(0.0..0.15), rng.random_range(2..40)),
-            6 => cluster.weather(0.0, 3),
+            5 => cluster.set_network(rng.random_range(0.0..0.15), rng.random_range(2..40)),
+            6 => cluster.set_network(0.0, 3),
             _ => {
                 // A node that is cut off loses its power as well.
                 cluster.isolate(node);
@@ -258,7 +258,7 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
 
 pub(super) async fn heal(cluster: &Cluster) {
     cluster.heal();
-    cluster.weather(0.0, 3);
+    cluster.set_network(0.0, 3);
     for node in 0..cluster.nodes() {
         cluster.start(node, false).await;
     }
@@ -266,15 +266,15 @@ pub(super) async fn heal(cluster: &Cluster) {
 
 /// Reads everything once more, so that the checker detects lost writes.
 async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<(), String> {
-    let mut reads: Vec<What> = (0..REGISTERS)
-        .map(|register| What::Read { register, value: 0 })
+    let mut reads: Vec<Operation> = (0..REGISTERS)
+        .map(|register| Operation::Read { register, value: 0 })
         .collect();
     reads.extend([
-        What::Total {
+        Operation::Total {
             total: 0,
             accounts: 0,
         },
-        What::OnCall { people: 0 },
+        Operation::OnCall { people: 0 },
     ]);
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     for what in reads {

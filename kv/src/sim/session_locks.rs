@@ -84,7 +84,7 @@ async fn work(cluster: Cluster, holders: Arc<Holders>, node: usize) {
     }
 }
 
-async fn harm(cluster: &Cluster, holders: &Holders) {
+async fn inject_fault(cluster: &Cluster, holders: &Holders) {
     let node = cluster.draw(0..cluster.nodes() as u64) as usize;
     let pause = |cluster: &Cluster, upto| sleep(Duration::from_millis(cluster.draw(100..upto)));
     match cluster.draw(0..4) {
@@ -99,7 +99,7 @@ async fn harm(cluster: &Cluster, holders: &Holders) {
             pause(cluster, 16_000).await;
             cluster.heal();
         }
-        _ => cluster.bounce(),
+        _ => cluster.bounce_leadership(),
     }
     pause(cluster, 3_000).await;
 }
@@ -111,12 +111,12 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
     let failures = among_three(seed, bug, |cluster| async move {
         let workers = (0..6).map(|n| work(cluster.clone(), Arc::clone(&used), n % 3));
         let workers: Vec<_> = workers.map(tokio::spawn).collect();
-        let harmed = async {
+        let faults = async {
             loop {
-                harm(&cluster, &used).await;
+                inject_fault(&cluster, &used).await;
             }
         };
-        let _ = timeout(CHURN, harmed).await;
+        let _ = timeout(CHURN, faults).await;
         cluster.heal();
         for node in 0..cluster.nodes() {
             cluster.start(node, false).await;
@@ -136,7 +136,7 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
 }
 
 #[test]
-fn a_lasting_lock_has_one_holder_whatever_happens() {
+fn a_session_lock_has_one_holder_under_faults() {
     let mut taken = 0;
     for seed in 0..20 {
         let (failures, times) = churn(seed, Bug::None);

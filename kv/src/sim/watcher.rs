@@ -24,7 +24,7 @@ const NUMBERS: u32 = 4;
 /// A user table that some of those transactions also write.
 const TABLE: u32 = 5;
 /// One in this many requests resumes from an earlier revision.
-const BACK_EVERY: u32 = 8;
+const REWIND_EVERY: u32 = 8;
 
 /// Rows of metadata.
 type Rows = BTreeMap<(Topic, Bytes), Bytes>;
@@ -39,7 +39,7 @@ pub(super) struct Watcher {
     /// An earlier revision and its rows.
     earlier: (Timestamp, Rows),
     /// The number of changes received.
-    told: usize,
+    received: usize,
 }
 
 impl Watcher {
@@ -53,7 +53,7 @@ impl Watcher {
             since: Timestamp::ZERO,
             rows: Rows::new(),
             earlier: (Timestamp::ZERO, Rows::new()),
-            told: 0,
+            received: 0,
         }
     }
 
@@ -61,11 +61,11 @@ impl Watcher {
     pub(super) async fn work(mut self, until: Instant) -> Self {
         while Instant::now() < until {
             let wait = Duration::from_millis(self.rng.random_range(0..400));
-            if !self.look(wait).await {
+            if !self.poll(wait).await {
                 self.node = (self.node + 1) % self.cluster.nodes();
                 tokio::time::sleep(Duration::from_millis(30)).await;
             }
-            if self.rng.random_range(0..BACK_EVERY) == 0 {
+            if self.rng.random_range(0..REWIND_EVERY) == 0 {
                 let now = (self.since, self.rows.clone());
                 (self.since, self.rows) = std::mem::replace(&mut self.earlier, now);
             }
@@ -76,31 +76,31 @@ impl Watcher {
     /// Polls the healed cluster until every node's metadata matches the watcher's. Returns the
     /// total number of changes received.
     pub(super) async fn final_check(mut self, deadline: Instant) -> Result<usize, String> {
-        while !(self.look(Duration::ZERO).await && self.all_know()) {
+        while !(self.poll(Duration::ZERO).await && self.all_nodes_agree()) {
             if Instant::now() > deadline {
                 return Err("the healed cluster cannot be watched, or does not itself".into());
             }
             self.node = (self.node + 1) % self.cluster.nodes();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        Ok(self.told)
+        Ok(self.received)
     }
 
     /// Whether every node has the same node keys and split keys as the watcher.
-    fn all_know(&self) -> bool {
+    fn all_nodes_agree(&self) -> bool {
         let rows = |topic| {
             let rows = self.rows.keys().filter(move |(of, _)| *of == topic);
             rows.map(|(_, key)| key.clone()).collect::<Vec<_>>()
         };
-        let told = (rows(Topic::Nodes), rows(Topic::Splits));
+        let received = (rows(Topic::Nodes), rows(Topic::Splits));
         let nodes = (0..self.cluster.nodes()).filter_map(|node| self.cluster.db(node));
         let mut known = nodes.map(|db| db.node().metadata.known_keys());
-        known.all(|known| known == told)
+        known.all(|known| known == received)
     }
 
     /// Sends one watch request and compares the updated copy with a scan; returns whether it got a
     /// response.
-    async fn look(&mut self, wait: Duration) -> bool {
+    async fn poll(&mut self, wait: Duration) -> bool {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
         };
@@ -119,9 +119,9 @@ impl Watcher {
         if let Ok(Ok(found)) = scanned
             && found != self.rows
         {
-            let told = &self.rows;
+            let received = &self.rows;
             self.cluster.fail(format!(
-                "a watch has told {told:?}, at {revision} a scan finds {found:?}"
+                "a watch has returned {received:?}, at {revision} a scan finds {found:?}"
             ));
         }
         true
@@ -143,7 +143,7 @@ impl Watcher {
             if watched.kind != WatchedKind::Changes {
                 continue;
             }
-            self.told += 1;
+            self.received += 1;
             let behind = last.max(Timestamp(self.since.0 + 1)) <= event.revision;
             if !behind || event.revision > watched.revision || before != event.old {
                 return Err(format!("{event:?} in place of {before:?} after {last}"));
@@ -172,7 +172,7 @@ async fn rows_at(db: &Db, at: Timestamp) -> Result<Rows, Error> {
 }
 
 /// Changes settings and pinned split keys until the deadline, sometimes in multi-range transactions.
-pub(super) async fn tinker(cluster: Cluster, seed: u64, until: Instant) {
+pub(super) async fn change_metadata(cluster: Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0x71c4);
     while Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..150))).await;

@@ -233,9 +233,9 @@ impl DiskBudget {
     }
 
     /// Whether the reserve takes a commit of `bytes` bytes that [`Self::admit`] has refused.
-    pub fn admits_from_reserve(&self, bytes: u64, relief: ReserveUse) -> bool {
+    pub fn admits_from_reserve(&self, bytes: u64, purpose: ReserveUse) -> bool {
         let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
-        match relief {
+        match purpose {
             ReserveUse::Metadata => self.metadata.draw(cost),
             ReserveUse::Deletes(rows) => {
                 let history = rows.saturating_mul(DELETE_AMPLIFICATION);

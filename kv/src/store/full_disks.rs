@@ -28,13 +28,13 @@ impl Store {
     /// The last notices of all nodes that were full recently, this one included.
     pub(crate) fn full_notices(&self) -> BTreeMap<NodeId, FullNotice> {
         let now = self.runtime.monotonic();
-        let mut heard = self.full_nodes.0.lock();
-        heard.retain(|_, (at, _)| now.saturating_sub(*at) < AVOIDED_FOR);
+        let mut received = self.full_nodes.0.lock();
+        received.retain(|_, (at, _)| now.saturating_sub(*at) < AVOIDED_FOR);
         let notice = |(at, is_exhausted): (Duration, bool)| FullNotice {
             age: now.saturating_sub(at),
             is_exhausted,
         };
-        heard
+        received
             .iter()
             .map(|(of, last)| (*of, notice(*last)))
             .collect()
@@ -127,9 +127,10 @@ impl Store {
     /// The nodes whose disks are full, this one included.
     pub fn full_nodes(&self) -> BTreeSet<NodeId> {
         let notices = self.full_notices().into_iter();
-        let told = notices.filter_map(|(node, notice)| notice.holds().then_some(node));
+        let reported = notices.filter_map(|(node, notice)| notice.holds().then_some(node));
         let own = self.is_full().then(|| self.router.id());
-        told.filter(|node| *node != self.router.id())
+        reported
+            .filter(|node| *node != self.router.id())
             .chain(own)
             .collect()
     }

@@ -21,11 +21,11 @@ const CAMPAIGNS_MAX: u32 = 10;
 
 /// Handles applied splits, snapshots and merges by opening, registering or closing replicas, until
 /// the node is dropped.
-pub(super) async fn handle_events(store: Weak<Store>, mut told: UnboundedReceiver<ReplicaEvent>) {
-    while let Some(replica_events) = told.recv().await {
+pub(super) async fn handle_events(store: Weak<Store>, mut events: UnboundedReceiver<ReplicaEvent>) {
+    while let Some(event) = events.recv().await {
         loop {
             let Some(store) = store.upgrade() else { return };
-            let heard = match &replica_events {
+            let handled = match &event {
                 ReplicaEvent::Child(child, locks) => {
                     let opened = store.open_child(child.clone()).await;
                     if let Some(replica) = store.router.ranges.of(child.range) {
@@ -39,7 +39,7 @@ pub(super) async fn handle_events(store: Weak<Store>, mut told: UnboundedReceive
                 }
                 ReplicaEvent::Merged(range) => store.close_merged(*range).await,
             };
-            let Err(error) = heard else { break };
+            let Err(error) = handled else { break };
             tracing::error!("the split or merge of a range is tried again: {error}");
             let runtime = store.runtime.clone();
             drop(store);

@@ -11,13 +11,13 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs whenever the number of local replicas changes, until it is zero.
 pub(crate) async fn log_remaining_replicas(store: Weak<Store>) {
-    let mut said = 0;
+    let mut last_logged = 0;
     loop {
         let Some(strong) = store.upgrade() else {
             return;
         };
         let replicas = strong.router.replicas().len();
-        if replicas != said {
+        if replicas != last_logged {
             match replicas {
                 0 => tracing::info!("this node holds no replicas any more"),
                 _ => tracing::warn!(
@@ -29,7 +29,7 @@ pub(crate) async fn log_remaining_replicas(store: Weak<Store>) {
         if replicas == 0 {
             return;
         }
-        said = replicas;
+        last_logged = replicas;
         let runtime = strong.runtime.clone();
         drop(strong);
         runtime.sleep(INTERVAL).await;

@@ -41,10 +41,10 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 const SHOWN_MAX: usize = 1_000;
 
 /// Formats a wait-for cycle as PostgreSQL does: each process waits for the next one's transaction.
-fn detail(circle: &[Owner]) -> String {
+fn detail(cycle: &[Owner]) -> String {
     let mut detail = String::new();
-    let next = circle.iter().skip(1).chain(circle.first());
-    for (waiter, blocker) in circle.iter().zip(next) {
+    let next = cycle.iter().skip(1).chain(cycle.first());
+    for (waiter, blocker) in cycle.iter().zip(next) {
         let line = if detail.is_empty() { "" } else { "\n" };
         let _ = write!(
             detail,
@@ -183,15 +183,15 @@ impl Gateway {
 
     /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
     pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
-        let mut lasting = self.session_locks().boxed().await.unwrap_or_else(|error| {
+        let mut session_locks = self.session_locks().boxed().await.unwrap_or_else(|error| {
             tracing::warn!("pg_locks leaves out advisory locks: {error}");
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
         let is_told = |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
         locks.retain(|lock| !is_told(lock));
-        lasting.append(&mut locks);
-        lasting
+        session_locks.append(&mut locks);
+        session_locks
     }
 
     async fn row_locks(&self) -> Vec<LockInfo> {

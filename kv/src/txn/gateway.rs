@@ -1,4 +1,4 @@
-//! [`Gateway`]: what the transactions that run on a node share.
+//! [`Gateway`]: the state that the transactions of a node share.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;

@@ -50,7 +50,7 @@ pub struct Relationship {
 
 /// The result of [`Txn::refer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Referred {
+pub enum ParentLookup {
     /// The keys at these positions do not exist. The others do until the commit, or the commit fails.
     Missing(Vec<usize>),
     /// A parent was removed after the read timestamp. [`Txn::advance`] moves past that.
@@ -109,7 +109,7 @@ impl Txn {
         relationship: &Relationship,
         parents: &[Key],
         wait: LockWait,
-    ) -> Result<Referred, Error> {
+    ) -> Result<ParentLookup, Error> {
         let (mut locked, mut asked, mut positions) = (Vec::new(), Vec::new(), Vec::new());
         {
             let state = self.inner.state.lock();
@@ -141,7 +141,7 @@ impl Txn {
         if !found.is_empty() {
             let held = self.hold_parents(relationship, &found, &rows, wait);
             if !held.boxed().await? {
-                return Ok(Referred::Outdated);
+                return Ok(ParentLookup::Outdated);
             }
         }
         if let Some(additions) = &relationship.additions {
@@ -153,7 +153,7 @@ impl Txn {
                 self.spill_if_full().await?;
             }
         }
-        Ok(Referred::Missing(missing))
+        Ok(ParentLookup::Missing(missing))
     }
 
     /// Locks the rows of parents and has the commit validate that none was removed. False when one was.

@@ -111,8 +111,8 @@ impl Applier {
     /// Whether nothing was ever applied.
     pub(super) fn is_empty(&self) -> bool {
         let progress = self.progress.lock();
-        let nobody = |membership: &Membership| *membership == Membership::default();
-        progress.applied.is_none() && progress.memberships.iter().all(nobody)
+        let is_unset = |membership: &Membership| *membership == Membership::default();
+        progress.applied.is_none() && progress.memberships.iter().all(is_unset)
     }
 
     /// The newest membership applied.

@@ -148,8 +148,8 @@ impl Connection {
     /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
     async fn report_log_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
-        let told = self.call(lost, RPCTypes::AppendEntries, self.time_limit);
-        if let Ok(Reply::LogLost { confirmed: false }) = told.await {
+        let reported = self.call(lost, RPCTypes::AppendEntries, self.time_limit);
+        if let Ok(Reply::LogLost { confirmed: false }) = reported.await {
             // The peer has the entries again, or never lost them.
             self.acknowledged.forget(self.to.replica);
         }

@@ -99,24 +99,27 @@ where
     S: Stream<Item = Appends> + Send + Unpin + 'static,
 {
     // The first request may be a probe of the peer's log position.
-    let hurry = true;
-    unfold((requests.fuse(), hurry), move |(mut requests, hurry)| {
-        let pace = Arc::clone(&pace);
-        async move {
-            if !hurry && pace.can_wait(peer) {
-                // Sleep before pulling the request, so that it includes entries appended meanwhile.
-                tokio::time::sleep(LAG).await;
+    let is_urgent = true;
+    unfold(
+        (requests.fuse(), is_urgent),
+        move |(mut requests, is_urgent)| {
+            let pace = Arc::clone(&pace);
+            async move {
+                if !is_urgent && pace.can_wait(peer) {
+                    // Sleep before pulling the request, so that it includes entries appended meanwhile.
+                    tokio::time::sleep(LAG).await;
+                }
+                let first = requests.next().await?;
+                let request = if first.entries.is_empty() {
+                    coalesce_notice(first, &mut requests).await
+                } else {
+                    first
+                };
+                let more_behind = is_full(&request);
+                Some((request, (requests, more_behind)))
             }
-            let first = requests.next().await?;
-            let request = if first.entries.is_empty() {
-                coalesce_notice(first, &mut requests).await
-            } else {
-                first
-            };
-            let more_behind = is_full(&request);
-            Some((request, (requests, more_behind)))
-        }
-    })
+        },
+    )
     .fuse()
     .boxed()
 }

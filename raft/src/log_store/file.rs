@@ -221,8 +221,8 @@ mod tests {
         file.sync().unwrap();
         drop(file);
         let path = directory.path().join("a");
-        let told = statfs(&path).unwrap().f_type != TMPFS;
-        if !told || is_cached(&path) != Some(true) {
+        let is_on_disk = statfs(&path).unwrap().f_type != TMPFS;
+        if !is_on_disk || is_cached(&path) != Some(true) {
             return;
         }
         // The probe starts a readahead, which may finish before the probe does.

@@ -203,7 +203,7 @@ impl Store {
     pub(super) fn run(&mut self, commands: Vec<Command>) -> Result<(), StorageError> {
         let mut commands = commands.into_iter();
         let outcome = self.write_all(&mut commands);
-        self.refuse_quiescence(outcome, commands)
+        self.fail_remaining(outcome, commands)
     }
 
     /// Like [`Self::run`], but avoids slow operations. Returns false if the segment or the disk is full; the
@@ -214,7 +214,7 @@ impl Store {
         let mut commands = commands.into_iter();
         let filled = self.fill(&mut commands);
         let outcome = filled.and_then(|()| self.flush(WriteMode::None));
-        self.refuse_quiescence(outcome, commands)
+        self.fail_remaining(outcome, commands)
     }
 
     /// Waits for background preallocation.
@@ -227,7 +227,7 @@ impl Store {
         self.building.count > 0
     }
 
-    fn refuse_quiescence<T>(
+    fn fail_remaining<T>(
         &mut self,
         outcome: Result<T, StorageError>,
         commands: impl Iterator<Item = Command>,

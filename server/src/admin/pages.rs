@@ -95,7 +95,7 @@ fn metrics(facts: &NodeFacts) -> String {
 /// `ok` unless the check fails or no statement can run.
 async fn health(query: &str, monitor: &Monitor) -> Page {
     let (node, diagnosis) = (monitor.db().node(), monitor.diagnosis());
-    let trouble = match diagnosis.is_healthy() {
+    let problem = match diagnosis.is_healthy() {
         true => String::new(),
         false => diagnosis.lines(),
     };
@@ -103,19 +103,19 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     let scope = parts.find_map(|part| part.strip_prefix("scope="));
     let scope = scope.unwrap_or("node");
     let probe = match scope {
-        "node" if diagnosis.stops_everything() => return Page::text(OK, trouble + &role(node)),
+        "node" if diagnosis.stops_everything() => return Page::text(OK, problem + &role(node)),
         "node" => Ok(Ok(())),
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_read()).await,
-        "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, trouble),
+        "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_write()).await,
         _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
     };
     let reason = match probe {
-        Ok(Ok(())) => return Page::text(OK, format!("ok\n{trouble}{}", role(node))),
+        Ok(Ok(())) => return Page::text(OK, format!("ok\n{problem}{}", role(node))),
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", PROBE_TIME_MAX.as_secs()),
     };
-    Page::text(UNAVAILABLE, format!("cannot {scope}: {reason}\n{trouble}"))
+    Page::text(UNAVAILABLE, format!("cannot {scope}: {reason}\n{problem}"))
 }
 
 /// Describes the node's role if it has only one.

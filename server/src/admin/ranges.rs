@@ -117,7 +117,7 @@ fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
     match known.and_then(|(_, behind)| *behind) {
         Some(0) => format!("{does}, and has everything"),
         Some(entries) => format!("{does}, {entries} entries behind"),
-        None => format!("{does}, and has not said how far it is"),
+        None => format!("{does}, and has not reported its progress"),
     }
 }
 

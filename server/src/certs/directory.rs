@@ -3,7 +3,7 @@
 //! ```text
 //! ca.crt     certificate of the cluster's authority
 //! node.key   private key, for the owner of the directory only (0600)
-//! node.crt   certificate of the node; written last, so where it is the others are
+//! node.crt   certificate of the node; written last, so it implies the other two
 //! ```
 //!
 //! All files are PEM and are replaced atomically, even across a power failure. The key is generated once, so

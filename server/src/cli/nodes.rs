@@ -133,7 +133,7 @@ impl Contact {
             let is_whole = overview.gaps().is_empty();
             let status = overview.view.nodes.iter().find(known);
             let Some(status) = status.filter(|_| is_whole) else {
-                let now = "not all nodes and ranges have been heard of yet\n";
+                let now = "not all nodes and ranges are reported yet\n";
                 if now != last_printed {
                     print_flushed(now);
                     now.clone_into(&mut last_printed);

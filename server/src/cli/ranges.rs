@@ -168,12 +168,12 @@ impl Contact {
         range: &RangeReport,
         what: OperatorAction,
     ) -> Result<(), Failure> {
-        let wish = Call::Operate(OperatorRequest {
+        let request = Call::Operate(OperatorRequest {
             range: range.descriptor.range,
             membership: range.membership.position,
             what,
         });
-        match self.call_coordinator(overview, wish).await? {
+        match self.call_coordinator(overview, request).await? {
             Some(Answer::Done) => Ok(()),
             Some(_) => Err(self.unexpected_response()),
             None => Err(Failure::Usage(

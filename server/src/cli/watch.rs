@@ -36,15 +36,15 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
 /// Prints changes of the cluster's health to standard error. Node rows do not show health: they hold the
 /// state that the operator has requested.
 async fn print_health(asked: &Contact) -> Infallible {
-    let mut told = None;
+    let mut printed = None;
     loop {
         if let Some(found) = asked.diagnosis().await {
-            let trouble = (!found.is_healthy()).then(|| found.sentence());
-            if trouble != told {
+            let problem = (!found.is_healthy()).then(|| found.sentence());
+            if problem != printed {
                 // Ignore a closed standard error.
                 let _ = writeln!(io::stderr(), "{}", found.sentence());
             }
-            told = trouble;
+            printed = problem;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -233,20 +233,23 @@ mod tests {
             "{\"state\":\"active\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
             "{\"state\":\"leaving\",\"roles\":[\"data\",\"query\"],\"sql\":\"\"}",
         );
-        let told = |value, old| as_text(&page(WatchedKind::Changes, value, old));
+        let printed = |value, old| as_text(&page(WatchedKind::Changes, value, old));
         assert_eq!(
-            told(active, ""),
+            printed(active, ""),
             "7 node 2: state active, roles [data query]\n"
         );
         assert_eq!(
-            told(leaving, active),
+            printed(leaving, active),
             "7 node 2 changed: state active -> leaving\n"
         );
-        assert_eq!(told(active, active), "7 node 2 was written again\n");
-        assert_eq!(told("", active), "7 node 2 is gone\n");
-        assert_eq!(told("\"on\"", "\"off\""), "7 node 2 changed: off -> on\n");
+        assert_eq!(printed(active, active), "7 node 2 was written again\n");
+        assert_eq!(printed("", active), "7 node 2 is gone\n");
+        assert_eq!(
+            printed("\"on\"", "\"off\""),
+            "7 node 2 changed: off -> on\n"
+        );
         let members = "{\"replicas\":[{\"replica_id\":4,\"node_id\":1}]}";
-        assert_eq!(told(members, ""), "7 node 2: replicas [n1]\n");
+        assert_eq!(printed(members, ""), "7 node 2: replicas [n1]\n");
         let gone = as_text(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
         assert!(!gone.contains("node 2"), "{gone}");
         let compacted = as_text(&page(WatchedKind::Compacted, active, ""));

@@ -270,10 +270,10 @@ mod tests {
     async fn the_oldest_connection_that_starts_nothing_is_closed() {
         let admission = Arc::new(Admission::new(9, 2));
         let silent = admission.starting().await.unwrap();
-        let (told, mut closed) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut closed) = tokio::sync::mpsc::unbounded_channel();
         tokio::spawn(async move {
             silent.closed().await;
-            told.send(()).unwrap();
+            sender.send(()).unwrap();
         });
         let quick = admission.starting().await.unwrap();
         let next = admission.starting().await.unwrap();

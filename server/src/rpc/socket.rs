@@ -123,8 +123,8 @@ async fn dial(
     };
     let expected = name.expected().ok_or("its name cannot be written")?;
     let connector = TlsConnector::from(config);
-    let shaken = connector.connect(expected, socket).await;
-    let stream = shaken.map_err(|error| NotConnected::of_handshake(&error))?;
+    let handshake = connector.connect(expected, socket).await;
+    let stream = handshake.map_err(|error| NotConnected::of_handshake(&error))?;
     Ok(Socket::Tls(Box::new(stream.into())))
 }
 

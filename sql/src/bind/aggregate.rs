@@ -121,8 +121,8 @@ impl Binder<'_> {
             _ => Clause::Aggregate,
         };
         let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
-        let home = level.owning_level(&columns);
-        let clause = home.clause.get();
+        let owner = level.owning_level(&columns);
+        let clause = owner.clause.get();
         let refuse =
             |message: String| Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
         match clause {
@@ -132,7 +132,7 @@ impl Binder<'_> {
                 return refuse(format!("aggregate functions are not allowed in {what}"));
             }
         }
-        if home.collected.borrow().aggregates_any(&columns) {
+        if owner.collected.borrow().aggregates_any(&columns) {
             let at = parts
                 .args
                 .iter()
@@ -148,7 +148,7 @@ impl Binder<'_> {
         let ty = call.ty;
         // The same call is computed once.
         {
-            let collected = home.collected.borrow();
+            let collected = owner.collected.borrow();
             for (other, column) in &collected.aggregates {
                 if same_call(other, &call) && !volatile(&call) {
                     return Ok(Expr::Column(column.id, column.ty));
@@ -158,7 +158,7 @@ impl Binder<'_> {
         let column = self.new_column(parts.name.as_str(), ty);
         let out = Expr::Column(column.id, ty);
         call.ty = ty;
-        home.collected.borrow_mut().aggregates.push((call, column));
+        owner.collected.borrow_mut().aggregates.push((call, column));
         Ok(out)
     }
 
@@ -339,14 +339,15 @@ impl Binder<'_> {
         }
         let (mut args, mut columns) = (self.bind_all(&parts.args, level)?, Vec::new());
         args.iter_mut().for_each(|e| used_columns(e, &mut columns));
-        let home = level.owning_level(&columns);
-        if let Clause::Plain(what) = home.clause.get() {
+        let owner = level.owning_level(&columns);
+        if let Clause::Plain(what) = owner.clause.get() {
             let message = format!("grouping operations are not allowed in {what}");
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position));
         }
         let column = self.new_column("grouping", PgType::new(Oid::INT4));
         let out = Expr::Column(column.id, column.ty);
-        home.collected
+        owner
+            .collected
             .borrow_mut()
             .groupings
             .push((args, column, position));

@@ -216,11 +216,11 @@ impl<'p> Level<'p> {
     /// these columns belongs to that level.
     pub(crate) fn owning_level(&self, columns: &[ColId]) -> &Level<'_> {
         let mut levels = std::iter::successors(Some(self), |level| level.parent);
-        let home = levels.find(|level| {
+        let owner = levels.find(|level| {
             columns.iter().any(|id| level.owns(*id))
                 || level.collected.borrow().aggregates_any(columns)
         });
-        home.unwrap_or(self)
+        owner.unwrap_or(self)
     }
 
     /// Runs `f` with `clause` as the current clause.

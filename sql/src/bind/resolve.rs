@@ -366,13 +366,13 @@ impl Binder<'_> {
                 || relabel
                 || (text_form && registry().cast(*one, target).is_none() && *one != target)
             {
-                let beaten = all.iter().any(|f| {
+                let is_shadowed = all.iter().any(|f| {
                     *one != Oid::UNKNOWN
                         && f.declared
                             .first()
                             .is_some_and(|d| self.can_coerce(*one, *d, Context::Implicit))
                 });
-                if !beaten {
+                if !is_shadowed {
                     return Ok(ResolvedCall::Cast(target));
                 }
             }

@@ -65,10 +65,10 @@ impl CatalogSnapshot {
     /// The name of a type's array type: its own, behind as many underscores as make it unique.
     pub(crate) fn array_name(&self, ty: &TypeDesc) -> String {
         let stem = ty.name.trim_start_matches('_');
-        let rivals = self.types.values().filter(|other| {
+        let same_stem = self.types.values().filter(|other| {
             other.schema == ty.schema && other.name.trim_start_matches('_') == stem
         });
-        let longest = rivals.map(|other| other.name.len() - stem.len()).max();
+        let longest = same_stem.map(|other| other.name.len() - stem.len()).max();
         "_".repeat(longest.unwrap_or(0) + 1) + &ty.name
     }
 }

@@ -325,7 +325,7 @@ impl Ddl {
                     parent.indexes.iter().any(is_key)
                         && check_columns(old, parent, key, self).is_ok()
                 });
-            let fate = if fits {
+            let outcome = if fits {
                 let key = ForeignKeyDesc {
                     not_valid: true,
                     ..key.clone()
@@ -335,7 +335,7 @@ impl Ddl {
             } else {
                 "is not restored because its referenced key is gone"
             };
-            let message = format!("foreign key constraint \"{}\" {fate}", key.name);
+            let message = format!("foreign key constraint \"{}\" {outcome}", key.name);
             self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
         }
         Ok(())

@@ -34,9 +34,9 @@ impl Engine {
     ///
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.
-    pub async fn answer(self: &Arc<Self>, question: Bytes) -> Result<Bytes, SqlError> {
+    pub async fn answer(self: &Arc<Self>, request: Bytes) -> Result<Bytes, SqlError> {
         let context = |part: &PlanFragment| self.context_of(part);
-        self.cursors.answer(&question, context, &**self).await
+        self.cursors.answer(&request, context, &**self).await
     }
 
     /// The execution context of a plan fragment: default settings and an empty catalog. Anything that depends
@@ -82,14 +82,14 @@ struct PeersAndSelf {
 }
 
 impl SqlTransport for PeersAndSelf {
-    fn ask(&self, node: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn ask(&self, node: NodeId, request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         if node != self.me {
-            return self.others.ask(node, question);
+            return self.others.ask(node, request);
         }
         let engine = self.engine.upgrade();
         async move {
             let engine = engine.ok_or("the node is stopping")?;
-            engine.answer(question).await.map_err(|e| e.to_string())
+            engine.answer(request).await.map_err(|e| e.to_string())
         }
         .boxed()
     }

@@ -96,27 +96,27 @@ impl DistOperator {
 }
 
 /// Formats the DIST section.
-pub(super) fn lines(told: &DistReport) -> Vec<String> {
+pub(super) fn lines(report: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
-    for spread in &told.operators {
+    for spread in &report.operators {
         lines.push(format!("  {}", spread.what));
         let shown = spread.parts.iter().take(LINES_MAX);
-        lines.extend(shown.map(|part| format!("    {}", part_line(part, told.analyzed))));
+        lines.extend(shown.map(|part| format!("    {}", part_line(part, report.analyzed))));
         lines.extend(omitted_line(spread.parts.len(), "parts"));
-        if !spread.here.is_empty() || (told.analyzed && spread.read_here > 0) {
+        if !spread.here.is_empty() || (report.analyzed && spread.read_here > 0) {
             let mut line = format!("    {} (this node): {}", spread.me, ranges(&spread.here));
-            if told.analyzed {
+            if report.analyzed {
                 let _ = write!(line, "; {} read", rows(spread.read_here));
             }
             lines.push(line);
         }
     }
-    if told.operators.is_empty() {
-        let why = told.local_reason.map(|why| format!(", as {why}"));
+    if report.operators.is_empty() {
+        let why = report.local_reason.map(|why| format!(", as {why}"));
         lines.push(format!("  No parts{}", why.unwrap_or_default()));
     }
-    if told.analyzed {
-        lines.extend(request_lines(told));
+    if report.analyzed {
+        lines.extend(request_lines(report));
     }
     lines
 }
@@ -178,20 +178,20 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
 }
 
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
-fn request_lines(told: &DistReport) -> Vec<String> {
+fn request_lines(report: &DistReport) -> Vec<String> {
     let own = |asked: &RequestStats| {
-        let mut operators = told.operators.iter();
+        let mut operators = report.operators.iter();
         operators
             .any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
     };
-    let asked: Vec<&RequestStats> = told.asked.iter().filter(|asked| !own(asked)).collect();
+    let asked: Vec<&RequestStats> = report.asked.iter().filter(|asked| !own(asked)).collect();
     if asked.is_empty() {
         return Vec::new();
     }
     let mut lines = vec!["  Asked by this node without parts".to_owned()];
     for asked in asked.iter().take(LINES_MAX) {
         let leader = match asked.leader {
-            Some(leader) if told.me.is_none_or(|me| me == leader) => "this node".to_owned(),
+            Some(leader) if report.me.is_none_or(|me| me == leader) => "this node".to_owned(),
             Some(leader) => leader.to_string(),
             None => "a node that is not known".to_owned(),
         };
@@ -251,8 +251,8 @@ mod tests {
         }
     }
 
-    fn told(analyzed: bool) -> DistReport {
-        let came = Measured {
+    fn report(analyzed: bool) -> DistReport {
+        let measured = Measured {
             pages: 2,
             rows: 4_000,
             bytes: 96_512,
@@ -268,7 +268,7 @@ mod tests {
             bytes: 80,
             last: None,
             read: None,
-            ..came.clone()
+            ..measured.clone()
         };
         let refused = Measured {
             fallback: Some("it runs too many parts of queries".to_owned()),
@@ -281,7 +281,7 @@ mod tests {
             here: vec![7],
             read_here: 12,
             parts: vec![
-                part(2, &[4, 5], came),
+                part(2, &[4, 5], measured),
                 part(3, &many, left),
                 part(2, &[6], refused),
                 part(3, &[9], Measured::default()),
@@ -319,7 +319,7 @@ mod tests {
             "    range 2 on this node: 1 request",
             "    range 3 on n2: 4 requests; 3 rows and 120 bytes came",
         ];
-        assert_eq!(lines(&told(true)), expected);
+        assert_eq!(lines(&report(true)), expected);
     }
 
     #[test]
@@ -333,27 +333,27 @@ mod tests {
             "    n3: 1 range (9)",
             "    n1 (this node): 1 range (7)",
         ];
-        assert_eq!(lines(&told(false)), expected);
+        assert_eq!(lines(&report(false)), expected);
     }
 
     #[test]
     fn a_plan_without_fragments_is_reported() {
-        let mut told = told(true);
-        told.operators.clear();
-        told.asked.truncate(1);
-        told.me = None;
-        told.local_reason = Some("there is no other node");
+        let mut report = report(true);
+        report.operators.clear();
+        report.asked.truncate(1);
+        report.me = None;
+        report.local_reason = Some("there is no other node");
         let expected = [
             "Distribution:",
             "  No parts, as there is no other node",
             "  Asked by this node without parts",
             "    range 2 on this node: 1 request",
         ];
-        assert_eq!(lines(&told), expected);
-        told.operators.clear();
-        told.asked = vec![RequestStats::default(); LINES_MAX + 2];
+        assert_eq!(lines(&report), expected);
+        report.operators.clear();
+        report.asked = vec![RequestStats::default(); LINES_MAX + 2];
         assert_eq!(
-            lines(&told).last().map(String::as_str),
+            lines(&report).last().map(String::as_str),
             Some("    and 2 more ranges")
         );
     }

@@ -180,7 +180,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
         for (replica, behind) in learners(range) {
             let why = match behind {
                 Some(entries) => format!("it is {entries} entries behind"),
-                None => "it has not said how far it is".to_owned(),
+                None => "it has not reported its progress".to_owned(),
             };
             add(number, format!("{replica} catches up"), why);
         }

@@ -1,6 +1,6 @@
 //! The built-in extensions. `pontoon` holds the schema pontoon_internal with its views and functions.
 //!
-//! That one exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
+//! It exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
 
 use super::constraints::PG_NAMESPACE;
 use super::relations::PG_CLASS;

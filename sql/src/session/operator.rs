@@ -25,7 +25,7 @@ impl Engine {
     /// # Errors
     /// A message for the operator.
     pub async fn name_spans(self: &Arc<Self>, spans: &[Span]) -> Result<Vec<NamedSpan>, String> {
-        let session = self.operator().map_err(|e| told(&e))?;
+        let session = self.operator().map_err(|e| notice_text(&e))?;
         let cache = Arc::clone(&session.shared.catalog);
         let newest = async { cache.load(&self.begin_reading().await?).await };
         let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
@@ -42,8 +42,8 @@ impl Engine {
     /// The statement's error as text. Any other kind of statement is rejected.
     pub async fn reshape(self: &Arc<Self>, statement: &str) -> Result<Vec<String>, String> {
         let notices = self.run_reshape(statement).await;
-        let notices = notices.map_err(|e| told(&e))?;
-        Ok(notices.iter().map(told).collect())
+        let notices = notices.map_err(|e| notice_text(&e))?;
+        Ok(notices.iter().map(notice_text).collect())
     }
 
     async fn run_reshape(self: &Arc<Self>, statement: &str) -> Result<Vec<SqlError>, SqlError> {
@@ -86,7 +86,7 @@ fn other_statement() -> SqlError {
 }
 
 /// An error or a notice as a few lines.
-fn told(notice: &SqlError) -> String {
+fn notice_text(notice: &SqlError) -> String {
     let more = [&notice.detail, &notice.hint].into_iter().flatten();
     let lines = more.map(|line| format!("\n{line}"));
     format!("{}{}", notice.message, lines.collect::<String>())

@@ -120,7 +120,7 @@ impl Session {
                 format!("invalid snapshot identifier: \"{name}\""),
             )
         })?;
-        self.transaction().share(at);
+        self.transaction().import_snapshot(at);
         Ok(())
     }
 

@@ -56,7 +56,7 @@ struct Done {
     values: Arc<Values>,
     /// Microseconds since 1970 at its start.
     time: i64,
-    told: Arc<ResultDigest>,
+    result_digest: Arc<ResultDigest>,
 }
 
 enum StepKind {
@@ -152,14 +152,17 @@ impl Digest {
 struct DigestedRows {
     inner: Box<dyn RowSource>,
     columns: Arc<[OutputColumn]>,
-    told: Arc<ResultDigest>,
+    result_digest: Arc<ResultDigest>,
 }
 
 impl RowSource for DigestedRows {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
         async {
             let batch = self.inner.next().await?;
-            self.told.0.lock().add(batch.as_ref(), &self.columns);
+            self.result_digest
+                .0
+                .lock()
+                .add(batch.as_ref(), &self.columns);
             Ok(batch)
         }
         .boxed()
@@ -199,7 +202,7 @@ impl Session {
             tx.log = None;
             return outcome;
         };
-        let told = Arc::new(ResultDigest::default());
+        let result_digest = Arc::new(ResultDigest::default());
         log.statements += 1;
         log.steps.push(Step::Statement(Done {
             what: match work {
@@ -209,11 +212,11 @@ impl Session {
             params,
             values: Arc::clone(values),
             time,
-            told: Arc::clone(&told),
+            result_digest: Arc::clone(&result_digest),
         }));
         match outcome {
             Outcome::Done(tag) => {
-                *told.0.lock() = Digest {
+                *result_digest.0.lock() = Digest {
                     tag: Some(tag.clone()),
                     ended: true,
                     ..Digest::default()
@@ -228,7 +231,7 @@ impl Session {
                 source: Box::new(DigestedRows {
                     inner: source,
                     columns: Arc::clone(&columns),
-                    told,
+                    result_digest,
                 }),
                 columns,
                 tag,
@@ -297,8 +300,8 @@ impl Session {
     }
 
     async fn repeat_one(&mut self, done: &Done) -> Result<bool, SqlError> {
-        let told = done.told.0.lock().clone();
-        if !told.ended {
+        let result_digest = done.result_digest.0.lock().clone();
+        if !result_digest.ended {
             return Ok(false);
         }
         self.replayed_settings = Some(Arc::clone(&done.values));
@@ -322,7 +325,7 @@ impl Session {
                 self.run_with_retries(&work, params, false).await?
             }
         };
-        Ok(Digest::of(outcome).await? == told)
+        Ok(Digest::of(outcome).await? == result_digest)
     }
 }
 

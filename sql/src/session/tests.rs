@@ -387,11 +387,11 @@ async fn more_than_fits_into_memory_is_one_transaction_yet() {
     let mut c = connect(&engine);
     c.sql("CREATE TABLE t (a int PRIMARY KEY)").await;
     let rows: String = (0..3_000).map(|n| format!("{n}\n")).collect();
-    let said = c.copy("COPY t FROM STDIN", &rows).await;
-    assert_eq!(said, "COPY 3000");
+    let output = c.copy("COPY t FROM STDIN", &rows).await;
+    assert_eq!(output, "COPY 3000");
     c.check("UPDATE t SET a = a + 10000", "UPDATE 3000").await;
-    let said = c.copy("COPY t FROM STDIN", &format!("{rows}10007\n")).await;
-    assert!(said.starts_with("23505 duplicate key"), "{said}");
+    let output = c.copy("COPY t FROM STDIN", &format!("{rows}10007\n")).await;
+    assert!(output.starts_with("23505 duplicate key"), "{output}");
     c.sql("BEGIN").await;
     assert_eq!(c.copy("COPY t FROM STDIN", &rows).await, "COPY 3000");
     c.check(

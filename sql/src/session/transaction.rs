@@ -104,7 +104,7 @@ impl Transaction {
     }
 
     /// Imports another transaction's snapshot. Must precede the first statement.
-    pub(super) fn share(&mut self, at: Timestamp) {
+    pub(super) fn import_snapshot(&mut self, at: Timestamp) {
         if self.read_only {
             return self.read_at(at);
         }

@@ -310,7 +310,7 @@ impl Function {
     /// Whether an argument of this type must be cast to text before the call, because the function uses its
     /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
-        let untold = match ty.oid {
+        let depends_on_type = match ty.oid {
             Oid::BPCHAR => ty.blanks().is_some() || ty.typmod == OWN_BLANKS,
             Oid::REGCLASS
             | Oid::REGTYPE
@@ -325,7 +325,7 @@ impl Function {
             | Oid::OIDVECTOR => true,
             _ => false,
         };
-        untold && TEXT_SENSITIVE.contains(&self.name)
+        depends_on_type && TEXT_SENSITIVE.contains(&self.name)
     }
 
     /// Whether the binder appends the type of the first argument to a call, since that argument may be NULL.

@@ -1,4 +1,4 @@
-//! Whole statements: a query on its own, a prepared one with the calls of it, a script.
+//! Generates top-level statements: a query, a prepared statement with its executions, or a script.
 
 use super::from::scope;
 use super::generator::{DEPTHS, Generator};

@@ -51,7 +51,7 @@ impl Checker for Accounts {
                 seen += sum(client, &format!("id > {middle}"))?;
                 Ok(())
             });
-            if ended.fate == TxnOutcome::Committed && seen != TOTAL {
+            if ended.txn_outcome == TxnOutcome::Committed && seen != TOTAL {
                 locked(&self.wrong).push(seen);
             }
             return;

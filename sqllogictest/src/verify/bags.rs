@@ -15,7 +15,7 @@ const BAG: u64 = 200;
 #[derive(Default)]
 pub(super) struct Bags {
     things: AtomicU64,
-    fates: Mutex<BTreeMap<i64, TxnOutcome>>,
+    outcomes: Mutex<BTreeMap<i64, TxnOutcome>>,
 }
 
 impl Checker for Bags {
@@ -40,11 +40,11 @@ impl Checker for Bags {
 
     fn step(&self, worker: &mut Worker<'_>) {
         let thing = self.things.fetch_add(1, Ordering::Relaxed) + 1;
-        let fate = if worker.draw(2) == 0 {
+        let txn_outcome = if worker.draw(2) == 0 {
             worker
                 .statement(&format!("INSERT INTO things VALUES ({thing})"))
                 .0
-                .fate
+                .txn_outcome
         } else {
             let bag = thing / BAG;
             let ended = worker.transaction(|client| {
@@ -57,9 +57,9 @@ impl Checker for Bags {
                 })?;
                 Ok(())
             });
-            ended.fate
+            ended.txn_outcome
         };
-        locked(&self.fates).insert(thing as i64, fate);
+        locked(&self.outcomes).insert(thing as i64, txn_outcome);
     }
 
     fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
@@ -71,8 +71,8 @@ impl Checker for Bags {
         if there.len() < found.len() {
             wrong.push("something is there twice".to_owned());
         }
-        for (thing, fate) in &*locked(&self.fates) {
-            match (fate, there.contains(thing)) {
+        for (thing, txn_outcome) in &*locked(&self.outcomes) {
+            match (txn_outcome, there.contains(thing)) {
                 (TxnOutcome::Committed, false) if judged >= Level::RepeatableRead => {
                     wrong.push(format!("{thing} was acknowledged and is not there"));
                 }

@@ -39,7 +39,7 @@ impl Chains {
             "INSERT INTO chains VALUES ({}, {chain}, {next}) ON CONFLICT DO NOTHING",
             next % SLOTS
         );
-        if worker.statement(&insert).0.fate != TxnOutcome::Committed
+        if worker.statement(&insert).0.txn_outcome != TxnOutcome::Committed
             && let Some(begun) = locked(&self.begun).get_mut(chain)
         {
             // The same one is written until it is there.
@@ -101,7 +101,7 @@ impl Checker for Chains {
         });
         // None is there after one that is not.
         let whole = there.is_sorted_by(|earlier, later| earlier >= later);
-        if ended.fate == TxnOutcome::Committed && !whole {
+        if ended.txn_outcome == TxnOutcome::Committed && !whole {
             let text = format!("of rows {rows:?} of chain {chain}, these were there: {there:?}");
             locked(&self.wrong).push(text);
         }

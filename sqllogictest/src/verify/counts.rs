@@ -45,7 +45,7 @@ impl Checker for Counts {
                 .query(&format!("INSERT INTO counts VALUES ({id}, {n})"))
                 .map(drop)
         });
-        if ended.fate == TxnOutcome::Committed {
+        if ended.txn_outcome == TxnOutcome::Committed {
             locked(&self.numbers).push((ended, n));
         }
     }
@@ -77,8 +77,15 @@ mod tests {
     #[test]
     fn numbers_are_unique_and_grow() {
         let taken = |began, ended, n| {
-            let fate = TxnOutcome::Committed;
-            (Ended { fate, began, ended }, n)
+            let txn_outcome = TxnOutcome::Committed;
+            (
+                Ended {
+                    txn_outcome,
+                    began,
+                    ended,
+                },
+                n,
+            )
         };
         let found = |mut all: Vec<_>| judge(&mut all, Level::Strict).len();
         assert_eq!(

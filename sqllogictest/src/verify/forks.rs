@@ -73,7 +73,7 @@ impl Checker for Forks {
             there[order[1]] = look(order[1])? > 0;
             Ok(())
         });
-        if ended.fate == TxnOutcome::Committed && there[0] != there[1] {
+        if ended.txn_outcome == TxnOutcome::Committed && there[0] != there[1] {
             let mut seen = locked(&self.seen);
             let seen = seen.entry(number_of).or_default();
             seen[0] |= there[0];

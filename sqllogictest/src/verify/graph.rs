@@ -86,11 +86,11 @@ impl Graph {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
         for kinds in PASSES {
-            for knot in self.strong_components(kinds) {
-                if knot.iter().any(|txn| seen.contains(txn)) {
+            for component in self.strong_components(kinds) {
+                if component.iter().any(|txn| seen.contains(txn)) {
                     continue;
                 }
-                if let Some(cycle) = self.cycle_in(&knot, kinds) {
+                if let Some(cycle) = self.cycle_in(&component, kinds) {
                     seen.extend(cycle.steps.iter().map(|(txn, _)| *txn));
                     found.push(cycle);
                 }
@@ -109,11 +109,12 @@ impl Graph {
             });
             graph.add_edge(from, to, ());
         }
-        let knots = kosaraju_scc(&graph).into_iter();
-        let knots = knots.filter(|knot| knot.len() > 1);
-        knots
-            .map(|knot| {
-                knot.iter()
+        let components = kosaraju_scc(&graph).into_iter();
+        let components = components.filter(|component| component.len() > 1);
+        components
+            .map(|component| {
+                component
+                    .iter()
                     .filter_map(|n| graph.node_weight(*n).copied())
                     .collect()
             })
@@ -121,9 +122,9 @@ impl Graph {
     }
 
     /// The cycle of a knot with the fewest anti-dependences that is found soon.
-    fn cycle_in(&self, knot: &BTreeSet<usize>, kinds: &[Dependency]) -> Option<Cycle> {
+    fn cycle_in(&self, component: &BTreeSet<usize>, kinds: &[Dependency]) -> Option<Cycle> {
         let inside = |(from, to, why): &&(usize, usize, Dependency)| {
-            kinds.contains(why) && knot.contains(from) && knot.contains(to)
+            kinds.contains(why) && component.contains(from) && component.contains(to)
         };
         let edges: Vec<_> = self.edges.iter().filter(inside).copied().collect();
         let without: Vec<Dependency> = kinds
@@ -169,14 +170,14 @@ fn shortest_path(
     to: usize,
     allowed: &[Dependency],
 ) -> Option<Vec<(usize, Dependency)>> {
-    let mut came: BTreeMap<usize, (usize, Dependency)> = BTreeMap::new();
+    let mut predecessors: BTreeMap<usize, (usize, Dependency)> = BTreeMap::new();
     let mut open = VecDeque::from([from]);
     while let Some(at) = open.pop_front() {
         if at == to {
             let mut way = Vec::new();
             let mut at = to;
             while at != from {
-                let (before, why) = *came.get(&at)?;
+                let (before, why) = *predecessors.get(&at)?;
                 way.push((before, why));
                 at = before;
             }
@@ -186,8 +187,8 @@ fn shortest_path(
         let first = edges.partition_point(|edge| edge.0 < at);
         let next = edges.get(first..).unwrap_or_default().iter();
         for (_, next, why) in next.take_while(|edge| edge.0 == at) {
-            if allowed.contains(why) && *next != from && !came.contains_key(next) {
-                came.insert(*next, (at, *why));
+            if allowed.contains(why) && *next != from && !predecessors.contains_key(next) {
+                predecessors.insert(*next, (at, *why));
                 open.push_back(*next);
             }
         }

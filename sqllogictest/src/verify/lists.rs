@@ -116,7 +116,7 @@ impl Checker for Lists {
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();
         let ended = Ended {
-            fate: TxnOutcome::Committed,
+            txn_outcome: TxnOutcome::Committed,
             began: u64::MAX - 1,
             ended: u64::MAX,
         };
@@ -170,7 +170,7 @@ impl<'a> ValueIndex<'a> {
     fn reads(&self) -> Vec<(usize, u64, &'a [u64])> {
         let mut all = Vec::new();
         for (txn, of) in self.history.iter().enumerate() {
-            if of.ended.fate != TxnOutcome::Committed {
+            if of.ended.txn_outcome != TxnOutcome::Committed {
                 continue;
             }
             for (at, op) in of.ops.iter().enumerate() {
@@ -188,15 +188,17 @@ impl<'a> ValueIndex<'a> {
 
     /// Whether a transaction is known to have committed.
     fn is_committed(&self, txn: usize) -> bool {
-        self.history.get(txn).is_some_and(|of| match of.ended.fate {
-            TxnOutcome::Committed => true,
-            TxnOutcome::Aborted => false,
-            // If any of it is there.
-            TxnOutcome::Unknown => of.ops.iter().any(|op| match op {
-                Op::Append(k, value) => self.orders.get(k).is_some_and(|o| o.contains(value)),
-                Op::Read(..) => false,
-            }),
-        })
+        self.history
+            .get(txn)
+            .is_some_and(|of| match of.ended.txn_outcome {
+                TxnOutcome::Committed => true,
+                TxnOutcome::Aborted => false,
+                // If any of it is there.
+                TxnOutcome::Unknown => of.ops.iter().any(|op| match op {
+                    Op::Append(k, value) => self.orders.get(k).is_some_and(|o| o.contains(value)),
+                    Op::Read(..) => false,
+                }),
+            })
     }
 
     /// Finds anomalies within single lists.
@@ -211,8 +213,8 @@ impl<'a> ValueIndex<'a> {
             let Some(last) = list.last() else { continue };
             for value in list {
                 let writer = self.writers.get(value).copied();
-                let fate = writer.and_then(|writer| self.history.get(writer));
-                match fate.map(|of| of.ended.fate) {
+                let txn_outcome = writer.and_then(|writer| self.history.get(writer));
+                match txn_outcome.map(|of| of.ended.txn_outcome) {
                     None => {
                         let odd = format!("list {k} has {value}, which nobody wrote");
                         self.wrong.insert(odd);
@@ -243,8 +245,8 @@ impl<'a> ValueIndex<'a> {
         }
         for (txn, k, value) in self.appends() {
             let is_there = self.orders.get(&k).is_some_and(|o| o.contains(&value));
-            let fate = self.history.get(txn).map(|of| of.ended.fate);
-            if fate == Some(TxnOutcome::Committed) && !is_there {
+            let txn_outcome = self.history.get(txn).map(|of| of.ended.txn_outcome);
+            if txn_outcome == Some(TxnOutcome::Committed) && !is_there {
                 let lost = format!("{value} was appended to list {k}, and is not there");
                 self.wrong.insert(lost);
             }
@@ -336,7 +338,7 @@ fn judge(history: &[Txn], judged: Level) -> Vec<String> {
     known.check_lists(judged);
     let mut graph = known.graph();
     if judged == Level::Strict {
-        let committed = |(_, of): &(usize, &Txn)| of.ended.fate == TxnOutcome::Committed;
+        let committed = |(_, of): &(usize, &Txn)| of.ended.txn_outcome == TxnOutcome::Committed;
         let times = history.iter().enumerate().filter(committed);
         let times = times.map(|(txn, of)| (txn, of.ended.began, of.ended.ended));
         graph.add_times(&times.collect::<Vec<_>>());
@@ -356,7 +358,7 @@ mod tests {
         let txn = |line: &str| {
             let mut words = line.split_whitespace();
             let (began, ended) = words.next().unwrap().split_once('-').unwrap();
-            let fate = match words.next().unwrap() {
+            let txn_outcome = match words.next().unwrap() {
                 "ok" => TxnOutcome::Committed,
                 "failed" => TxnOutcome::Aborted,
                 _ => TxnOutcome::Unknown,
@@ -371,7 +373,11 @@ mod tests {
                 }
             };
             let (began, ended) = (began.parse().unwrap(), ended.parse().unwrap());
-            let ended = Ended { fate, began, ended };
+            let ended = Ended {
+                txn_outcome,
+                began,
+                ended,
+            };
             Txn {
                 ended,
                 ops: words.map(op).collect(),

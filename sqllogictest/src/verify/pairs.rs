@@ -54,7 +54,7 @@ impl Checker for Pairs {
             })?;
             Ok(())
         });
-        if ended.fate == TxnOutcome::Committed && there == 0 {
+        if ended.txn_outcome == TxnOutcome::Committed && there == 0 {
             locked(&self.empty).push(pair);
         }
     }

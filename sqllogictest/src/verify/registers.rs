@@ -65,7 +65,7 @@ impl Checker for Registers {
                 client.query(&write).map(drop)
             })
         };
-        if ended.fate == TxnOutcome::Committed {
+        if ended.txn_outcome == TxnOutcome::Committed {
             locked(&self.uses).push(RegisterAccess {
                 register,
                 ended,
@@ -141,7 +141,7 @@ mod tests {
         let of = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,
             ended: Ended {
-                fate: TxnOutcome::Committed,
+                txn_outcome: TxnOutcome::Committed,
                 began: *began,
                 ended: *ended,
             },

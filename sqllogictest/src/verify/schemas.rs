@@ -66,7 +66,7 @@ impl Checker for Schemas {
                     }
                     Ok(())
                 });
-                if ended.fate == TxnOutcome::Committed && counts[0] != counts[1] {
+                if ended.txn_outcome == TxnOutcome::Committed && counts[0] != counts[1] {
                     let text = format!("{} rows by the index, {} without", counts[0], counts[1]);
                     locked(&self.wrong).push(text);
                 }

@@ -12,7 +12,7 @@ use crate::wire::{Client, Outcome, WireError};
 /// The outcome and the times of a transaction, in nanoseconds since the checkers began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Ended {
-    pub(super) fate: TxnOutcome,
+    pub(super) txn_outcome: TxnOutcome,
     pub(super) began: u64,
     pub(super) ended: u64,
 }
@@ -102,15 +102,19 @@ impl<'a> Worker<'a> {
         done
     }
 
-    fn end(&self, began: u64, fate: TxnOutcome) -> Ended {
-        let count = match fate {
+    fn end(&self, began: u64, txn_outcome: TxnOutcome) -> Ended {
+        let count = match txn_outcome {
             TxnOutcome::Committed => &self.tally.committed,
             TxnOutcome::Aborted => &self.tally.failed,
             TxnOutcome::Unknown => &self.tally.unknown,
         };
         count.fetch_add(1, Ordering::Relaxed);
         let ended = self.now();
-        Ended { fate, began, ended }
+        Ended {
+            txn_outcome,
+            began,
+            ended,
+        }
     }
 
     /// Runs a transaction of several statements.
@@ -130,26 +134,26 @@ impl<'a> Worker<'a> {
             // No commit was sent.
             return self.end(began, TxnOutcome::Aborted);
         }
-        let fate = match self.with(|client| client.query("COMMIT")) {
+        let txn_outcome = match self.with(|client| client.query("COMMIT")) {
             Ok(outcome) if outcome.tag == "COMMIT" => TxnOutcome::Committed,
             Ok(_) => TxnOutcome::Aborted,
             Err(error) if error.code().is_some_and(is_refusal) => TxnOutcome::Aborted,
             Err(_) => TxnOutcome::Unknown,
         };
-        self.end(began, fate)
+        self.end(began, txn_outcome)
     }
 
     /// Runs a statement that is a transaction.
     pub(super) fn statement(&mut self, sql: &str) -> (Ended, Outcome) {
         let began = self.now();
-        let (fate, outcome) = match self.with(|client| client.query(sql)) {
+        let (txn_outcome, outcome) = match self.with(|client| client.query(sql)) {
             Ok(outcome) => (TxnOutcome::Committed, outcome),
             Err(error) if error.code().is_some_and(is_refusal) => {
                 (TxnOutcome::Aborted, Outcome::default())
             }
             Err(_) => (TxnOutcome::Unknown, Outcome::default()),
         };
-        (self.end(began, fate), outcome)
+        (self.end(began, txn_outcome), outcome)
     }
 }
 

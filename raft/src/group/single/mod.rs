@@ -491,7 +491,7 @@ impl Shared {
             if let Err(error) = outcome {
                 queue.fail(error.to_string());
             }
-            debug_assert!(queue.end.is_some(), "it ends when it is told to");
+            debug_assert!(queue.end.is_some(), "the task ends only on request");
             std::mem::take(&mut queue.pending)
         };
         drop(left);

@@ -104,17 +104,17 @@ impl Page {
         if self.ended {
             return None;
         }
-        let told = tokio::select! {
-            told = self.ask() => told,
+        let response = tokio::select! {
+            response = self.ask() => response,
             () = wait_for(self.sql_listener.shutdown.clone()) => {
                 Err(Status::unavailable("the node shuts down: go on at another"))
             }
         };
-        match &told {
+        match &response {
             Ok(response) => self.since = Timestamp(response.revision),
             Err(_) => self.ended = true,
         }
-        Some((told, self))
+        Some((response, self))
     }
 
     async fn ask(&self) -> Result<Response, Status> {

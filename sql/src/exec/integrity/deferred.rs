@@ -17,8 +17,8 @@ struct Modes {
 
 impl Modes {
     fn defers(&self, constraint: Oid, deferral: Deferral) -> bool {
-        let said = self.named.get(&constraint).copied().or(self.all);
-        deferral.is_deferrable() && said.unwrap_or(deferral == Deferral::InitiallyDeferred)
+        let explicit = self.named.get(&constraint).copied().or(self.all);
+        deferral.is_deferrable() && explicit.unwrap_or(deferral == Deferral::InitiallyDeferred)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use futures::FutureExt;
-use pontoon_kv::{Key, Referred, ScanOptions};
+use pontoon_kv::{Key, ParentLookup, ScanOptions};
 
 use super::events::{Event, identity};
 use super::link::Link;
@@ -41,7 +41,7 @@ async fn look_up<'e>(
     parents.dedup();
     let wait = lock_wait(link.cx.eval.as_ref());
     let referred = link.cx.txn.refer(&link.relationship, &parents, wait);
-    let Referred::Missing(missing) = referred.await? else {
+    let ParentLookup::Missing(missing) = referred.await? else {
         return Ok(None);
     };
     let missing: HashSet<&Key> = missing.iter().filter_map(|n| parents.get(*n)).collect();

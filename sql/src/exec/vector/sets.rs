@@ -121,7 +121,7 @@ fn filter_rows(
     let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |streams: Vec<SendableRecordBatchStream>| {
         let mut streams = streams.into_iter();
-        let sifting = FilterState {
+        let state = FilterState {
             executor: Arc::clone(&executor),
             row_filter: row_filter.clone(),
             positions: positions.clone(),
@@ -129,9 +129,9 @@ fn filter_rows(
             right: streams.next(),
             keys_held: 0,
         };
-        let batches = try_unfold(sifting, |mut sifting| async move {
-            let batch = sifting.next().await.map_err(into_datafusion)?;
-            Ok(batch.map(|batch| (batch, sifting)))
+        let batches = try_unfold(state, |mut state| async move {
+            let batch = state.next().await.map_err(into_datafusion)?;
+            Ok(batch.map(|batch| (batch, state)))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };

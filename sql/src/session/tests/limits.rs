@@ -10,12 +10,12 @@ use super::{Client, connect, engine};
 use crate::engine::{Engine, EngineConfig};
 
 async fn refused(c: &mut Client, sql: &str, copied: &str, index: &str) {
-    let said = c.copy(sql, copied).await;
+    let output = c.copy(sql, copied).await;
     let expected = format!("exceeds maximum 65471 for index \"{index}\" / Index row references");
     assert!(
-        said.starts_with("54000 index row size ") && said.contains(&expected),
+        output.starts_with("54000 index row size ") && output.contains(&expected),
         "{sql}: {}",
-        said.chars().take(200).collect::<String>()
+        output.chars().take(200).collect::<String>()
     );
 }
 
@@ -34,8 +34,8 @@ async fn a_table_has_1600_columns_at_most_from_every_way_in() {
         format!("CREATE TABLE u ({columns}, LIKE t)"),
         format!("CREATE TABLE u AS SELECT {}1", "1, ".repeat(1_600)),
     ] {
-        let said = c.copy(&sql, "").await;
-        let start: String = said.chars().take(80).collect();
+        let output = c.copy(&sql, "").await;
+        let start: String = output.chars().take(80).collect();
         assert!(start.starts_with("54011 "), "{start}");
     }
 }
@@ -121,14 +121,14 @@ async fn the_longest_keys_can_be_changed_and_deleted() {
     c.sql("CREATE TABLE t (k text PRIMARY KEY, v int)").await;
     // Prefix and end of the key take 11 bytes, and the zeros among them count twice.
     for letters in 65_440..65_480 {
-        let said = c
+        let output = c
             .sql(&format!("INSERT INTO t VALUES (repeat('x', {letters}), 1)"))
             .await;
-        if said.starts_with("54000") {
-            assert!(letters > 65_450, "{said}");
+        if output.starts_with("54000") {
+            assert!(letters > 65_450, "{output}");
             break;
         }
-        assert!(letters < 65_470, "{said}");
+        assert!(letters < 65_470, "{output}");
     }
     assert!(c.sql("UPDATE t SET v = 2").await.starts_with("UPDATE "));
     assert!(c.sql("DELETE FROM t").await.starts_with("DELETE "));
@@ -170,21 +170,21 @@ async fn rows_without_a_key_never_replace_each_other() {
         let (engine, runtime) = (Arc::clone(engine), Handle::current());
         let work = move || {
             runtime.block_on(async {
-                let (mut c, mut said) = (connect(&engine), String::new());
+                let (mut c, mut output) = (connect(&engine), String::new());
                 for _ in 0..5 {
                     let sql = "INSERT INTO t SELECT i FROM generate_series(1, 2000) i";
-                    writeln!(said, "{}", c.sql(sql).await).unwrap();
+                    writeln!(output, "{}", c.sql(sql).await).unwrap();
                 }
-                said
+                output
             })
         };
         // Both at the same time.
         tokio::task::spawn_blocking(work)
     };
-    let said = tokio::join!(insert(&one), insert(&two));
+    let output = tokio::join!(insert(&one), insert(&two));
     let expected = "INSERT 0 2000\n".repeat(5);
-    assert_eq!(said.0.unwrap(), expected);
-    assert_eq!(said.1.unwrap(), expected);
+    assert_eq!(output.0.unwrap(), expected);
+    assert_eq!(output.1.unwrap(), expected);
     let mut c = connect(&one);
     c.check("SELECT count(*) FROM t", "20000\nSELECT 1").await;
     c.sql("TRUNCATE t").await;

@@ -209,8 +209,8 @@ async fn a_dropped_table_comes_back_whole() {
         ("INSERT INTO goods (name) VALUES ('a')", "23505"),
         ("UPDATE goods SET n = -1", "23514"),
     ] {
-        let said = client.sql(write).await;
-        assert!(said.starts_with(refused), "{said}");
+        let output = client.sql(write).await;
+        assert!(output.starts_with(refused), "{output}");
     }
     client.check("DROP TABLE goods", "DROP TABLE").await;
     client

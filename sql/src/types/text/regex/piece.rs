@@ -157,10 +157,15 @@ fn draft(node: &Node) -> Draft<'_> {
     }
 }
 
-fn backref<'p>(group: usize, min: u32, max: Option<u32>, wish: Option<Preference>) -> Draft<'p> {
+fn backref<'p>(
+    group: usize,
+    min: u32,
+    max: Option<u32>,
+    preferred: Option<Preference>,
+) -> Draft<'p> {
     Draft {
         traits: Traits {
-            preference: wish,
+            preference: preferred,
             backrefs: true,
             ..Traits::default()
         },
@@ -231,7 +236,7 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
     if max == Some(0) {
         return Draft::plain(Vec::new(), Traits::default());
     }
-    let wish = greedy.map(|greedy| {
+    let preferred = greedy.map(|greedy| {
         if greedy {
             Preference::Longest
         } else {
@@ -239,17 +244,17 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
         }
     });
     if let Node::Backref(group) = inner {
-        return backref(*group, min, max, wish);
+        return backref(*group, min, max, preferred);
     }
     let operand = draft(inner);
     let traits = Traits {
-        preference: wish,
+        preference: preferred,
         ..Traits::default()
     }
     .then(operand.traits);
-    let wish_granted = wish.is_none()
+    let wish_granted = preferred.is_none()
         || (!operand.traits.mixed
-            && (operand.traits.preference.is_none() || operand.traits.preference == wish));
+            && (operand.traits.preference.is_none() || operand.traits.preference == preferred));
     if !traits.needs_own_piece() {
         return Draft::plain(vec![node], traits);
     }

@@ -10,14 +10,14 @@ use crate::timestamp::Timestamp;
 use crate::txn::{ScanOptions, Txn};
 
 /// The rows of a span as of the beginning of a watch.
-pub(super) struct Kept {
+pub(super) struct CachedSpan {
     watch: Watch,
     rows: BTreeMap<Key, Value>,
 }
 
 /// Reads a span through the cache, rebuilding the cache if it is unusable.
 pub(super) async fn read(
-    kept: &mut Option<Kept>,
+    kept: &mut Option<CachedSpan>,
     txn: &Txn,
     span: &Span,
 ) -> Result<BTreeMap<Key, Value>, Error> {
@@ -35,10 +35,12 @@ pub(super) async fn read(
     }
     let watch = txn.watch(span);
     let (rows, saw_newer_version) = scan(txn, span).await?;
-    *kept = watch.filter(|_| !saw_newer_version).map(|watch| Kept {
-        watch,
-        rows: rows.clone(),
-    });
+    *kept = watch
+        .filter(|_| !saw_newer_version)
+        .map(|watch| CachedSpan {
+            watch,
+            rows: rows.clone(),
+        });
     Ok(rows)
 }
 
@@ -58,7 +60,7 @@ async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Er
 
 /// Reads a span both ways in one transaction; the inner error describes any difference.
 pub(super) async fn compare(
-    kept: &mut Option<Kept>,
+    kept: &mut Option<CachedSpan>,
     txn: &Txn,
     span: &Span,
 ) -> Result<Result<(), String>, Error> {
