@@ -8,13 +8,13 @@ use pontoon_kv::counter::{Counter, Histogram};
 use pontoon_sql::memory_limit::used_bytes;
 
 /// Appends a histogram in Prometheus' text format.
-pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String) {
+pub(crate) fn histogram(durations: &Histogram, name: &str, help: &str, to: &mut String) {
     let _ = writeln!(
         to,
         "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} histogram"
     );
     let mut all = 0;
-    for (bound, count) in of.cumulative() {
+    for (bound, count) in durations.cumulative() {
         let bound = bound.map_or_else(
             || "+Inf".to_owned(),
             |bound| bound.as_secs_f64().to_string(),
@@ -22,13 +22,13 @@ pub(crate) fn histogram(of: &Histogram, name: &str, help: &str, to: &mut String)
         let _ = writeln!(to, "pontoon_{name}_bucket{{le=\"{bound}\"}} {count}");
         all = count;
     }
-    let sum = of.sum().as_secs_f64();
+    let sum = durations.sum().as_secs_f64();
     let _ = writeln!(to, "pontoon_{name}_sum {sum}\npontoon_{name}_count {all}");
 }
 
 /// Gauges sampled at scrape time.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Gauges {
     /// Disk space.
     pub(crate) disk_space: DiskStats,
     /// The size of the column cache.
@@ -79,7 +79,7 @@ impl Metrics {
     }
 
     /// In Prometheus' text format.
-    pub(crate) fn prometheus(&self, figures: Figures) -> String {
+    pub(crate) fn prometheus(&self, figures: Gauges) -> String {
         let (disk, cache) = (figures.disk_space, figures.column_cache_bytes);
         let floor = disk.free_bytes.map(|_| disk.floor_bytes);
         let resident = used_bytes().map(|bytes| bytes as u64);
@@ -128,7 +128,7 @@ mod tests {
         for micros in [1_000, 1_001, 90_000_000] {
             m.statement_times.observe(Duration::from_micros(micros));
         }
-        let text = m.prometheus(Figures::default());
+        let text = m.prometheus(Gauges::default());
         for line in [
             "bucket{le=\"0.00025\"} 0",
             "bucket{le=\"0.001\"} 1",

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use crate::bind::tree::{CastKind, ColId, Expr, Subquery, SubqueryKind};
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::{Steps, catch_interrupt};
+use crate::interrupt::{InterruptCounter, catch_interrupt};
 use crate::memory_limit;
 use crate::types::array::check_items;
 use crate::types::elements::{ElementSet, Elements, are_hash_compatible, is_worth_hashing};
@@ -90,7 +90,7 @@ pub fn cast(
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {
-            let _room = memory_limit::take(value.shallow_memory().saturating_mul(2))?;
+            let _reservation = memory_limit::take(value.shallow_memory().saturating_mul(2))?;
             let mut text = String::new();
             match &value {
                 Datum::Text(s) if !is_array(from.oid) && from.oid != Oid::BPCHAR => {
@@ -450,7 +450,7 @@ impl Interpreter<'_> {
         array: &Expr,
         all: bool,
     ) -> Result<Datum, SqlError> {
-        let (mut fold, mut steps) = (Quantified::new(all), Steps::default());
+        let (mut fold, mut steps) = (Quantified::new(all), InterruptCounter::default());
         match array {
             Expr::Array { items, .. } if items.first().is_none_or(|i| !is_array(i.ty().oid)) => {
                 for item in items {
@@ -573,7 +573,7 @@ impl Interpreter<'_> {
                         return Ok(Datum::Bool(*all));
                     }
                 }
-                let (mut fold, mut steps) = (Quantified::new(*all), Steps::default());
+                let (mut fold, mut steps) = (Quantified::new(*all), InterruptCounter::default());
                 for row in &found.rows {
                     steps.step()?;
                     if fold.take(&self.compare_rows(&left, row, functions, *comparison)?) {

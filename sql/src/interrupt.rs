@@ -3,7 +3,7 @@
 //! A statement is interrupted by a cancel request, by `statement_timeout`, or by a client disconnect. A
 //! waiting statement stops at once ([`Bounds::run`] in `session/cancel` drops the future); CPU-bound code
 //! stops only at an interrupt check. Every loop that input can make long therefore calls [`check`], or counts
-//! its steps with [`Steps`], and propagates the error:
+//! its steps with [`InterruptCounter`], and propagates the error:
 //!
 //! ```ignore
 //! let mut steps = interrupt::Steps::default();
@@ -15,7 +15,7 @@
 //!
 //! * [`check`] costs tens of nanoseconds. Call it every few thousand cheap steps, or before each expensive
 //!   one, and at least every 10 ms.
-//! * [`Steps::step`] costs a nanosecond: it counts, and checks every few thousand steps.
+//! * [`InterruptCounter::step`] costs a nanosecond: it counts, and checks every few thousand steps.
 //! * [`sort_by`] is an interruptible sort.
 //! * [`catch_interrupt`] makes infallible code, such as value output, interruptible.
 //! * None of them takes a session: they use the thread-local that [`Bounds::watch`] or `Bounds::run` sets.
@@ -71,9 +71,9 @@ pub(crate) fn count_allocated(bytes: usize) -> usize {
 
 /// Counts the cheap steps of a loop, and calls [`check`] every few thousand of them.
 #[derive(Default, Debug)]
-pub struct Steps(u32);
+pub struct InterruptCounter(u32);
 
-impl Steps {
+impl InterruptCounter {
     /// Counts one step.
     ///
     /// # Errors
@@ -124,13 +124,13 @@ pub(crate) fn unwind(error: SqlError) {
 
 /// Iterates over the characters of `text`; interruptible inside [`catch_interrupt`].
 pub(crate) fn interruptible_chars(text: &str) -> impl Iterator<Item = char> {
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     text.chars().inspect(move |_| steps.checkpoint())
 }
 
 /// Appends `text`, prefixing each character with its `escape`, if any; interruptible inside [`catch_interrupt`].
 pub(crate) fn push_escaped(text: &str, escape: impl Fn(char) -> Option<char>, out: &mut String) {
-    let (mut steps, mut rest) = (Steps::default(), text);
+    let (mut steps, mut rest) = (InterruptCounter::default(), text);
     while let Some(at) = rest.find(|c| escape(c).is_some()) {
         steps.checkpoint();
         let (plain, special) = rest.split_at(at);
@@ -153,7 +153,7 @@ pub fn sort_by<T>(
     items: &mut [T],
     mut compare: impl FnMut(&T, &T) -> Ordering,
 ) -> Result<(), SqlError> {
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     // Unwinding out of the sort loses no items.
     catch_interrupt(|| {
         items.sort_by(|a, b| {
@@ -163,7 +163,7 @@ pub fn sort_by<T>(
     })
 }
 
-/// Runs code that cannot return an error but calls [`Steps::checkpoint`], and catches its interrupt.
+/// Runs code that cannot return an error but calls [`InterruptCounter::checkpoint`], and catches its interrupt.
 ///
 /// # Errors
 /// Those of [`check`]; the work of `body` is then incomplete.
@@ -333,7 +333,7 @@ mod tests {
 
     /// Loops until the statement is interrupted.
     fn endless() -> SqlError {
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         loop {
             if let Err(error) = steps.step() {
                 return error;
@@ -378,7 +378,7 @@ mod tests {
         let statement = bounds(None);
         statement.cancel.cancel();
         let count = || {
-            let mut steps = Steps::default();
+            let mut steps = InterruptCounter::default();
             (0..100_000).inspect(|_| steps.checkpoint()).count()
         };
         let ended = statement.watch(|| catch_interrupt(count));

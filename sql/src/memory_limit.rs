@@ -7,7 +7,7 @@
 //! * [`take`] reserves a known size until the value is built;
 //! * [`track_allocation`] accounts for values, keys and columns built for many rows;
 //! * [`push`], [`push_row`] and [`rows`] account for lists of small items;
-//! * [`Growth`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`Written`] value output.
+//! * [`GrowthCheck`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`Written`] value output.
 //!
 //! Usage is the resident set size of the process. A statement that would exceed the limit waits briefly for
 //! others to finish, then fails with `53200`.
@@ -160,7 +160,7 @@ pub(crate) fn push<T>(items: &mut Vec<T>, item: T, owned: usize) -> Result<(), S
     counted(items.len() * each, (items.len() + 1) * each)?;
     if items.len() == items.capacity() {
         // The allocator copies a list that grows.
-        let _room = take(size_of_val(items.as_slice()))?;
+        let _reservation = take(size_of_val(items.as_slice()))?;
         items.reserve(1);
     }
     items.push(item);
@@ -177,7 +177,7 @@ pub(crate) fn push_row<T>(rows: &mut Vec<Vec<T>>, row: Vec<T>) -> Result<(), Sql
 /// Collects rows with [`push_row`], checking for interrupts.
 pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>, SqlError> {
     let mut out = Vec::with_capacity(rows.size_hint().0);
-    let mut steps = interrupt::Steps::default();
+    let mut steps = interrupt::InterruptCounter::default();
     for row in rows {
         steps.steps(row.len())?;
         push_row(&mut out, row)?;
@@ -187,15 +187,15 @@ pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>,
 
 /// Tracks a growing allocation and checks the memory limit every [`LARGE`] bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Growth(usize);
+pub(crate) struct GrowthCheck(usize);
 
-impl Growth {
+impl GrowthCheck {
     /// Records the current size.
     ///
     /// # Errors
     /// Those of [`take`].
     #[inline]
-    pub(crate) fn at(&mut self, bytes: usize) -> Result<(), SqlError> {
+    pub(crate) fn check_size(&mut self, bytes: usize) -> Result<(), SqlError> {
         if bytes < self.0.saturating_add(LARGE) {
             return Ok(());
         }
@@ -207,16 +207,16 @@ impl Growth {
 /// Interrupt and memory checks for writing a value's items to a string inside [`interrupt::catch_interrupt`].
 #[derive(Debug)]
 pub(crate) struct Written {
-    steps: interrupt::Steps,
-    growth: Growth,
+    steps: interrupt::InterruptCounter,
+    growth: GrowthCheck,
 }
 
 impl Written {
     /// Starts at the current length of `text`.
     pub(crate) fn to(text: &str) -> Self {
         Self {
-            steps: interrupt::Steps::default(),
-            growth: Growth(text.len()),
+            steps: interrupt::InterruptCounter::default(),
+            growth: GrowthCheck(text.len()),
         }
     }
 
@@ -224,7 +224,7 @@ impl Written {
     #[inline]
     pub(crate) fn checkpoint(&mut self, text: &str) {
         self.steps.checkpoint();
-        if let Err(error) = self.growth.at(text.len()) {
+        if let Err(error) = self.growth.check_size(text.len()) {
             interrupt::unwind(error);
         }
     }
@@ -256,7 +256,7 @@ impl Buffer {
         self.reserve(part.len())?;
         // Capacity is not resident until written, so other statements may have used that memory by now.
         counted(self.text.len(), self.text.len() + part.len())?;
-        let _room = take(part.len())?;
+        let _reservation = take(part.len())?;
         self.text.push_str(part);
         Ok(())
     }
@@ -301,7 +301,7 @@ impl Buffer {
     /// # Errors
     /// Those of [`take`], because the result is a copy.
     pub(crate) fn finish(self) -> Result<Arc<str>, SqlError> {
-        let _room = take(self.text.len())?;
+        let _reservation = take(self.text.len())?;
         Ok(self.text.into())
     }
 
@@ -318,7 +318,7 @@ impl Buffer {
     fn grow(&mut self, more: usize) -> Result<(), SqlError> {
         let (needed, has) = (self.text.len() + more, self.text.capacity());
         let wanted = needed.max(has + has / 2).clamp(64, TEXT_BYTES_MAX);
-        let _room = take(wanted)?;
+        let _reservation = take(wanted)?;
         self.text.reserve_exact(wanted - self.text.len());
         Ok(())
     }

@@ -14,7 +14,7 @@ fn verify_for(secs: u64, server: &Server, of: (Level, Level), only: &[&str]) -> 
     let options = Options {
         addresses: vec![server.address()],
         level: of.0,
-        judged: of.1,
+        verified_level: of.1,
         clients: 4,
         only: only.iter().map(|name| (*name).to_owned()).collect(),
         seed: 1,

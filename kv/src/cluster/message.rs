@@ -260,7 +260,10 @@ impl ChangeKind {
     pub fn describe(&self, membership: &Membership) -> String {
         let node = |replica: &ReplicaId| {
             let place = membership.members.get(replica);
-            place.map_or_else(|| "a former member".to_owned(), |of| of.node.to_string())
+            place.map_or_else(
+                || "a former member".to_owned(),
+                |member| member.node.to_string(),
+            )
         };
         match self {
             Self::Add(node) => format!("gets a replica on {node}"),

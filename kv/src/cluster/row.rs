@@ -152,7 +152,7 @@ impl Report {
     /// Whether the node holds a replica.
     pub fn holds(&self, range: u64, replica: ReplicaId) -> bool {
         let mut held = self.replicas.iter();
-        held.any(|(of, held, _)| (*of, *held) == (range, replica))
+        held.any(|(held_range, held, _)| (*held_range, *held) == (range, replica))
     }
 }
 

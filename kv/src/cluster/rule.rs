@@ -164,7 +164,7 @@ impl FromIterator<(u32, Rule)> for Rules {
 impl Rules {
     /// The rule that covers all of `span`.
     pub fn of(&self, span: &Span) -> Option<&Rule> {
-        let holds = |(of, _): &&(Span, Rule)| of.covers(span);
+        let holds = |(rule_span, _): &&(Span, Rule)| rule_span.covers(span);
         self.0.iter().find(holds).map(|(_, rule)| rule)
     }
 
@@ -178,14 +178,17 @@ impl Rules {
         let touched = self
             .0
             .iter()
-            .filter(|(of, _)| describes || of.common(span).is_some());
+            .filter(|(rule_span, _)| describes || rule_span.common(span).is_some());
         let wanted = touched.filter_map(|(_, rule)| rule.retention_ms);
         wanted.fold(usual, u64::max)
     }
 
     /// Whether a rule that overlaps `span` sets a retention.
     pub(crate) fn keeps_history(&self, span: &Span) -> bool {
-        let mut touched = self.0.iter().filter(|(of, _)| of.common(span).is_some());
+        let mut touched = self
+            .0
+            .iter()
+            .filter(|(rule_span, _)| rule_span.common(span).is_some());
         touched.any(|(_, rule)| rule.retention_ms.is_some())
     }
 

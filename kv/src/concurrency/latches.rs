@@ -417,7 +417,7 @@ impl Latches {
             return;
         }
         let mut table = self.table.lock();
-        let old = |request: &Request| request.term.is_some_and(|of| of < term);
+        let old = |request: &Request| request.term.is_some_and(|proposed_in| proposed_in < term);
         let ids: Vec<Id> = table
             .requests
             .iter()

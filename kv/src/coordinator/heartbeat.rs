@@ -214,11 +214,11 @@ impl Coordinator {
     }
 }
 
-/// Deletes the addresses of ranges that were merged into `of`.
-async fn forget_merged(txn: &Txn, of: &Address) -> Result<(), Error> {
+/// Deletes the addresses of ranges that were merged into `survivor`.
+async fn forget_merged(txn: &Txn, survivor: &Address) -> Result<(), Error> {
     let Descriptor {
         generation, span, ..
-    } = &of.descriptor;
+    } = &survivor.descriptor;
     let inner = Span {
         start: keys::address_key(&after(&span.start)).into(),
         end: keys::address_key(&span.end).into(),

@@ -194,7 +194,7 @@ impl NodeReports {
         }
         placement::PlannerInput {
             next_leaders: inner.next_leaders(&ranges, now),
-            steady,
+            bounds_age: steady,
             nodes: inner.statuses(now),
             ranges: ranges.into_values().collect(),
             changing: inner.changing.keys().copied().collect(),
@@ -203,9 +203,12 @@ impl NodeReports {
         }
     }
 
-    /// Runs `of` on the operator requests, under the lock.
-    pub(super) fn operator_requests<T>(&self, of: impl FnOnce(&mut OperatorRequests) -> T) -> T {
-        of(&mut self.inner.lock().operator_requests)
+    /// Runs `access` on the operator requests, under the lock.
+    pub(super) fn operator_requests<T>(
+        &self,
+        access: impl FnOnce(&mut OperatorRequests) -> T,
+    ) -> T {
+        access(&mut self.inner.lock().operator_requests)
     }
 
     /// Records that a member's node has removed it permanently.
@@ -238,7 +241,7 @@ impl NodeReports {
     /// The changes in progress, and the moves that operators have requested.
     pub(super) fn moves(&self) -> Vec<Move> {
         let inner = self.inner.lock();
-        let begun = inner.changing.values().map(|(of, _)| of.clone());
+        let begun = inner.changing.values().map(|(change, _)| change.clone());
         let wanted = inner.operator_requests.moves();
         begun.chain(wanted).collect()
     }
@@ -377,11 +380,13 @@ impl ReportState {
         now: Duration,
     ) -> BTreeMap<u64, NodeId> {
         self.transfers.retain(|range, transfer| {
-            let is_reported = ranges.get(range).is_some_and(|of| of.term > transfer.term);
+            let is_reported = ranges
+                .get(range)
+                .is_some_and(|entry| entry.term > transfer.term);
             !is_reported && now < transfer.began + TRANSFER_MAX
         });
         let transfers = self.transfers.iter();
-        transfers.map(|(range, of)| (*range, of.to)).collect()
+        transfers.map(|(range, entry)| (*range, entry.to)).collect()
     }
 
     /// Each node's status and the time since its last heartbeat.
@@ -451,7 +456,7 @@ mod tests {
             let leaders: Vec<u64> = planner_input
                 .ranges
                 .iter()
-                .map(|of| of.leader.place.node.0)
+                .map(|report| report.leader.place.node.0)
                 .collect();
             assert_eq!(leaders, [new]);
         }

@@ -136,7 +136,7 @@ impl Coordinator {
             let known = planner_input
                 .ranges
                 .iter()
-                .find(|of| of.descriptor.range == range);
+                .find(|candidate| candidate.descriptor.range == range);
             let call = Call::Close {
                 range,
                 replica,
@@ -164,7 +164,7 @@ impl Coordinator {
             let Step { node, change, why } = step;
             let range = change.range;
             let mut reports = planner_input.ranges.iter();
-            if let Some(report) = reports.find(|of| of.descriptor.range == range) {
+            if let Some(report) = reports.find(|candidate| candidate.descriptor.range == range) {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
                 if let ChangeKind::Lead(to) = change.what {

@@ -35,7 +35,7 @@ impl Node {
             Call::Announce => {
                 self.router.check_coordinator()?;
                 let announced = self.store.oracle.announced().await?;
-                Ok(Answer::Now(Moment::alone(announced)))
+                Ok(Answer::Now(Moment::without_announcements(announced)))
             }
             Call::Join(candidate) => self.coordinator.admit(candidate, None).await,
             // The layer that signs certificates intercepts this request and calls `admit_by_token`.

@@ -196,7 +196,7 @@ impl NodeParts {
             reclaim: Arc::default(),
             full_nodes: FullNodes::default(),
             opener,
-            changing: tokio::sync::Mutex::default(),
+            replica_mutex: tokio::sync::Mutex::default(),
             engine: Arc::clone(&self.engine),
         })
     }

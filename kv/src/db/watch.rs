@@ -29,7 +29,7 @@ impl Db {
         let node = self.node();
         let time_limit = Duration::from_millis(node.router.config.request_timeout_ms.max(1));
         let until = node.router.runtime.monotonic() + wait;
-        let mut lost_at = node.router.runtime.monotonic() + time_limit;
+        let mut deadline = node.router.runtime.monotonic() + time_limit;
         loop {
             let left = until.saturating_sub(node.router.runtime.monotonic());
             let asked = WatchRequest {
@@ -44,11 +44,11 @@ impl Db {
                         return Ok(watched);
                     }
                     since = watched.revision;
-                    lost_at = now + time_limit;
+                    deadline = now + time_limit;
                 }
                 Err(refusal) => match into_error(refusal) {
                     error @ Error::Unavailable { .. }
-                        if node.router.runtime.monotonic() < lost_at =>
+                        if node.router.runtime.monotonic() < deadline =>
                     {
                         tracing::debug!(%error, "a watch looks for the coordinator");
                         node.router.runtime.sleep(RETRY_DELAY).await;

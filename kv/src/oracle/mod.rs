@@ -42,13 +42,13 @@ pub struct Moment {
 
 impl Moment {
     /// A timestamp without information about announced commits.
-    pub fn alone(at: Timestamp) -> Self {
+    pub fn without_announcements(at: Timestamp) -> Self {
         let announced = Timestamp::MAX;
         Self { at, announced }
     }
 
     /// Whether it is certain that no announced commit lies after `since` and at or below this timestamp.
-    pub fn is_quiet_since(&self, since: Timestamp) -> bool {
+    pub fn has_no_announcement_since(&self, since: Timestamp) -> bool {
         self.announced <= since
     }
 }

@@ -181,13 +181,19 @@ mod tests {
         assert_eq!(window.announce(1, 5), None);
         window.open(1, 0, 0, u64::MAX);
         let before = window.take(1, 5).unwrap();
-        assert!(before.is_quiet_since(Timestamp::ZERO), "{before:?}");
+        assert!(
+            before.has_no_announcement_since(Timestamp::ZERO),
+            "{before:?}"
+        );
         let announced = window.announce(1, 5).unwrap();
         assert_eq!(window.announce(2, 5), None);
         let after = window.take_block(1, 5, 7).unwrap();
         assert!(before.at < announced && announced < after.at);
         assert_eq!(after.announced, announced);
-        assert!(after.is_quiet_since(announced) && !after.is_quiet_since(before.at));
+        assert!(
+            after.has_no_announcement_since(announced)
+                && !after.has_no_announcement_since(before.at)
+        );
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::hypothetical::{member, moved, stays, without};
+use crate::placement::hypothetical::{keeps_members, member, moved, without};
 use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
 use crate::placement::plan::{Plan, PlannerInput, shared};
@@ -97,7 +97,7 @@ fn colocation_step(
     let alike = votes(left) == votes(right);
     if !alike
         || !all.iter().all(accepts_replicas)
-        || numbers.iter().any(|of| planner_input.held.contains(of))
+        || numbers.iter().any(|id| planner_input.held.contains(id))
     {
         return None;
     }
@@ -148,7 +148,7 @@ fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
     let node_states: Vec<_> = voters
         .iter()
-        .filter_map(|of| plan.node_state(range, *of))
+        .filter_map(|id| plan.node_state(range, *id))
         .collect();
     let pairs = node_states.iter().enumerate().flat_map(|(n, one)| {
         let others = node_states.iter().skip(n + 1);
@@ -178,7 +178,7 @@ fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(Nod
     let learners = moves.membership.learners();
     let comes = learners
         .iter()
-        .filter_map(|of| moves.membership.members.get(of));
+        .filter_map(|id| moves.membership.members.get(id));
     let to = comes.map(|place| place.node).next().or_else(|| {
         let to = there.difference(&here).copied();
         to.min_by_key(|node| (!prefers(node), count(node), *node))
@@ -193,5 +193,5 @@ fn is_stable(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, Nod
         return false;
     };
     let after = moved(&before, old, to);
-    stays(plan, before) && stays(plan, after) && stays(plan, other.clone())
+    keeps_members(plan, before) && keeps_members(plan, after) && keeps_members(plan, other.clone())
 }

@@ -26,7 +26,7 @@ impl Model {
             let steady = PlacementConfig::default().merge_after;
             model
                 .planner_input
-                .steady
+                .bounds_age
                 .insert(range.descriptor.range, steady);
         }
         model
@@ -95,7 +95,7 @@ fn they_are_brought_together_only_where_that_lasts() {
     let mut young = model();
     young
         .planner_input
-        .steady
+        .bounds_age
         .insert(2, Duration::from_secs(10));
     rests(young);
     let mut used = model();
@@ -144,7 +144,7 @@ fn a_pair_on_the_way_stays_the_next_one() {
     let shapes = [&far(MIB)[..], std::slice::from_ref(&apart), &far(2 * MIB)].concat();
     let mut model = Model::small(6, &shapes);
     // Let count-based rebalancing finish first.
-    model.planner_input.steady.clear();
+    model.planner_input.bounds_age.clear();
     model.settle();
     let numbers = model
         .planner_input
@@ -152,7 +152,7 @@ fn a_pair_on_the_way_stays_the_next_one() {
         .iter()
         .map(|range| range.descriptor.range);
     let steady = PlacementConfig::default().merge_after;
-    model.planner_input.steady = numbers.map(|number| (number, steady)).collect();
+    model.planner_input.bounds_age = numbers.map(|number| (number, steady)).collect();
     let step = plan(&model.planner_input, &PlacementConfig::default()).remove(0);
     assert!(matches!(step.change.what, ChangeKind::Add(_)), "{step:?}");
     let begun = step.clone();

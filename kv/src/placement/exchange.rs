@@ -21,10 +21,10 @@ impl Plan<'_> {
         if !members.learners.iter().all(ready) {
             return None;
         }
-        let mut voters: BTreeSet<ReplicaId> = members.good.clone();
+        let mut voters: BTreeSet<ReplicaId> = members.to_keep.clone();
         voters.extend(&members.learners);
         // Keep misplaced voters that have no replacement, preferably the leader.
-        let mut bad: Vec<_> = members.bad.iter().copied().collect();
+        let mut bad: Vec<_> = members.to_replace.iter().copied().collect();
         bad.sort_by_key(|replica| *replica != leader);
         let places = target.saturating_sub(voters.len());
         voters.extend(bad.into_iter().take(places));
@@ -33,7 +33,8 @@ impl Plan<'_> {
                 Some(surplus) if surplus == leader => {
                     let mut others = voters.clone();
                     others.remove(&leader);
-                    let others: BTreeSet<_> = others.intersection(&members.good).copied().collect();
+                    let others: BTreeSet<_> =
+                        others.intersection(&members.to_keep).copied().collect();
                     match self.successor(range, &others) {
                         Some(to) => {
                             return Some((ChangeKind::Lead(to), "its leader is to be replaced"));
@@ -48,10 +49,10 @@ impl Plan<'_> {
             };
         }
         if !voters.contains(&leader) {
-            match self.successor(range, &members.good) {
+            match self.successor(range, &members.to_keep) {
                 Some(to) => return Some((ChangeKind::Lead(to), "its leader is to be replaced")),
                 // A successor must be promoted first.
-                None if members.good.is_empty() => voters.insert(leader),
+                None if members.to_keep.is_empty() => voters.insert(leader),
                 None => return None,
             };
         }

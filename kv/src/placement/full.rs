@@ -28,7 +28,7 @@ pub struct FullNotice {
 
 impl FullNotice {
     /// Whether the disk still counts as full.
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_in_force(&self) -> bool {
         self.age < FULL_FOR
     }
 }
@@ -65,12 +65,12 @@ impl FullDisks {
     }
 
     fn is_full(&self, node: NodeId) -> bool {
-        self.notices.get(&node).is_some_and(FullNotice::holds)
+        self.notices.get(&node).is_some_and(FullNotice::is_in_force)
     }
 
     fn is_exhausted(&self, node: NodeId) -> bool {
         let notice = self.notices.get(&node);
-        notice.is_some_and(|notice| notice.holds() && notice.is_exhausted)
+        notice.is_some_and(|notice| notice.is_in_force() && notice.is_exhausted)
     }
 
     fn status(&self, node: NodeId) -> Option<&NodeStatus> {
@@ -81,7 +81,9 @@ impl FullDisks {
     fn has_majority(&self, configs: &[Vec<NodeId>], counts: impl Fn(NodeId) -> bool) -> bool {
         let is_alive = |node| self.status(node).is_some_and(|status| status.alive);
         configs.iter().all(|voters| {
-            let counted = voters.iter().filter(|of| is_alive(**of) && counts(**of));
+            let counted = voters
+                .iter()
+                .filter(|voter| is_alive(**voter) && counts(**voter));
             counted.count() * 2 > voters.len()
         })
     }
@@ -89,7 +91,7 @@ impl FullDisks {
     /// Whether a node with ample free space can replace a full voter, or is doing so. Placement
     /// rules are not considered.
     fn is_replaced(&self, full: NodeId, configs: &[Vec<NodeId>]) -> bool {
-        let left = self.status(full).map_or(0, |of| of.usage.free_bytes);
+        let left = self.status(full).map_or(0, |other| other.usage.free_bytes);
         let old = configs.first().map_or(&[][..], Vec::as_slice);
         self.view.nodes.iter().any(|status| {
             let (row, node) = (&status.row, status.row.place.node);
@@ -135,7 +137,10 @@ mod tests {
         }
         let configs = [(1..=3).map(NodeId).collect()];
         let paused = (1..=3).filter(|node| disks.pauses(NodeId(*node), &configs));
-        (disks.obstacle(&configs).map(|of| of.0), paused.collect())
+        (
+            disks.obstacle(&configs).map(|other| other.0),
+            paused.collect(),
+        )
     }
 
     #[test]

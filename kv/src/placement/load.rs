@@ -21,7 +21,7 @@ use pontoon_raft::{NodeId, ReplicaId};
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
 use crate::placement::follow_workload::is_led_at_source;
-use crate::placement::hypothetical::{joined, moved, stays, voter};
+use crate::placement::hypothetical::{joined, keeps_members, moved, voter};
 use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
 use crate::range::SYSTEM_RANGE;
 
@@ -93,7 +93,10 @@ impl<'a> Plan<'a> {
                 break;
             }
             let number = range.descriptor.range;
-            if planned.iter().any(|(of, ..)| of.descriptor.range == number) {
+            if planned
+                .iter()
+                .any(|(candidate, ..)| candidate.descriptor.range == number)
+            {
                 continue;
             }
             let Some((to, back)) = self.transfer_target(range, &left) else {
@@ -101,7 +104,7 @@ impl<'a> Plan<'a> {
             };
             let both = [Some((*range, to)), back];
             for (range, to) in both.into_iter().flatten() {
-                left.retain(|of| of.descriptor.range != range.descriptor.range);
+                left.retain(|candidate| candidate.descriptor.range != range.descriptor.range);
                 let what = ChangeKind::Lead(to);
                 self.note(&what, range);
                 planned.push((range, what, REASON_LEAD));
@@ -163,17 +166,17 @@ impl<'a> Plan<'a> {
         stable: &[&'r RangeReport],
     ) -> Option<(&'r RangeReport, ReplicaId)> {
         let node = leader.status.row.place.node;
-        let mut led = stable.iter().filter(|of| {
-            of.leader.place.node == other.status.row.place.node
-                && of.descriptor.range != SYSTEM_RANGE
-                && of.membership.learners().is_empty()
+        let mut led = stable.iter().filter(|candidate| {
+            candidate.leader.place.node == other.status.row.place.node
+                && candidate.descriptor.range != SYSTEM_RANGE
+                && candidate.membership.learners().is_empty()
         });
-        let (back, transfer_target) = led.find_map(|of| {
-            let transfer_target = voter(of, node)?;
-            let successors = self.successors(of, &self.leader_candidates(of));
+        let (back, transfer_target) = led.find_map(|candidate| {
+            let transfer_target = voter(candidate, node)?;
+            let successors = self.successors(candidate, &self.leader_candidates(candidate));
             successors
                 .contains(&transfer_target)
-                .then_some((*of, transfer_target))
+                .then_some((*candidate, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
         let moves = range.requests.saturating_sub(back.requests);
@@ -352,7 +355,7 @@ impl<'a> Plan<'a> {
         let old = self.surplus(&with, &voters, &BTreeSet::from([new]))?;
         let (comes, goes) = (self.node_states.get(&node)?, self.node_state(range, old)?);
         let after = moved(range, old, node);
-        (self.keeps_diversity(range, comes.status, goes.status) && stays(self, after))
+        (self.keeps_diversity(range, comes.status, goes.status) && keeps_members(self, after))
             .then_some(goes.status.row.place.node)
     }
 

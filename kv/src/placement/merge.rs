@@ -18,7 +18,7 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
     let placement_config = plan.placement_config;
     let fit = |range: &&RangeReport| {
         let number = &range.descriptor.range;
-        let steady = planner_input.steady.get(number);
+        let steady = planner_input.bounds_age.get(number);
         *number != SYSTEM_RANGE
             && !planner_input.requested_moves.contains_key(number)
             && steady.is_some_and(|steady| *steady >= placement_config.merge_after)

@@ -73,7 +73,7 @@ pub struct PlannerInput {
     /// Pinned split keys, across which ranges are not merged.
     pub pinned_splits: BTreeSet<Bytes>,
     /// How long each range's bounds have been unchanged.
-    pub steady: BTreeMap<u64, Duration>,
+    pub bounds_age: BTreeMap<u64, Duration>,
     /// Replica moves requested by operators, by range: source and target.
     pub requested_moves: BTreeMap<u64, (NodeId, NodeId)>,
     /// Ranges pinned by a recent operator request; rebalancing skips them.
@@ -119,7 +119,7 @@ pub(super) struct PlannedNode<'a> {
     /// Its disk is full.
     is_full: bool,
     /// Its replicas must move away.
-    bad: bool,
+    to_replace: bool,
     /// It may lead.
     pub(super) leads: bool,
     /// Its last heartbeat is recent enough for it to become a leader.
@@ -229,9 +229,9 @@ fn step(range: &RangeReport, what: ChangeKind, why: &'static str) -> Step {
 /// A range's members, classified by the planner.
 pub(super) struct Members {
     /// Voters that stay.
-    pub(super) good: BTreeSet<ReplicaId>,
+    pub(super) to_keep: BTreeSet<ReplicaId>,
     /// Voters that must be replaced.
-    pub(super) bad: BTreeSet<ReplicaId>,
+    pub(super) to_replace: BTreeSet<ReplicaId>,
     /// Members that do not vote yet.
     pub(super) learners: BTreeSet<ReplicaId>,
 }
@@ -240,10 +240,10 @@ impl Members {
     fn of(plan: &Plan<'_>, range: &RangeReport) -> Self {
         let voters = range.membership.voters();
         let is_bad = |replica: &ReplicaId| plan.needs_replacement(range, *replica);
-        let (bad, good) = voters.into_iter().partition(is_bad);
+        let (to_replace, to_keep) = voters.into_iter().partition(is_bad);
         Self {
-            good,
-            bad,
+            to_keep,
+            to_replace,
             learners: range.membership.learners(),
         }
     }
@@ -258,16 +258,16 @@ impl Members {
         let possible = round_down_to_odd(wanted.min(eligible));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
-        let mut kept = self.good.len() + self.bad.len();
+        let mut kept = self.to_keep.len() + self.to_replace.len();
         if range.descriptor.range == SYSTEM_RANGE {
-            kept = kept.min(self.good.len().max(plan.placement_config.replicas));
+            kept = kept.min(self.to_keep.len().max(plan.placement_config.replicas));
         }
         possible.max(round_down_to_odd(kept.min(wanted)))
     }
 
     /// The number of missing voters.
     fn needed(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
-        self.target(plan, range).saturating_sub(self.good.len())
+        self.target(plan, range).saturating_sub(self.to_keep.len())
     }
 }
 
@@ -295,7 +295,7 @@ impl<'a> Plan<'a> {
                 accepts_replicas: has_space && !was_full(AVOIDED_FOR),
                 is_avoided: has_space && was_full(AVOIDED_FOR) && !is_full,
                 is_full,
-                bad: dead || !active || !status.row.roles.data || is_full,
+                to_replace: dead || !active || !status.row.roles.data || is_full,
                 leads: works && !is_full,
                 is_responsive: *silent < SILENT,
                 replicas: 0,
@@ -348,8 +348,9 @@ impl<'a> Plan<'a> {
     fn needs_replacement(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let lost = self.lost.contains(&(range.descriptor.range, replica));
         let node_state = self.node_state(range, replica);
-        lost || node_state
-            .is_none_or(|node_state| node_state.bad || !self.admits(range, node_state.status))
+        lost || node_state.is_none_or(|node_state| {
+            node_state.to_replace || !self.admits(range, node_state.status)
+        })
     }
 
     /// Updates the per-node counts for a planned step.
@@ -416,7 +417,9 @@ impl<'a> Plan<'a> {
         let stays = |range: &RangeReport| {
             let number = range.descriptor.range;
             let merges = merge.is_some_and(|(left, right)| {
-                [left, right].iter().any(|of| of.descriptor.range == number)
+                [left, right]
+                    .iter()
+                    .any(|side| side.descriptor.range == number)
             });
             let comes = approach.is_some_and(|approach| approach.is_of(range));
             let moves = planner_input.next_leaders.contains_key(&number);
@@ -459,7 +462,7 @@ impl<'a> Plan<'a> {
         let leaves = self.node_states.get(&range.leader.place.node);
         if leaves
             .is_some_and(|node_state| !node_state.leads || !self.admits(range, node_state.status))
-            && let Some(to) = self.successor(range, &members.good)
+            && let Some(to) = self.successor(range, &members.to_keep)
         {
             return Some((ChangeKind::Lead(to), "its leader's node is not to lead it"));
         }
@@ -481,14 +484,14 @@ impl<'a> Plan<'a> {
             ));
         }
         let target = members.target(self, range);
-        let needed = target.saturating_sub(members.good.len());
+        let needed = target.saturating_sub(members.to_keep.len());
         let preferred_slots = usize::from(self.needs_preferred_voter(range, &members));
         if members.learners.len() < needed.max(preferred_slots)
             && let Some(node) = self.candidate(range)
         {
             let why = if needed == 0 {
                 "it has no replica where it should be led"
-            } else if members.bad.is_empty() {
+            } else if members.to_replace.is_empty() {
                 TOO_FEW
             } else {
                 REPLACED
@@ -562,7 +565,7 @@ impl<'a> Plan<'a> {
             self.needs_replacement(range, *replica)
                 && self
                     .node_state(range, *replica)
-                    .is_none_or(|of| !of.is_full)
+                    .is_none_or(|state| !state.is_full)
         };
         let mut spared = self.node_states.iter().filter(|(node, node_state)| {
             let is_member = members.values().any(|place| place.node == **node);
@@ -596,13 +599,13 @@ impl<'a> Plan<'a> {
             .filter(|replica| !new.contains(replica))
             .max_by_key(|replica| {
                 let node_state = self.node_state(range, **replica);
-                let bad = self.needs_replacement(range, **replica);
+                let to_replace = self.needs_replacement(range, **replica);
                 let many = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
                 let is_preferred_voter = self.is_only_preferred_voter(range, voters, **replica);
                 let silent = node_state.is_none_or(|node_state| !node_state.status.alive);
                 (
-                    bad,
+                    to_replace,
                     silent,
                     !is_preferred_voter,
                     near(**replica),

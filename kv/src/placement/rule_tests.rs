@@ -173,11 +173,11 @@ fn a_table_moves_to_its_region_with_its_leader() {
 #[test]
 fn tables_have_their_own_numbers_of_replicas() {
     let mut model = Model::in_places(SIX);
-    let of = |replicas| Rule {
+    let rule_with = |replicas| Rule {
         replicas: Some(replicas),
         ..Rule::default()
     };
-    model.set([(TABLE, of(1)), (OTHER, of(5))]);
+    model.set([(TABLE, rule_with(1)), (OTHER, rule_with(5))]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0.len(), 1);
     assert_eq!(model.nodes(OTHER).0.len(), 5);
@@ -186,7 +186,7 @@ fn tables_have_their_own_numbers_of_replicas() {
     assert_eq!(three.count(), 3, "before, between and behind them");
     // A single replica follows its constraint.
     let rule = in_place(Some(1), "region=eu,zone=b");
-    model.set([(TABLE, rule.clone()), (OTHER, of(3))]);
+    model.set([(TABLE, rule.clone()), (OTHER, rule_with(3))]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![5], 5));
     assert_eq!(model.nodes(OTHER).0.len(), 3);
@@ -194,7 +194,7 @@ fn tables_have_their_own_numbers_of_replicas() {
     model.set([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![3], 3));
-    model.set([(TABLE, of(3))]);
+    model.set([(TABLE, rule_with(3))]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0.len(), 3);
 }
@@ -328,7 +328,7 @@ fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
         let steady = PlacementConfig::default().merge_after;
         model
             .planner_input
-            .steady
+            .bounds_age
             .insert(range.descriptor.range, steady);
     }
     assert_eq!(model.next(), None, "they stay apart");
@@ -346,8 +346,12 @@ fn an_operator_cannot_merge_ranges_of_different_retention() {
     model.set([(TABLE, rule)]);
     model.settle();
     let (ranges, start) = (&model.planner_input.ranges, keys::table_span(TABLE).start);
-    let left = ranges.iter().find(|of| of.descriptor.span.end == start);
-    let right = ranges.iter().find(|of| of.descriptor.span.start == start);
+    let left = ranges
+        .iter()
+        .find(|report| report.descriptor.span.end == start);
+    let right = ranges
+        .iter()
+        .find(|report| report.descriptor.span.start == start);
     let merge = OperatorAction::Merge(right.unwrap().descriptor.range);
     let why = objection(
         &model.planner_input,

@@ -79,7 +79,7 @@ impl<'a> Plan<'a> {
         let Some(rule) = self.rule(range) else {
             return false;
         };
-        let stay: Vec<_> = members.good.union(&members.learners).copied().collect();
+        let stay: Vec<_> = members.to_keep.union(&members.learners).copied().collect();
         let mut candidates = self.candidates(range);
         self.without_preferred_voter(range, &stay)
             && candidates.any(|(_, node_state)| rule.prefers(&node_state.status.row))
@@ -109,7 +109,7 @@ impl<'a> Plan<'a> {
             return None;
         }
         let preferred = |replica: &ReplicaId| self.is_preferred(range, *replica);
-        let good = members.good.iter().copied();
+        let good = members.to_keep.iter().copied();
         self.successor(range, &good.filter(preferred).collect())
     }
 

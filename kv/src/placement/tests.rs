@@ -529,7 +529,7 @@ fn the_smallest_neighbours_on_the_same_nodes_become_one() {
     for range in 1..=5 {
         model
             .planner_input
-            .steady
+            .bounds_age
             .insert(range, placement_config.merge_after);
     }
     for (n, range) in (0..).zip(&mut model.planner_input.ranges) {
@@ -547,7 +547,7 @@ fn the_smallest_neighbours_on_the_same_nodes_become_one() {
     model.planner_input.pinned_splits.insert(wanted);
     assert_eq!(absorbs(&model), Some((3, 4)));
     model.planner_input.pinned_splits.clear();
-    model.planner_input.steady.remove(&2);
+    model.planner_input.bounds_age.remove(&2);
     assert_eq!(absorbs(&model), Some((3, 4)));
     model.planner_input.changing.insert(4);
     assert_eq!(absorbs(&model), None);

@@ -67,15 +67,16 @@ pub fn unsatisfiable_reason(rule: &Rule, nodes: &[NodeStatus]) -> Option<String>
         // Without a constraint, a small cluster does not violate the rule.
         None => 1,
     };
-    let place = |of: &Option<Constraint>| {
-        of.as_ref()
+    let place = |locality: &Option<Constraint>| {
+        locality
+            .as_ref()
             .map_or_else(String::new, |constraint| format!(" of {constraint}"))
     };
-    let of = place(&rule.constraint);
+    let locality = place(&rule.constraint);
     let wanted = rule.replicas.map_or(usual, usize::from);
     if able < wanted {
         return Some(format!(
-            "there are live nodes{of} for {able} of {wanted} replicas"
+            "there are live nodes{locality} for {able} of {wanted} replicas"
         ));
     }
     let leaders = place(&rule.leaders);

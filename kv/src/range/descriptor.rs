@@ -36,7 +36,7 @@ const FROZEN: u8 = 2;
 
 impl Descriptor {
     /// The descriptor of an uninitialized replica.
-    pub fn nothing(range: u64) -> Self {
+    pub fn uninitialized(range: u64) -> Self {
         Self {
             range,
             generation: 0,

@@ -17,17 +17,21 @@ pub(super) fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec
     spaces.map(|(space, _, from, to)| (space, from, to))
 }
 
-/// Whether the versions of a span have `least` bytes or more. It reads no more than that.
-pub(crate) fn holds_bytes(engine: &dyn Engine, span: &Span, least: usize) -> Result<bool, Error> {
+/// Whether the versions of a span have `bytes_min` bytes or more. It reads no more than that.
+pub(crate) fn holds_bytes(
+    engine: &dyn Engine,
+    span: &Span,
+    bytes_min: usize,
+) -> Result<bool, Error> {
     let (snapshot, mut bytes) = (engine.snapshot(), 0);
     for (space, from, to) in versions(span) {
         let mut rows = snapshot.scan(space, &from, &to, false);
         rows.for_each(&mut |key, value| {
             bytes += key.len() + value.len();
-            bytes < least
+            bytes < bytes_min
         })?;
     }
-    Ok(bytes >= least)
+    Ok(bytes >= bytes_min)
 }
 
 /// Removes the versions of a replica that lies within `span` and serves no read before `at`. Returns whether
@@ -35,7 +39,7 @@ pub(crate) fn holds_bytes(engine: &dyn Engine, span: &Span, least: usize) -> Res
 ///
 /// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
-    let _gate = state.writes.lock();
+    let _guard = state.writes.lock();
     let (engine, own) = (&*state.engine, state.descriptor());
     let is_ready = own.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
     if !is_ready || !span.covers(&own.span) || !holds_bytes(engine, &own.span, 1)? {
@@ -43,7 +47,7 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
     }
     engine.persist()?;
     // Reads that passed the check against the old safe point must retry.
-    state.replaced.fetch_add(1, Ordering::SeqCst);
+    state.rows_epoch.fetch_add(1, Ordering::SeqCst);
     for (space, from, to) in versions(&own.span) {
         engine.drop_tables(space, &from, &to)?;
         remove_keys(engine, space, &from, &to)?;

@@ -27,7 +27,7 @@ pub struct WriteEntry {
     /// The transaction's read timestamp at the time of the write; a newer version is a conflict.
     pub base: Timestamp,
     /// The transaction saw, at or after `base`, that the key had neither a version nor a tombstone.
-    pub unwritten: bool,
+    pub is_new_key: bool,
 }
 
 /// The buffered writes of a transaction.
@@ -64,7 +64,10 @@ pub(crate) async fn commit_moment(
     timestamps: &dyn TimestampSource,
 ) -> Result<Moment, Error> {
     if changes_catalog {
-        return timestamps.announce().await.map(Moment::alone);
+        return timestamps
+            .announce()
+            .await
+            .map(Moment::without_announcements);
     }
     timestamps.next().await
 }
@@ -106,7 +109,7 @@ pub(super) fn check_writes(
     let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);
     for (key, write) in request.writes.iter() {
         let quiet = skips_check || quiet_from.is_some_and(|from| write.base >= from);
-        if write.unwritten && quiet {
+        if write.is_new_key && quiet {
             debug_assert!(
                 skips_check || mvcc::newest(&*state.engine, key)?.is_none(),
                 "Invariant: a key that had no version has none while nothing is written"
@@ -139,7 +142,7 @@ fn quiet_from(
     request: &CommitRequest,
     timestamps: &dyn TimestampSource,
 ) -> Option<Timestamp> {
-    if !request.writes.values().any(|write| write.unwritten) {
+    if !request.writes.values().any(|write| write.is_new_key) {
         return None;
     }
     let mut recent = state.recent.lock();

@@ -83,27 +83,30 @@ pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> R
     Ok(outcome.is_none() || installing.is_some())
 }
 
-/// The local ranges that a snapshot with descriptor `of` shows to be merged: they are frozen for a merge into
+/// The local ranges that a snapshot with descriptor `descriptor` shows to be merged: they are frozen for a merge into
 /// that range and start within its bounds.
 ///
 /// # Errors
 /// When another range has keys within the bounds.
 fn merged_into(
     snapshot: &dyn EngineSnapshot,
-    of: &Descriptor,
+    descriptor: &Descriptor,
 ) -> Result<Vec<Descriptor>, StorageError> {
     let stored = descriptors(snapshot).map_err(storage_error)?;
     let mut found = Vec::new();
-    for other in stored.into_iter().filter(|other| other.range != of.range) {
+    for other in stored
+        .into_iter()
+        .filter(|other| other.range != descriptor.range)
+    {
         let frozen = other.frozen.as_ref();
-        if frozen.is_some_and(|frozen| frozen.into == of.range)
-            && of.span.contains(&other.span.start)
+        if frozen.is_some_and(|frozen| frozen.into == descriptor.range)
+            && descriptor.span.contains(&other.span.start)
         {
             found.push(other);
-        } else if other.span.common(&of.span).is_some() {
+        } else if other.span.common(&descriptor.span).is_some() {
             return Err(StorageError::new(format!(
                 "a snapshot of range {} overlaps range {} on this node",
-                of.range, other.range
+                descriptor.range, other.range
             )));
         }
     }
@@ -275,7 +278,7 @@ pub(super) fn install(
     let merged_range = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, number, &applied)?;
     // Before the first row changes.
-    state.withdraw(false);
+    state.invalidate_reads(false);
     replace(&*state.engine, &head, &merged_range, &applied, pieces)?;
     pieces.discard();
     for other in merged_range {

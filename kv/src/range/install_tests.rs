@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pontoon_raft::{AppliedState, GroupId, MemorySpool, SnapshotSpool, StateMachine};
 
 use super::install::{finish, is_interrupted};
-use super::merge_tests::{Held, MEMBERS_AT, merge_right, two};
+use super::merge_tests::{MEMBERS_AT, TestReplica, merge_right, mergeable_pair};
 use super::{InitialState, RangeMachine, RangeState};
 use crate::error::Error;
 use crate::storage::{Engine, EngineSnapshot, MemoryEngine, Space, WriteBatch};
@@ -66,7 +66,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
 /// The applied state and snapshot chunks of a range after a merge.
 fn sent() -> (AppliedState, Vec<Bytes>) {
     let ahead = Arc::new(MemoryEngine::new());
-    let (mut left, right) = two(&ahead);
+    let (mut left, right) = mergeable_pair(&ahead);
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     let mut sent = Vec::new();
     let applied = left.machine.write_snapshot(&mut |piece| {
@@ -85,14 +85,14 @@ fn installed(
 ) -> (bool, MemoryEngine, Vec<(Space, Bytes, Bytes)>) {
     let (applied, sent) = sent();
     let behind = Arc::new(MemoryEngine::with_crashes());
-    drop(two(&behind));
+    drop(mergeable_pair(&behind));
     behind.persist().unwrap();
     let before = content(&behind);
     let failing = Arc::new(Failing {
         engine: Arc::clone(&behind),
         left: AtomicUsize::new(writes),
     });
-    let mut left = Held::open(&failing, 2, "a", "m");
+    let mut left = TestReplica::open(&failing, 2, "a", "m");
     let replaced = || left.state.replaced.load(Ordering::SeqCst);
     assert_eq!(replaced(), 0);
     let mut pieces = spool.begin(GroupId(2)).unwrap();
@@ -128,10 +128,10 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
             let (done, engine, before) = installed(writes, loses_power, &spool);
             let engine = Arc::new(engine);
             let half = is_interrupted(&*engine, 2).unwrap();
-            let (told, _news) = tokio::sync::mpsc::unbounded_channel();
-            let descriptor = super::Descriptor::nothing(2);
+            let (reported, _events) = tokio::sync::mpsc::unbounded_channel();
+            let descriptor = super::Descriptor::uninitialized(2);
             let beginning = InitialState::Empty(descriptor);
-            let state = RangeState::open(Arc::<MemoryEngine>::clone(&engine), beginning, told);
+            let state = RangeState::open(Arc::<MemoryEngine>::clone(&engine), beginning, reported);
             assert_eq!(RangeMachine::new(state.unwrap()).is_err(), half);
             finish(&*engine, &spool).unwrap();
             let found = content(&engine);

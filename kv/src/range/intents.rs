@@ -431,8 +431,8 @@ impl Intents {
             let within =
                 (span.start < span.end).then(|| index_lock.by_key.range::<Bytes, _>(bounds));
             let within = within.into_iter().flatten();
-            let of = within.filter(|(_, head)| head.start == start);
-            let keys: Vec<Bytes> = of.map(|(key, _)| key.clone()).take(most).collect();
+            let own = within.filter(|(_, head)| head.start == start);
+            let keys: Vec<Bytes> = own.map(|(key, _)| key.clone()).take(most).collect();
             let key_runs = index_lock.key_runs.get(&start);
             let key_runs = key_runs
                 .into_iter()

@@ -17,7 +17,7 @@ use crate::storage::{Engine, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
 /// A replica and the events it reports to its node.
-pub(super) struct Held {
+pub(super) struct TestReplica {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
     events: UnboundedReceiver<ReplicaEvent>,
@@ -26,14 +26,14 @@ pub(super) struct Held {
 
 pub(super) const MEMBERS_AT: LogPosition = LogPosition { term: 1, index: 1 };
 
-impl Held {
+impl TestReplica {
     pub(super) fn open(
         engine: &Arc<impl Engine>,
         range: u64,
         start: &'static str,
         end: &'static str,
     ) -> Self {
-        let (told, events) = unbounded_channel();
+        let (reported, events) = unbounded_channel();
         let descriptor = Descriptor {
             range,
             generation: 1,
@@ -44,7 +44,7 @@ impl Held {
             frozen: None,
         };
         let engine = Arc::clone(engine) as Arc<dyn Engine>;
-        let state = RangeState::open(engine, InitialState::Empty(descriptor), told).unwrap();
+        let state = RangeState::open(engine, InitialState::Empty(descriptor), reported).unwrap();
         let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
         let applied = state.applied().position.map_or(0, |at| at.index);
         Self {
@@ -97,9 +97,9 @@ impl Held {
         mvcc::get(&*self.state.engine, key.as_bytes(), Timestamp(1_000)).unwrap()
     }
 
-    fn told(&mut self) -> Vec<String> {
-        let told = std::iter::from_fn(|| self.events.try_recv().ok());
-        told.map(|events| format!("{events:?}")).collect()
+    fn reported(&mut self) -> Vec<String> {
+        let reported = std::iter::from_fn(|| self.events.try_recv().ok());
+        reported.map(|events| format!("{events:?}")).collect()
     }
 }
 
@@ -121,7 +121,7 @@ fn freeze() -> Body {
     })
 }
 
-pub(super) fn merge_right(right: &Held, membership: LogPosition) -> Body {
+pub(super) fn merge_right(right: &TestReplica, membership: LogPosition) -> Body {
     Body::Merge(Merge {
         right: right.state.descriptor(),
         safe_point: Timestamp(7),
@@ -131,9 +131,9 @@ pub(super) fn merge_right(right: &Held, membership: LogPosition) -> Body {
 }
 
 /// A left range with members, and a frozen right range with rows and an intent.
-pub(super) fn two(engine: &Arc<MemoryEngine>) -> (Held, Held) {
-    let mut left = Held::open(engine, 2, "a", "m");
-    let mut right = Held::open(engine, 3, "m", "z");
+pub(super) fn mergeable_pair(engine: &Arc<MemoryEngine>) -> (TestReplica, TestReplica) {
+    let mut left = TestReplica::open(engine, 2, "a", "m");
+    let mut right = TestReplica::open(engine, 3, "m", "z");
     left.members();
     right.members();
     left.apply(vec![(1, put("b", "left", 10))]);
@@ -156,7 +156,7 @@ use Outcome::{Applied, OtherBounds};
 #[test]
 fn a_frozen_range_takes_nothing_until_it_is_thawed() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut held = Held::open(&engine, 3, "m", "z");
+    let mut held = TestReplica::open(&engine, 3, "m", "z");
     assert!(held.state.contains(b"n"));
     let outcomes = held.apply(vec![
         (1, freeze()),
@@ -168,7 +168,7 @@ fn a_frozen_range_takes_nothing_until_it_is_thawed() {
     let refused = [OtherBounds; 4];
     assert_eq!(outcomes, [&[Applied][..], &refused[..]].concat());
     // Also after a restart.
-    for held in [&held, &Held::open(&engine, 3, "m", "z")] {
+    for held in [&held, &TestReplica::open(&engine, 3, "m", "z")] {
         assert!(held.state.is_frozen() && !held.state.contains(b"n"));
         assert_eq!(held.get("n"), None);
     }
@@ -181,7 +181,7 @@ fn a_frozen_range_takes_nothing_until_it_is_thawed() {
 #[test]
 fn a_range_that_absorbs_another_has_all_of_it() {
     let engine = Arc::new(MemoryEngine::new());
-    let (mut left, right) = two(&engine);
+    let (mut left, right) = mergeable_pair(&engine);
     let elsewhere = LogPosition { term: 1, index: 2 };
     let outcomes = left.apply(vec![
         // Evaluated for a different membership.
@@ -192,8 +192,8 @@ fn a_range_that_absorbs_another_has_all_of_it() {
         (3, put("p", "one", 40)),
     ]);
     assert_eq!(outcomes, [OtherBounds, Applied, OtherBounds, Applied]);
-    assert_eq!(left.told(), ["Merged(3)"]);
-    for held in [&left, &Held::open(&engine, 2, "a", "m")] {
+    assert_eq!(left.reported(), ["Merged(3)"]);
+    for held in [&left, &TestReplica::open(&engine, 2, "a", "m")] {
         let Descriptor {
             generation, span, ..
         } = held.state.descriptor();
@@ -217,7 +217,7 @@ fn a_range_that_absorbs_another_has_all_of_it() {
 #[test]
 fn a_range_is_not_absorbed_that_is_not_frozen_here() {
     let engine = Arc::new(MemoryEngine::new());
-    let (mut left, mut right) = two(&engine);
+    let (mut left, mut right) = mergeable_pair(&engine);
     let body = merge_right(&right, MEMBERS_AT);
     right.apply(vec![(2, Body::Thaw)]);
     let command = Command {
@@ -235,7 +235,7 @@ fn a_range_is_not_absorbed_that_is_not_frozen_here() {
 }
 
 /// Sends a snapshot from one replica to another.
-fn send(from: &Held, to: &mut Held) -> Result<(), pontoon_raft::StorageError> {
+fn send(from: &TestReplica, to: &mut TestReplica) -> Result<(), pontoon_raft::StorageError> {
     let mut chunks = Vec::new();
     let applied = from.machine.write_snapshot(&mut |chunk| {
         chunks.push(chunk);
@@ -247,15 +247,18 @@ fn send(from: &Held, to: &mut Held) -> Result<(), pontoon_raft::StorageError> {
 #[test]
 fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     let (ahead, behind) = (Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::new()));
-    let (mut left, right) = two(&ahead);
-    let (mut left_behind, mut right_behind) = two(&behind);
+    let (mut left, right) = mergeable_pair(&ahead);
+    let (mut left_behind, mut right_behind) = mergeable_pair(&behind);
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     // Simulates a row that was deleted and garbage collected.
     let mut batch = WriteBatch::default();
     batch.remove(Space::Kv, b"n".to_vec());
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
-    assert_eq!(left_behind.told(), ["Merged(3)", "SnapshotInstalled(2)"]);
+    assert_eq!(
+        left_behind.reported(),
+        ["Merged(3)", "SnapshotInstalled(2)"]
+    );
     assert_eq!(left_behind.get("n"), None);
     assert_eq!(left_behind.get("b").unwrap(), "left");
     assert!(left_behind.state.intents.has(b"q", Timestamp(20)).unwrap());
@@ -272,8 +275,8 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
 #[test]
 fn a_snapshot_never_takes_the_keys_of_another_range() {
     let (ahead, behind) = (Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::new()));
-    let (mut left, right) = two(&ahead);
-    let (mut left_behind, mut right_behind) = two(&behind);
+    let (mut left, right) = mergeable_pair(&ahead);
+    let (mut left_behind, mut right_behind) = mergeable_pair(&behind);
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     right_behind.apply(vec![(2, Body::Thaw)]);
     let error = send(&left, &mut left_behind).unwrap_err();
@@ -285,7 +288,7 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
 #[test]
 fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
     let engine = Arc::new(MemoryEngine::new());
-    let _held = two(&engine);
+    let _held = mergeable_pair(&engine);
     let awaits_after = |key: Vec<u8>, value: Option<&'static str>| {
         let mut batch = WriteBatch::default();
         match value {

@@ -228,7 +228,7 @@ impl Replica {
     /// Invariant: while it is unchanged, the rows are those the leader had, or newer: only a non-leader
     /// installs snapshots.
     pub(super) fn replaced(&self) -> u64 {
-        self.state.replaced.load(Ordering::SeqCst)
+        self.state.rows_epoch.load(Ordering::SeqCst)
     }
 
     /// Rejects a read if [`Self::replaced`] no longer equals `before`.
@@ -588,7 +588,7 @@ impl Replica {
         }
         if request
             .catalog_at
-            .is_some_and(|at| !moment.is_quiet_since(at))
+            .is_some_and(|at| !moment.has_no_announcement_since(at))
         {
             return Err(Refusal::Announced);
         }

@@ -195,15 +195,15 @@ impl Replica {
             .await
     }
 
-    /// The outcome of the merge attempt `of`. Aborts the merge if no outcome is recorded yet.
-    pub async fn merge_outcome(&self, of: &AbortMerge) -> Result<MergeOutcome, Refusal> {
-        let keys: Arc<[Bytes]> = Arc::from([of.start.clone()]);
+    /// The outcome of the merge attempt `attempt`. Aborts the merge if no outcome is recorded yet.
+    pub async fn merge_outcome(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Refusal> {
+        let keys: Arc<[Bytes]> = Arc::from([attempt.start.clone()]);
         let evaluate = || {
-            self.holds_all(Some(&of.start), None)?;
-            Ok(match self.recorded_merge_outcome(of)? {
+            self.holds_all(Some(&attempt.start), None)?;
+            Ok(match self.recorded_merge_outcome(attempt)? {
                 Some(merge_outcome) => Evaluated::Done(merge_outcome),
                 None => {
-                    let body = Body::AbortMerge(of.clone());
+                    let body = Body::AbortMerge(attempt.clone());
                     Evaluated::Replicate(body, Timestamp::MAX, MergeOutcome::MergeAborted)
                 }
             })
@@ -211,8 +211,8 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    fn recorded_merge_outcome(&self, of: &AbortMerge) -> Result<Option<MergeOutcome>, Error> {
-        let key = meta::merge_outcome(&of.start, of.right, of.generation);
+    fn recorded_merge_outcome(&self, attempt: &AbortMerge) -> Result<Option<MergeOutcome>, Error> {
+        let key = meta::merge_outcome(&attempt.start, attempt.right, attempt.generation);
         let stored = self.state().engine.get(Space::Meta, &key)?;
         Ok(stored.map(|stored| {
             if stored == MERGED {

@@ -84,7 +84,7 @@ pub struct RangeState {
     /// Counts applied batches and installed snapshots: caches compare it.
     pub(crate) changes: AtomicU64,
     /// Counts changes to the rows that bypass the log: snapshots, erasures and closing the replica.
-    pub(crate) replaced: AtomicU64,
+    pub(crate) rows_epoch: AtomicU64,
     /// Counts possible changes of cluster metadata, after each is readable and before its latches are
     /// released.
     pub(crate) metadata_writes: EventCounter,
@@ -125,7 +125,7 @@ impl RangeState {
             (Some(stored), _) => Descriptor::decode(&stored)?,
             (None, InitialState::Awaits(descriptor)) => {
                 awaited = Some(descriptor);
-                Descriptor::nothing(range)
+                Descriptor::uninitialized(range)
             }
             (None, InitialState::Empty(initial)) => {
                 let mut batch = WriteBatch::default();
@@ -184,7 +184,7 @@ impl RangeState {
             closed: AtomicU64::new(0),
             removed: std::sync::atomic::AtomicBool::new(false),
             changes: AtomicU64::new(0),
-            replaced: AtomicU64::new(0),
+            rows_epoch: AtomicU64::new(0),
             metadata_writes: EventCounter::default(),
         }))
     }
@@ -340,10 +340,10 @@ impl RangeState {
 
     /// Invalidates running reads and the closed timestamp before the rows are replaced or permanently
     /// removed.
-    pub(crate) fn withdraw(&self, for_good: bool) {
+    pub(crate) fn invalidate_reads(&self, for_good: bool) {
         self.removed.fetch_or(for_good, Ordering::AcqRel);
         self.closed.store(0, Ordering::SeqCst);
-        self.replaced.fetch_add(1, Ordering::SeqCst);
+        self.rows_epoch.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Reports an event to the node.

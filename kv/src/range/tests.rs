@@ -312,9 +312,9 @@ fn a_snapshot_makes_an_equal_replica() {
 }
 
 /// A snapshot that has been received.
-pub(super) fn pieces(of: impl IntoIterator<Item = Bytes>) -> Box<dyn SpooledSnapshot> {
+pub(super) fn pieces(chunks: impl IntoIterator<Item = Bytes>) -> Box<dyn SpooledSnapshot> {
     let mut spooled = MemorySpool::default().begin(GroupId(2)).unwrap();
-    for piece in of {
+    for piece in chunks {
         spooled.append(piece).unwrap();
     }
     spooled

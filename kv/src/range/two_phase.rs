@@ -180,7 +180,7 @@ impl Replica {
         let guard = self.latched(latches).await;
         let moment = match timestamps {
             Some(timestamps) => timestamps.next().await?,
-            None => Moment::alone(Timestamp::ZERO),
+            None => Moment::without_announcements(Timestamp::ZERO),
         };
         let replaced = self.replaced();
         // Check leadership under the latches: the state read below is from this term or later.
@@ -260,7 +260,7 @@ impl Replica {
             return Ok(Evaluated::Done(Prewritten::Written(from)));
         }
         if let DecidedBy::AllIntents { catalog_at, .. } = &request.by
-            && catalog_at.is_some_and(|at| !moment.is_quiet_since(at))
+            && catalog_at.is_some_and(|at| !moment.has_no_announcement_since(at))
         {
             return Err(Refusal::Announced);
         }

@@ -389,7 +389,11 @@ impl OracleClient {
         let taken = async {
             match wanted {
                 OracleRequest::Block(count) => self.local.next_block(count).await,
-                OracleRequest::Announced => self.local.announced().await.map(Moment::alone),
+                OracleRequest::Announced => self
+                    .local
+                    .announced()
+                    .await
+                    .map(Moment::without_announcements),
             }
         };
         let reason = match self.runtime.timeout(RPC_TIMEOUT, taken).await {

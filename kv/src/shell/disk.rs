@@ -193,7 +193,7 @@ impl JournalSpace {
     }
 
     /// Tops up the preallocation; returns whether the journal is starved.
-    pub(crate) fn look(&self) -> bool {
+    pub(crate) fn check_space(&self) -> bool {
         // The lock may be held by a writer that waits for space.
         let Some(mut ahead) = self.state.try_lock() else {
             return self.lacks_space.load(Ordering::Acquire);

@@ -34,7 +34,7 @@ impl FlushSpace {
     }
 
     /// Notes whether a flush of `bytes` fits; returns whether a write waits.
-    pub(crate) fn look(&self, bytes: u64) -> bool {
+    pub(crate) fn check_space(&self, bytes: u64) -> bool {
         self.was_lacking.store(self.lacks(bytes), Ordering::Release);
         self.waiting.load(Ordering::Acquire) > 0
     }

@@ -240,9 +240,9 @@ mod tests {
 
     const GROUP: GroupId = GroupId(7);
 
-    fn pieces(of: &mut dyn SpooledSnapshot) -> Result<Vec<Bytes>, StorageError> {
+    fn pieces(snapshot: &mut dyn SpooledSnapshot) -> Result<Vec<Bytes>, StorageError> {
         let mut found = Vec::new();
-        while let Some(piece) = of.next()? {
+        while let Some(piece) = snapshot.next()? {
             found.push(piece);
         }
         Ok(found)

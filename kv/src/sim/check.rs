@@ -80,14 +80,14 @@ fn check_register(history: &[Record], register: u64) -> Result<(), String> {
     let mut events: BTreeMap<(Timestamp, u64), &Record> = BTreeMap::new();
     let mut possible: BTreeSet<u64> = BTreeSet::new();
     for record in history {
-        let of = match record.what {
+        let subject = match record.what {
             Operation::Write { register, .. }
             | Operation::Read { register, .. }
             | Operation::Swap { register, .. } => register,
             Operation::CatalogWrite { .. } => CATALOG,
             _ => continue,
         };
-        if of != register {
+        if subject != register {
             continue;
         }
         match (record.end, &record.what) {

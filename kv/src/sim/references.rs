@@ -73,7 +73,7 @@ impl Referrer {
         Self {
             cluster: cluster.clone(),
             relationship: Relationship {
-                through: None,
+                row_prefix: None,
                 removals: table_prefix(PARENT_TABLE, 0).into(),
                 additions: has_markers.then(|| table_prefix(CHILD_TABLE, 0).into()),
             },

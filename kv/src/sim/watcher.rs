@@ -89,7 +89,10 @@ impl Watcher {
     /// Whether every node has the same node keys and split keys as the watcher.
     fn all_nodes_agree(&self) -> bool {
         let rows = |topic| {
-            let rows = self.rows.keys().filter(move |(of, _)| *of == topic);
+            let rows = self
+                .rows
+                .keys()
+                .filter(move |(row_topic, _)| *row_topic == topic);
             rows.map(|(_, key)| key.clone()).collect::<Vec<_>>()
         };
         let received = (rows(Topic::Nodes), rows(Topic::Splits));

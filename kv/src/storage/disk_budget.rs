@@ -446,12 +446,12 @@ mod tests {
 
     #[test]
     fn the_reserve_fits_the_file_system() {
-        let of = |volume: u64, wanted| Reserve::new(volume, wanted).bytes;
-        assert_eq!(of(400 * MIB, None), 100 * MIB);
-        assert_eq!(of(10_000 * MIB, None), 256 * MIB);
-        assert_eq!(of(100_000 * MIB, None), 1_000 * MIB);
-        assert_eq!(of(100_000 * MIB, Some(7)), 7);
-        assert_eq!(of(400 * MIB, Some(400 * MIB)), 100 * MIB);
+        let reserve_of = |volume: u64, wanted| Reserve::new(volume, wanted).bytes;
+        assert_eq!(reserve_of(400 * MIB, None), 100 * MIB);
+        assert_eq!(reserve_of(10_000 * MIB, None), 256 * MIB);
+        assert_eq!(reserve_of(100_000 * MIB, None), 1_000 * MIB);
+        assert_eq!(reserve_of(100_000 * MIB, Some(7)), 7);
+        assert_eq!(reserve_of(400 * MIB, Some(400 * MIB)), 100 * MIB);
         assert_eq!(Reserve::new(10_000 * MIB, None).ballast, 128 * MIB);
         assert_eq!(Reserve::new(u64::MAX, None).ballast, BALLAST_BYTES_MAX);
     }

@@ -323,7 +323,7 @@ impl FjallEngine {
         for (space, limit) in limits {
             let keyspace = self.spaces.of(space);
             let size = keyspace.tree.active_memtable().size();
-            let is_written = batch.changes.iter().any(|(of, ..)| *of == space);
+            let is_written = batch.changes.iter().any(|(changed, ..)| *changed == space);
             if is_written && size + growth + MEMTABLE_SLACK > limit {
                 let merge = match keyspace.l0_table_count() + 1 >= NEW_TABLES_MERGED {
                     true => self.merge_bytes(keyspace),
@@ -563,7 +563,8 @@ impl Engine for FjallEngine {
 
     fn prepare_disk(&self) -> DiskNeeds {
         let in_memtables = self.database.write_buffer_size();
-        let starved = self.journal.look() | self.flushes.look(in_memtables + MEMTABLE_SLACK);
+        let starved =
+            self.journal.check_space() | self.flushes.check_space(in_memtables + MEMTABLE_SLACK);
         let Spaces { kv, history, meta } = &self.spaces;
         let merges = [kv, history, meta].map(|space| self.merge_bytes(space));
         let rewritten = self.rewritten_bytes.load(Ordering::Acquire);

@@ -36,7 +36,7 @@ impl Store {
         };
         received
             .iter()
-            .map(|(of, last)| (*of, notice(*last)))
+            .map(|(node, last)| (*node, notice(*last)))
             .collect()
     }
 
@@ -57,10 +57,10 @@ impl Store {
             self.disk_budget.stats(),
             self.full_notices(),
         );
-        let is_told = |last: &FullNotice| {
+        let is_current = |last: &FullNotice| {
             last.age < INTERVAL && last.is_exhausted == disk_budget.is_exhausted
         };
-        if !self.is_full() || notices.get(&me).is_some_and(is_told) {
+        if !self.is_full() || notices.get(&me).is_some_and(is_current) {
             if !notices.is_empty() {
                 self.apply_full_disks();
             }
@@ -105,9 +105,9 @@ impl Store {
 
     fn apply_full_disks(&self) {
         let disks = self.full_disks();
-        let is_any_full = disks.notices.values().any(FullNotice::holds);
+        let is_any_full = disks.notices.values().any(FullNotice::is_in_force);
         let replicas = self.router.replicas().into_iter();
-        for replica in replicas.filter(|of| of.state().range != SYSTEM_RANGE) {
+        for replica in replicas.filter(|local| local.state().range != SYSTEM_RANGE) {
             let configs = match is_any_full {
                 true => voters_of(&replica),
                 false => Vec::new(),
@@ -127,7 +127,7 @@ impl Store {
     /// The nodes whose disks are full, this one included.
     pub fn full_nodes(&self) -> BTreeSet<NodeId> {
         let notices = self.full_notices().into_iter();
-        let reported = notices.filter_map(|(node, notice)| notice.holds().then_some(node));
+        let reported = notices.filter_map(|(node, notice)| notice.is_in_force().then_some(node));
         let own = self.is_full().then(|| self.router.id());
         reported
             .filter(|node| *node != self.router.id())
@@ -142,6 +142,7 @@ impl Store {
         }
         let disks = self.full_disks();
         let mut ranges = self.router.range_voters().into_iter();
-        ranges.any(|of| of.range != SYSTEM_RANGE && disks.obstacle(&of.configs).is_some())
+        ranges
+            .any(|voters| voters.range != SYSTEM_RANGE && disks.obstacle(&voters.configs).is_some())
     }
 }

@@ -36,7 +36,7 @@ pub struct Store {
     pub(crate) full_nodes: FullNodes,
     pub(crate) opener: ReplicaOpener,
     /// Held while a replica is opened or closed.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) replica_mutex: tokio::sync::Mutex<()>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
     pub(crate) engine: Arc<dyn Engine>,
 }

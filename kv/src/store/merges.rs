@@ -42,11 +42,11 @@ fn refuse(message: impl Into<String>) -> Refusal {
 }
 
 /// Identifies the merge attempt of a frozen range.
-fn attempt(of: &Descriptor) -> Option<AbortMerge> {
-    of.frozen.as_ref().map(|frozen| AbortMerge {
+fn attempt(descriptor: &Descriptor) -> Option<AbortMerge> {
+    descriptor.frozen.as_ref().map(|frozen| AbortMerge {
         start: frozen.start.clone(),
-        right: of.range,
-        generation: of.generation,
+        right: descriptor.range,
+        generation: descriptor.generation,
     })
 }
 
@@ -147,7 +147,7 @@ impl Store {
             let left = wanted
                 .frozen
                 .as_ref()
-                .and_then(|of| self.router.ranges.of(of.into));
+                .and_then(|freeze| self.router.ranges.of(freeze.into));
             left.is_some_and(|left| left.state().is_initialized())
         };
         let frozen = async {
@@ -180,8 +180,12 @@ impl Store {
     }
 
     /// Recovers a replica that has been frozen for too long.
-    async fn check_frozen(&self, replica: &Arc<Replica>, of: &Descriptor) -> Result<(), Error> {
-        let (Some(attempt), Some(frozen)) = (attempt(of), &of.frozen) else {
+    async fn check_frozen(
+        &self,
+        replica: &Arc<Replica>,
+        descriptor: &Descriptor,
+    ) -> Result<(), Error> {
+        let (Some(attempt), Some(frozen)) = (attempt(descriptor), &descriptor.frozen) else {
             return Ok(());
         };
         if !replica.leads() {
@@ -189,7 +193,7 @@ impl Store {
                 && self.router.ranges.of(frozen.into).is_none()
             {
                 // The local replica of the left range, which would have applied the merge, was removed.
-                self.close_merged_elsewhere(of.range).await?;
+                self.close_merged_elsewhere(descriptor.range).await?;
             }
             return Ok(());
         }
@@ -223,10 +227,13 @@ struct FirstSeen(BTreeMap<u64, (u64, Duration)>);
 
 impl FirstSeen {
     /// Returns how long the condition has held in the range's current generation.
-    fn note(&mut self, of: &Descriptor, now: Duration) -> Duration {
-        let entry = self.0.entry(of.range).or_insert((of.generation, now));
-        if entry.0 != of.generation {
-            *entry = (of.generation, now);
+    fn note(&mut self, descriptor: &Descriptor, now: Duration) -> Duration {
+        let entry = self
+            .0
+            .entry(descriptor.range)
+            .or_insert((descriptor.generation, now));
+        if entry.0 != descriptor.generation {
+            *entry = (descriptor.generation, now);
         }
         now.saturating_sub(entry.1)
     }

@@ -217,7 +217,7 @@ pub(super) async fn open(
 impl Store {
     /// Opens a range that was split off from a local one, unless it is already open.
     pub(super) async fn open_child(&self, child: Descriptor) -> Result<(), Error> {
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         let range = child.range;
         if self.router.ranges.of(range).is_some() {
             return Ok(());
@@ -234,9 +234,9 @@ impl Store {
     }
 
     /// Registers a replica's key span after its snapshot is installed.
-    pub(super) async fn place(&self, range: u64) {
+    pub(super) async fn register_span(&self, range: u64) {
         // Wait until it has finished opening; before that it is not in `ranges`.
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         if let Some(replica) = self.router.ranges.of(range) {
             self.router.ranges.insert(replica);
         }
@@ -259,7 +259,7 @@ impl Store {
         } = wanted;
         let range = descriptor.range;
         let refuse = |message: String| Refusal::Error(Error::Unavailable { message });
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         if let Some(held) = self.router.ranges.of(range) {
             let here = held.group().replica();
             if !held.state().is_initialized() {
@@ -345,7 +345,7 @@ impl Store {
             let late = self.router.planted.closes_late_ms.load(Ordering::Relaxed);
             self.runtime.sleep(Duration::from_millis(late)).await;
         }
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         self.router.ranges.remove(range);
         // Invariant: a range's log is removed only once the merge is durable. Until then the merge
         // entry may be replayed, and needs the range intact.
@@ -358,7 +358,7 @@ impl Store {
     /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
     /// apply that merge.
     pub(super) async fn close_merged_elsewhere(&self, range: u64) -> Result<(), Error> {
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         if awaits_local_merge(&*self.engine.snapshot(), range)? {
             return Ok(());
         }
@@ -386,7 +386,7 @@ impl Store {
         replica: ReplicaId,
         left: Option<LogPosition>,
     ) -> Result<(), Error> {
-        let _one = self.changing.lock().await;
+        let _one = self.replica_mutex.lock().await;
         if self.is_merged(range)? {
             return Ok(());
         }
@@ -420,7 +420,7 @@ impl Store {
         }
         if let Some(held) = self.router.ranges.of(range) {
             // Reads in progress must not see partially deleted data.
-            held.state().withdraw(true);
+            held.state().invalidate_reads(true);
         }
         self.router.ranges.remove(range);
         self.destroy_log(range).await?;

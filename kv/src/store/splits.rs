@@ -34,7 +34,7 @@ pub(super) async fn handle_events(store: Weak<Store>, mut events: UnboundedRecei
                     opened.map(|()| store.lead_child(child))
                 }
                 ReplicaEvent::SnapshotInstalled(range) => {
-                    store.place(*range).await;
+                    store.register_span(*range).await;
                     Ok(())
                 }
                 ReplicaEvent::Merged(range) => store.close_merged(*range).await,
@@ -82,7 +82,7 @@ impl Store {
     /// not wait for an election timeout. Retries, because the other members apply the split a
     /// little later.
     fn lead_child(&self, child: &Descriptor) {
-        let before = |of: &Arc<Replica>| of.state().descriptor().span.end == child.span.start;
+        let before = |left: &Arc<Replica>| left.state().descriptor().span.end == child.span.start;
         let parent = self.router.replicas().into_iter().find(before);
         let (Some(parent), Some(replica)) = (parent, self.router.ranges.of(child.range)) else {
             return;

@@ -43,7 +43,7 @@ pub struct TxnOptions {
     pub session: i32,
     /// The transaction only takes locks. It does not hold back garbage collection, so it may stay open
     /// indefinitely.
-    pub holds_only: bool,
+    pub locks_only: bool,
 }
 
 /// How a span is read.

@@ -85,8 +85,8 @@ impl WriteView {
     }
 
     /// The keys written in the span, unsorted and perhaps repeated; `None` when they are more than
-    /// `most`, or some are in files.
-    pub(crate) fn keys_in(&self, span: &Span, most: usize) -> Option<Vec<Bytes>> {
+    /// `limit`, or some are in files.
+    pub(crate) fn keys_in(&self, span: &Span, limit: usize) -> Option<Vec<Bytes>> {
         if !self.runs.is_empty() {
             return None;
         }
@@ -95,9 +95,9 @@ impl WriteView {
         if span.start < span.end {
             let layers = self.layers.iter();
             let found = layers.flat_map(|layer| layer.range::<Bytes, _>(bounds));
-            keys.extend(found.map(|(key, _)| key.clone()).take(most + 1));
+            keys.extend(found.map(|(key, _)| key.clone()).take(limit + 1));
         }
-        (keys.len() <= most).then_some(keys)
+        (keys.len() <= limit).then_some(keys)
     }
 
     /// The first write (the last, for `reverse`) between two keys.
@@ -211,7 +211,7 @@ impl WriteBuffer {
     pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) -> Result<(), Error> {
         if let Some(before) = self.get(&key)? {
             write.base = write.base.min(before.base);
-            write.unwritten &= before.unwritten;
+            write.is_new_key &= before.is_new_key;
         }
         self.frozen.bytes += Self::cost(&key, write.value.as_ref());
         self.top.insert(key, write);
@@ -308,7 +308,7 @@ mod tests {
                     WriteEntry {
                         value: None,
                         base: Timestamp(base),
-                        unwritten: false,
+                        is_new_key: false,
                     },
                 )
                 .unwrap();
@@ -328,7 +328,7 @@ mod tests {
             let mut views = Vec::new();
             for (k, value, action) in steps {
                 let write = |v: &Option<u8>| v.map(|v| Bytes::from(vec![v]));
-                let entry = WriteEntry { value: write(&value), base: Timestamp(1), unwritten: false };
+                let entry = WriteEntry { value: write(&value), base: Timestamp(1), is_new_key: false };
                 buffer.put(key(k), entry).unwrap();
                 model.insert(k, value);
                 match action {
@@ -359,12 +359,12 @@ mod tests {
                 prop_assert_eq!(view.touches(&Span { start: low, end: high }), !expected.is_empty());
                 prop_assert_eq!(rows, expected);
             }
-            let of = |(k, w): (Bytes, WriteEntry)| (k[0], w.value.as_ref().map(|v| v[0]));
+            let first_bytes = |(k, w): (Bytes, WriteEntry)| (k[0], w.value.as_ref().map(|v| v[0]));
             let taken: BTreeMap<u8, Option<u8>> = if buffer.is_spilled() {
                 spill(&mut buffer);
-                buffer.view().in_order().map(|write| of(write.unwrap())).collect()
+                buffer.view().in_order().map(|write| first_bytes(write.unwrap())).collect()
             } else {
-                Arc::unwrap_or_clone(buffer.take()).into_iter().map(of).collect()
+                Arc::unwrap_or_clone(buffer.take()).into_iter().map(first_bytes).collect()
             };
             prop_assert_eq!(taken, model);
         }

@@ -48,7 +48,8 @@ impl<T> CatalogCacheEntry<T> {
     fn at(&self, moment: Moment) -> Option<Arc<T>> {
         let newest = self.newest.read();
         let Entry { what, from, upto } = newest.as_ref()?;
-        let holds = *from <= moment.at && (moment.at <= *upto || moment.is_quiet_since(*upto));
+        let holds =
+            *from <= moment.at && (moment.at <= *upto || moment.has_no_announcement_since(*upto));
         holds.then(|| Arc::clone(what))
     }
 

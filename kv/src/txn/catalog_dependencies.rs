@@ -64,9 +64,9 @@ impl CatalogDependencies {
 
     /// Advances the timestamps after validation up to `at`.
     pub(super) fn move_to(&mut self, at: Timestamp) {
-        let rows = self.rows.iter_mut().map(|(_, of)| of);
-        for of in rows.chain([&mut self.at, &mut self.now]) {
-            *of = at.max(*of);
+        let rows = self.rows.iter_mut().map(|(_, timestamp)| timestamp);
+        for timestamp in rows.chain([&mut self.at, &mut self.now]) {
+            *timestamp = at.max(*timestamp);
         }
     }
 

@@ -177,8 +177,9 @@ impl Gateway {
     pub(crate) fn local_locks(&self) -> Vec<LockInfo> {
         let mut led = self.router.replicas();
         led.retain(|replica| self.router.leads(replica));
-        let of = |replica: &Arc<crate::range::Replica>| replica.state().locks.contended(SHOWN_MAX);
-        led.iter().flat_map(of).collect()
+        let contended =
+            |replica: &Arc<crate::range::Replica>| replica.state().locks.contended(SHOWN_MAX);
+        led.iter().flat_map(contended).collect()
     }
 
     /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
@@ -188,8 +189,8 @@ impl Gateway {
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
-        let is_told = |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
-        locks.retain(|lock| !is_told(lock));
+        let is_current = |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
+        locks.retain(|lock| !is_current(lock));
         session_locks.append(&mut locks);
         session_locks
     }

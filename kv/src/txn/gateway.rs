@@ -31,7 +31,7 @@ pub struct Gateway {
     pub(crate) announced: AtomicU64,
     pub(crate) active: ActiveTxns,
     /// Open transactions that only hold locks.
-    pub(crate) holding: ActiveTxns,
+    pub(crate) lock_only_txns: ActiveTxns,
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
     /// Obsolete entries of session locks, to be deleted.
@@ -57,7 +57,7 @@ impl Gateway {
             router: Arc::clone(router),
             announced: AtomicU64::new(0),
             active: ActiveTxns::default(),
-            holding: ActiveTxns::default(),
+            lock_only_txns: ActiveTxns::default(),
             waits: Waits::default(),
             entries_left: Mutex::default(),
             lease: Mutex::default(),
@@ -69,8 +69,8 @@ impl Gateway {
 
     /// The registry for open transactions with these options.
     pub(crate) fn open_as(&self, options: &TxnOptions) -> &ActiveTxns {
-        if options.holds_only {
-            &self.holding
+        if options.locks_only {
+            &self.lock_only_txns
         } else {
             &self.active
         }
@@ -78,7 +78,7 @@ impl Gateway {
 
     /// Whether a transaction is open on this node.
     pub(crate) fn is_open(&self, txn: Timestamp) -> bool {
-        self.active.has(txn) || self.holding.has(txn)
+        self.active.has(txn) || self.lock_only_txns.has(txn)
     }
 
     /// Begins an internal transaction; `None` during shutdown.

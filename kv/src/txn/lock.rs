@@ -202,12 +202,12 @@ impl Txn {
 
     /// The last commit timestamp of a row that a prefetch locked with at least `strength`.
     fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
-        self.inner.state.lock().ahead.take_lock(key, strength)
+        self.inner.state.lock().prefetched.take_lock(key, strength)
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.
     async fn compare(&self, read: Timestamp, held: Vec<LockedRow>) -> Result<Vec<Key>, Error> {
-        if self.inner.options.holds_only {
+        if self.inner.options.locks_only {
             return Ok(held.into_iter().map(|(key, _)| key).collect());
         }
         let unknown = held.iter().filter(|(_, written)| written.is_none());
@@ -266,7 +266,7 @@ impl Txn {
             replica.request_many_locks(inner.owner(), keys, strength)
         });
         if many > 0 {
-            inner.state.lock().many_locks = true;
+            inner.state.lock().has_compressed_locks = true;
         }
         many
     }
@@ -498,7 +498,7 @@ impl Txn {
             .validate(reads, start, moment.at, false)
             .await?;
         match dependencies {
-            Some(dependencies) if !moment.is_quiet_since(dependencies.at) => {
+            Some(dependencies) if !moment.has_no_announcement_since(dependencies.at) => {
                 let reads = dependencies.reads();
                 gateway
                     .router

@@ -64,7 +64,10 @@ impl Txn {
         timer.is_reported = true;
         let owner = self.inner.owner();
         let blocked = self.gateway().blockers_of_own(&owner).boxed().await;
-        self.report_wait(timer, Some(&blocked.map_or_else(Vec::new, |of| of.by)));
+        self.report_wait(
+            timer,
+            Some(&blocked.map_or_else(Vec::new, |blocked_on| blocked_on.by)),
+        );
     }
 
     /// Reports the end of a long wait.

@@ -293,7 +293,7 @@ impl Commit {
         let valid = router.validate(reads, self.start, commit, true).await;
         valid.map_err(unambiguous)?;
         if let Some(dependencies) = dependencies
-            && !moment.is_quiet_since(dependencies.at)
+            && !moment.has_no_announcement_since(dependencies.at)
         {
             let reads = dependencies.reads();
             let valid = router.validate(&reads, self.start, commit, true).await;

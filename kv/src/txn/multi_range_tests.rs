@@ -36,7 +36,7 @@ fn intent_based_on(base: Timestamp) -> WriteEntry {
     WriteEntry {
         value: Some(Bytes::from_static(b"intent")),
         base,
-        unwritten: false,
+        is_new_key: false,
     }
 }
 

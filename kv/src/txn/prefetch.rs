@@ -115,7 +115,7 @@ impl Txn {
         for row in next {
             let key = &row.key;
             let is_known = state.known(key).is_some()
-                || state.ahead.locked.contains_key(key)
+                || state.prefetched.locked.contains_key(key)
                 || !matches!(self.own_write(&state, key), Ok(None));
             let is_useful = span.contains(key) && (row.locks() || !moves) && !is_known;
             if is_useful && seen.insert(key.clone()) {
@@ -142,7 +142,11 @@ impl Txn {
         let (read, router) = (request.at, &self.gateway().router);
         // Errors are ignored: the statement that needs a row requests it again and gets the error.
         if let Ok(found) = router.send(&route, request, &router.deadline()).await {
-            self.inner.state.lock().ahead.note(read, weakest, found);
+            self.inner
+                .state
+                .lock()
+                .prefetched
+                .note(read, weakest, found);
         }
     }
 }

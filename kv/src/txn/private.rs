@@ -35,7 +35,7 @@ pub(super) fn private_write(value: Option<Value>) -> WriteEntry {
     WriteEntry {
         value,
         base: Timestamp::ZERO,
-        unwritten: false,
+        is_new_key: false,
     }
 }
 

@@ -60,7 +60,7 @@ impl Txn {
             .retry_past_intents(read, deadline, found)
             .boxed()
             .await;
-        if self.inner.asked.are_wanted() {
+        if self.inner.request_stats.are_wanted() {
             let found = value.as_ref().ok().and_then(Option::as_ref);
             self.note_request(key, |remote| {
                 let value = found.filter(|_| remote);
@@ -94,7 +94,7 @@ impl Txn {
     ) -> Option<Result<Option<Value>, Error>> {
         let replica = self.inner.gateway.router.ranges.at(key)?;
         let value = replica.try_get(key, read)?;
-        if self.inner.asked.are_wanted() {
+        if self.inner.request_stats.are_wanted() {
             self.note_request(key, |_| Vec::new());
         }
         Some(value)
@@ -102,12 +102,12 @@ impl Txn {
 
     /// Collects per-range request statistics until [`Self::take_request_stats`].
     pub fn count_requests(&self) {
-        self.inner.asked.begin();
+        self.inner.request_stats.begin();
     }
 
     /// The request statistics since [`Self::count_requests`].
     pub fn take_request_stats(&self) -> Vec<RequestStats> {
-        self.inner.asked.take()
+        self.inner.request_stats.take()
     }
 
     /// Counts a request to the range of `key`. `received` takes whether the range is remote and returns the
@@ -121,7 +121,7 @@ impl Txn {
             let leader = self.preferred_node(&route);
             let remote = leader != Some(self.inner.gateway.router.id());
             self.inner
-                .asked
+                .request_stats
                 .note(route.range(), leader, received(remote));
         }
     }
@@ -192,7 +192,10 @@ impl Txn {
 
     /// Counts a multi-key request and its values in the statistics.
     pub(super) fn note_values(&self, keys: &[Key], values: &[Option<Value>]) {
-        let Some(first) = keys.first().filter(|_| self.inner.asked.are_wanted()) else {
+        let Some(first) = keys
+            .first()
+            .filter(|_| self.inner.request_stats.are_wanted())
+        else {
             return;
         };
         self.note_request(first, |remote| {
@@ -324,7 +327,7 @@ impl Txn {
             .router
             .retry_past_intents(at, deadline, opened)
             .await?;
-        if self.inner.asked.are_wanted() {
+        if self.inner.request_stats.are_wanted() {
             let (rows, part) = &opened;
             self.note_request(&part.start, |_| rows.received());
         }

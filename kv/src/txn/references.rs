@@ -41,7 +41,7 @@ const REFERENCED_MAX: usize = 32_768;
 #[derive(Clone, Debug)]
 pub struct Relationship {
     /// The parent keys are index entries: the key of a row is this prefix and the entry's value.
-    pub through: Option<Key>,
+    pub row_prefix: Option<Key>,
     /// Prefix of the markers of removed parents.
     pub removals: Key,
     /// Prefix of the markers of new children; `None` where the children of a parent have a span of their own.
@@ -94,7 +94,7 @@ impl Txn {
     pub fn unvalidated(&self) -> Self {
         Self {
             inner: Arc::clone(&self.inner),
-            seen: self.seen.clone(),
+            visible_writes: self.visible_writes.clone(),
             is_validated: false,
         }
     }
@@ -125,7 +125,7 @@ impl Txn {
         let values = self.unvalidated().multi_get(&asked).await?;
         let (mut missing, mut found, mut rows) = (Vec::new(), Vec::new(), Vec::new());
         for ((key, position), value) in asked.into_iter().zip(positions).zip(values) {
-            let row = match (value, &relationship.through) {
+            let row = match (value, &relationship.row_prefix) {
                 (None, _) => {
                     missing.push(position);
                     continue;

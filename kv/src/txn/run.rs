@@ -29,7 +29,7 @@ const FILTER_BITS: usize = 10;
 const FILTER_HASHES: u64 = 6;
 
 const TOMBSTONE: u8 = 1;
-const UNWRITTEN: u8 = 2;
+const NEW_KEY: u8 = 2;
 
 type Entry = (Bytes, WriteEntry);
 
@@ -124,7 +124,7 @@ impl Writer {
         let value = write.value.clone().unwrap_or_default();
         let tombstone = u8::from(write.value.is_none()) * TOMBSTONE;
         self.block
-            .push(tombstone | (u8::from(write.unwritten) * UNWRITTEN));
+            .push(tombstone | (u8::from(write.is_new_key) * NEW_KEY));
         self.block.put_u64(write.base.0);
         self.block.put_u32(length(key));
         self.block.extend_from_slice(key);
@@ -299,7 +299,7 @@ fn entry(from: &mut Bytes) -> Option<Entry> {
     let write = WriteEntry {
         value: (flags & TOMBSTONE == 0).then_some(value),
         base,
-        unwritten: flags & UNWRITTEN != 0,
+        is_new_key: flags & NEW_KEY != 0,
     };
     Some((key, write))
 }

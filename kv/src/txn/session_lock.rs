@@ -82,7 +82,7 @@ impl SessionLock {
         let options = TxnOptions {
             isolation: super::IsolationLevel::ReadCommitted,
             session,
-            holds_only: true,
+            locks_only: true,
             ..TxnOptions::default()
         };
         Ok(Self {

@@ -49,11 +49,11 @@ pub(super) struct State {
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,
     /// It holds compressed locks at local leaders.
-    pub(super) many_locks: bool,
+    pub(super) has_compressed_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
     pub(super) unwritten: Unwritten,
-    pub(super) ahead: Prefetched,
+    pub(super) prefetched: Prefetched,
     /// Parent keys whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
     pub(super) numbers: Numbers,
@@ -98,7 +98,7 @@ impl State {
     pub(super) fn known(&self, key: &[u8]) -> KnownValue {
         match self.unwritten.holds(self.read, key) {
             true => Some(None),
-            false => self.ahead.value(self.read, key),
+            false => self.prefetched.value(self.read, key),
         }
     }
 
@@ -145,7 +145,7 @@ pub(super) struct Inner {
     pub(super) validates_now: AtomicBool,
     /// The read timestamp is old enough for follower reads.
     pub(super) reads_past: bool,
-    pub(super) asked: RequestedRanges,
+    pub(super) request_stats: RequestedRanges,
     pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
     pub(super) state: Mutex<State>,
 }
@@ -194,7 +194,7 @@ impl<'a> HeldLocks<'a> {
         Self {
             inner,
             keys: std::mem::take(&mut state.locks),
-            many: std::mem::take(&mut state.many_locks),
+            many: std::mem::take(&mut state.has_compressed_locks),
             remote: std::mem::take(&mut state.remote),
         }
     }
@@ -210,7 +210,7 @@ impl<'a> HeldLocks<'a> {
     /// Transfers the locks to a transaction that has none yet.
     pub(super) fn put_into(mut self, state: &mut State) {
         state.locks = std::mem::take(&mut self.keys);
-        state.many_locks = std::mem::take(&mut self.many);
+        state.has_compressed_locks = std::mem::take(&mut self.many);
         state.remote = std::mem::take(&mut self.remote);
     }
 }
@@ -224,14 +224,14 @@ impl Drop for HeldLocks<'_> {
 impl Drop for Inner {
     fn drop(&mut self) {
         let state = self.state.get_mut();
-        let many = std::mem::take(&mut state.many_locks);
+        let many = std::mem::take(&mut state.has_compressed_locks);
         let (keys, remote) = (
             std::mem::take(&mut state.locks),
             std::mem::take(&mut state.remote),
         );
         self.release_all(&keys, many, &remote);
         if self.holder != self.start {
-            self.gateway.holding.leave(self.holder);
+            self.gateway.lock_only_txns.leave(self.holder);
         }
         let open = self.gateway.open_as(&self.options);
         open.leave(self.registered_at);

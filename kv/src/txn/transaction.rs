@@ -39,7 +39,7 @@ const FOLLOWER_READ_AGE_MIN_MS: u64 = 100;
 pub struct Txn {
     pub(super) inner: Arc<Inner>,
     /// The buffered writes that this handle sees; `None` for all.
-    pub(super) seen: Option<Arc<(WriteView, PrivateRows)>>,
+    pub(super) visible_writes: Option<Arc<(WriteView, PrivateRows)>>,
     /// Reads through this handle are validated, where those of the transaction are.
     pub(super) is_validated: bool,
 }
@@ -56,7 +56,12 @@ impl Txn {
             if options.as_of.is_some() {
                 gateway.active.enter(|| Some(at));
                 let long_ago = at.millis() + FOLLOWER_READ_AGE_MIN_MS <= now.millis();
-                return Ok(Self::begun(gateway, options, Moment::alone(at), long_ago));
+                return Ok(Self::begun(
+                    gateway,
+                    options,
+                    Moment::without_announcements(at),
+                    long_ago,
+                ));
             }
         }
         let mut taken = None;
@@ -90,7 +95,7 @@ impl Txn {
         let txn = Self::begin(gateway, self.inner.options.clone()).await?;
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
         // The lock owner must stay registered as open.
-        gateway.holding.enter(|| Some(holder));
+        gateway.lock_only_txns.enter(|| Some(holder));
         inner.holder = holder;
         let mut old = self.inner.state.lock();
         old.end();
@@ -98,7 +103,7 @@ impl Txn {
         drop(old);
         Ok(Self {
             inner: Arc::new(inner),
-            seen: None,
+            visible_writes: None,
             is_validated: true,
         })
     }
@@ -113,7 +118,7 @@ impl Txn {
             as_of: Some(at),
             ..TxnOptions::default()
         };
-        let txn = Self::begun(gateway, options, Moment::alone(at), false);
+        let txn = Self::begun(gateway, options, Moment::without_announcements(at), false);
         let notes = &txn.inner.validates_now;
         notes.store(notes_reads, Ordering::Relaxed);
         txn
@@ -143,10 +148,10 @@ impl Txn {
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
             locks: Vec::new(),
-            many_locks: false,
+            has_compressed_locks: false,
             remote: Vec::new(),
             unwritten: Unwritten::default(),
-            ahead: Prefetched::default(),
+            prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
             numbers: Numbers::of(start),
             finished: false,
@@ -160,13 +165,13 @@ impl Txn {
             validates,
             validates_now: AtomicBool::new(false),
             reads_past,
-            asked: RequestedRanges::default(),
+            request_stats: RequestedRanges::default(),
             wait_observer: OnceLock::new(),
             state: Mutex::new(state),
         };
         Self {
             inner: Arc::new(inner),
-            seen: None,
+            visible_writes: None,
             is_validated: true,
         }
     }
@@ -178,14 +183,14 @@ impl Txn {
         let seen = (state.writes.view(), state.private.view());
         Self {
             inner: Arc::clone(&self.inner),
-            seen: Some(Arc::new(seen)),
+            visible_writes: Some(Arc::new(seen)),
             is_validated: self.is_validated,
         }
     }
 
     /// The buffered write of a key, as this handle sees it. A private key always has one.
     pub(super) fn own_write(&self, state: &State, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
-        let private = match (private_index(key), self.seen.as_deref()) {
+        let private = match (private_index(key), self.visible_writes.as_deref()) {
             (None, Some((seen, _))) => return seen.get(key),
             (None, None) => return state.writes.get(key),
             (Some(index), Some((_, seen))) => seen.0.get(&index).map(|rows| rows.get(key)),
@@ -196,7 +201,7 @@ impl Txn {
 
     /// The buffered writes that may lie in a span, as this handle sees them.
     pub(super) fn own_writes(&self, state: &mut State, span: &Span) -> WriteView {
-        let private = match (private_index(&span.start), self.seen.as_deref()) {
+        let private = match (private_index(&span.start), self.visible_writes.as_deref()) {
             (None, Some((seen, _))) => return seen.clone(),
             (None, None) => return state.writes.view(),
             (Some(index), Some((_, seen))) => seen.0.get(&index).cloned(),
@@ -223,7 +228,7 @@ impl Txn {
     /// Whether it sees rows that no range has: buffered writes, or private rows.
     pub fn has_writes(&self) -> bool {
         let state = self.inner.state.lock();
-        match self.seen.as_deref() {
+        match self.visible_writes.as_deref() {
             Some((seen, private)) => !seen.is_empty() || !private.is_empty(),
             None => !state.writes.is_empty() || !state.private.0.is_empty(),
         }
@@ -308,7 +313,7 @@ impl Txn {
 
     /// A read-only transaction at the same read timestamp, without this one's writes. Its reads are not
     /// validated: the caller must do that by other means.
-    pub fn beside(&self) -> Self {
+    pub fn unvalidated_reader(&self) -> Self {
         Self::begin_at(self.gateway(), self.read_timestamp(), false)
     }
 
@@ -391,11 +396,11 @@ impl Txn {
             return Err(Error::TooLarge { bytes, limit });
         }
         let base = state.read;
-        let unwritten = state.unwritten.holds(base, &key);
+        let is_new_key = state.unwritten.holds(base, &key);
         let write = WriteEntry {
             value,
             base,
-            unwritten,
+            is_new_key,
         };
         state.writes.put(key, write)
     }

@@ -174,10 +174,10 @@ impl GroupInner {
         }
         let received = core.staging.lock().receive(from, &chunk);
         let staged = match received {
-            Received::Keep(slot) => return Ok(self.spool_chunk(core, slot, &chunk).await),
-            Received::Known => return Ok(Reply::Snapshot(SnapshotReply::Next)),
+            Received::Append(slot) => return Ok(self.spool_chunk(core, slot, &chunk).await),
+            Received::Duplicate => return Ok(Reply::Snapshot(SnapshotReply::Next)),
             Received::Restart => return Ok(Reply::Snapshot(SnapshotReply::Restart)),
-            Received::Again(install) => return await_installation(core, install).await,
+            Received::Installing(install) => return await_installation(core, install).await,
             Received::Complete(slot) => slot.lock().await.take(),
         };
         let staged = match staged {

@@ -20,13 +20,13 @@ pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Box<dyn SpooledSnapshot>>>>
 /// How to handle a received chunk.
 pub(crate) enum Received {
     /// Append it to this slot.
-    Keep(Slot),
+    Append(Slot),
     /// It is a duplicate.
-    Known,
+    Duplicate,
     /// It was the last one, which is empty.
     Complete(Slot),
     /// It was the last one of a snapshot that is being installed.
-    Again(Install),
+    Installing(Install),
     /// It is out of sequence or corrupt.
     Restart,
 }
@@ -80,13 +80,13 @@ impl Staging {
             (install.from, install.transfer) == (from, chunk.transfer) && chunk.last
         };
         if let Some(install) = self.installing.take_if(asked) {
-            return Received::Again(install);
+            return Received::Installing(install);
         }
         let continues =
             |transfer: &Transfer| (transfer.from, transfer.id) == (from, chunk.transfer);
         let known = self.current.as_ref().filter(|known| continues(known));
         if known.is_some_and(|known| chunk.sequence < known.next) {
-            return Received::Known;
+            return Received::Duplicate;
         }
         if chunk.sequence == 0 {
             self.current = Some(Transfer {
@@ -113,7 +113,7 @@ impl Staging {
             self.current = None;
             return Received::Complete(slot);
         }
-        Received::Keep(slot)
+        Received::Append(slot)
     }
 
     /// Aborts the transfer that owns `slot`.
@@ -153,14 +153,14 @@ mod tests {
     /// Whether the chunk is accepted for spooling.
     fn keeps(staging: &mut Staging, piece: &SnapshotChunk) -> bool {
         let received = staging.receive(Peer::default(), piece);
-        matches!(received, Received::Keep(_))
+        matches!(received, Received::Append(_))
     }
 
     #[test]
     fn pieces_in_order_make_a_snapshot() {
         let mut staging = Staging::default();
         let from = Peer::default();
-        let Received::Keep(first) = staging.receive(from, &chunk(7, 0, false)) else {
+        let Received::Append(first) = staging.receive(from, &chunk(7, 0, false)) else {
             panic!("not kept");
         };
         assert!(keeps(&mut staging, &chunk(7, 1, false)));
@@ -177,8 +177,8 @@ mod tests {
         for (sequence, new) in [(0, true), (1, true), (1, false), (0, false), (1, false)] {
             let received = staging.receive(from, &chunk(7, sequence, false));
             match received {
-                Received::Keep(_) => assert!(new),
-                Received::Known => assert!(!new),
+                Received::Append(_) => assert!(new),
+                Received::Duplicate => assert!(!new),
                 _ => panic!("not taken"),
             }
         }
@@ -192,7 +192,10 @@ mod tests {
             staging.receive(from, &chunk(8, 2, true)),
             Received::Restart
         ));
-        assert!(matches!(staging.receive(from, &last), Received::Again(_)));
+        assert!(matches!(
+            staging.receive(from, &last),
+            Received::Installing(_)
+        ));
     }
 
     #[test]
@@ -215,7 +218,7 @@ mod tests {
         restarts(Staging::default(), &chunk(7, 1, false));
         // Aborting a failed transfer does not affect a newer one.
         let mut staging = Staging::default();
-        let Received::Keep(slot) = staging.receive(from, &chunk(7, 0, false)) else {
+        let Received::Append(slot) = staging.receive(from, &chunk(7, 0, false)) else {
             panic!("not kept");
         };
         let mut begun_anew = begin();

@@ -266,25 +266,31 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     );
     let stats = network.stats();
     let values: [(&str, &str, Figure); 5] = [
-        ("sent", "Messages sent to other nodes, by class.", |of| {
-            of.sent
+        (
+            "sent",
+            "Messages sent to other nodes, by class.",
+            |traffic| traffic.sent,
+        ),
+        ("answered", "Messages that were answered.", |traffic| {
+            traffic.received
         }),
-        ("answered", "Messages that were answered.", |of| of.received),
-        ("sent_bytes", "Bytes of the messages sent.", |of| {
-            of.sent_bytes
+        ("sent_bytes", "Bytes of the messages sent.", |traffic| {
+            traffic.sent_bytes
         }),
-        ("answered_bytes", "Bytes of the answers.", |of| {
-            of.received_bytes
+        ("answered_bytes", "Bytes of the answers.", |traffic| {
+            traffic.received_bytes
         }),
-        ("failed", "Messages without an answer.", |of| of.failures),
+        ("failed", "Messages without an answer.", |traffic| {
+            traffic.failures
+        }),
     ];
     for (name, help, value) in values {
         let _ = write!(
             to,
             "# HELP pontoon_rpc_{name}_total {help}\n# TYPE pontoon_rpc_{name}_total counter\n"
         );
-        for of in &stats {
-            let (class, value) = (of.class, value(of));
+        for traffic in &stats {
+            let (class, value) = (traffic.class, value(traffic));
             let _ = writeln!(to, "pontoon_rpc_{name}_total{{class=\"{class}\"}} {value}");
         }
     }

@@ -16,7 +16,7 @@ use pontoon_sql::memory_limit::used_bytes;
 use super::cluster;
 use crate::admin::Phase;
 use crate::health::Monitor;
-use crate::metrics::{Figures, Metrics};
+use crate::metrics::{Gauges, Metrics};
 use crate::rpc::Network;
 
 /// Timeout of a read or write health probe.
@@ -83,7 +83,7 @@ pub(super) async fn page(target: &str, phase: &Phase) -> Page {
 
 fn metrics(facts: &NodeFacts) -> String {
     let engine = facts.engine.upgrade();
-    let mut text = facts.metrics.prometheus(Figures {
+    let mut text = facts.metrics.prometheus(Gauges {
         disk_space: facts.monitor.db().disk_stats(),
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
@@ -120,11 +120,11 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
 
 /// Describes the node's role if it has only one.
 fn role(node: &Node) -> String {
-    let held = node.router.replicas().len();
+    let replicas = node.router.replicas().len();
     match node.router.roles() {
         Roles { query: false, .. } => "role data: it answers no SQL clients\n".to_owned(),
-        Roles { data: false, .. } if held > 0 => {
-            format!("role query: {held} replicas are to be moved to other nodes\n")
+        Roles { data: false, .. } if replicas > 0 => {
+            format!("role query: {replicas} replicas are to be moved to other nodes\n")
         }
         Roles { data: false, .. } => "role query: it holds no replicas\n".to_owned(),
         _ => String::new(),

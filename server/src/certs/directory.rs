@@ -67,8 +67,9 @@ impl CertDir {
         let authority = self.certificate(AUTHORITY)?;
         let path = self.0.join(KEY);
         let key = PrivateKeyDer::from_pem_file(&path).map_err(|e| unreadable(&path, &e))?;
-        let held = LoadedCertificate::new(certificate, authority, key);
-        held.map(Some)
+        let loaded_cert = LoadedCertificate::new(certificate, authority, key);
+        loaded_cert
+            .map(Some)
             .map_err(|e| format!("what lies in {} is of no use: {e}", self.0.display()))
     }
 

@@ -40,18 +40,18 @@ pub(crate) enum Credentials {
 /// The node's current certificate; empty until the first is issued.
 #[derive(Debug, Default)]
 pub(crate) struct Keyring {
-    held: RwLock<Option<Arc<LoadedCertificate>>>,
+    loaded_cert: RwLock<Option<Arc<LoadedCertificate>>>,
 }
 
 impl Keyring {
     /// Uses this certificate for all new connections.
-    pub(crate) fn install(&self, held: LoadedCertificate) {
-        *self.held.write() = Some(Arc::new(held));
+    pub(crate) fn install(&self, loaded_cert: LoadedCertificate) {
+        *self.loaded_cert.write() = Some(Arc::new(loaded_cert));
     }
 
     /// The current certificate.
-    pub(crate) fn held(&self) -> Option<Arc<LoadedCertificate>> {
-        self.held.read().clone()
+    pub(crate) fn loaded_cert(&self) -> Option<Arc<LoadedCertificate>> {
+        self.loaded_cert.read().clone()
     }
 }
 
@@ -111,19 +111,19 @@ impl LoadedCertificate {
         server.alpn_protocols = vec![HTTP2.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        let held = Self {
+        let loaded_cert = Self {
             name,
             chain,
             roots,
             client: Arc::new(client),
             acceptor: TlsAcceptor::from(Arc::new(server)),
         };
-        match held.verify_at(SystemTime::now()) {
+        match loaded_cert.verify_at(SystemTime::now()) {
             // An expired certificate still loads, so that it can be renewed.
             Ok(())
             | Err(Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            )) => Ok(held),
+            )) => Ok(loaded_cert),
             Err(error) => Err(failed(error)),
         }
     }

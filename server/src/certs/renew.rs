@@ -31,16 +31,18 @@ pub(crate) async fn certify(
     keyring: &Keyring,
 ) -> Result<(), String> {
     let node = db.node().id();
-    let what = match keyring.held() {
-        Some(held) if (held.name.node, held.name.cluster) != (node, cluster) => {
+    let what = match keyring.loaded_cert() {
+        Some(loaded_cert)
+            if (loaded_cert.name.node, loaded_cert.name.cluster) != (node, cluster) =>
+        {
             return Err(format!(
                 "the certificate in {} is that of {}, and the store beside it that of {node}: \
                  they belong to different nodes; bring back the one that belongs there",
                 directory.path().display(),
-                held.name.node
+                loaded_cert.name.node
             ));
         }
-        Some(held) if held.expires_within(Duration::ZERO) => "an expired certificate",
+        Some(loaded_cert) if loaded_cert.expires_within(Duration::ZERO) => "an expired certificate",
         Some(_) => return Ok(()),
         None => "no certificate",
     };
@@ -96,15 +98,15 @@ pub(crate) async fn renew_periodically(
     mut shutdown: watch::Receiver<bool>,
 ) {
     loop {
-        let due = |held: Arc<LoadedCertificate>| held.expires_within(RENEW_BEFORE);
+        let due = |loaded_cert: Arc<LoadedCertificate>| loaded_cert.expires_within(RENEW_BEFORE);
         let mut pause = POLL_INTERVAL;
-        if keyring.held().is_none_or(due)
+        if keyring.loaded_cert().is_none_or(due)
             && let Err(error) = renew(&db, cluster, &directory, &keyring).await
         {
             pause = RETRY_DELAY;
             let expired = keyring
-                .held()
-                .is_none_or(|held| held.expires_within(Duration::ZERO));
+                .loaded_cert()
+                .is_none_or(|loaded_cert| loaded_cert.expires_within(Duration::ZERO));
             if expired {
                 tracing::error!(
                     "the certificate of this node has expired, and cannot be renewed: {error}. Restart \
@@ -128,7 +130,7 @@ mod tests {
     use pontoon_raft::NodeId;
 
     use super::*;
-    use crate::certs::tests::{an_hour_ago, held_until};
+    use crate::certs::tests::{an_hour_ago, valid_until};
 
     /// Longer than anything here should take.
     const LONG: Duration = Duration::from_secs(60);
@@ -146,14 +148,17 @@ mod tests {
     #[tokio::test]
     async fn the_first_node_signs_for_itself() {
         let (_folder, db, directory, keyring, authority) = certified().await;
-        let held = keyring.held().unwrap();
-        assert_eq!((held.name.node, held.name.cluster), (db.node().id(), 7));
-        assert_eq!(held.authority(), authority.certificate());
+        let loaded_cert = keyring.loaded_cert().unwrap();
+        assert_eq!(
+            (loaded_cert.name.node, loaded_cert.name.cluster),
+            (db.node().id(), 7)
+        );
+        assert_eq!(loaded_cert.authority(), authority.certificate());
         // A later start finds the same CA and the saved certificate.
         let kept = directory.load().unwrap().unwrap();
         assert_eq!(kept.authority(), authority.certificate());
         certify(&db, 7, &directory, &keyring).await.unwrap();
-        assert!(Arc::ptr_eq(&held, &keyring.held().unwrap()));
+        assert!(Arc::ptr_eq(&loaded_cert, &keyring.loaded_cert().unwrap()));
     }
 
     #[tokio::test]
@@ -162,8 +167,8 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         let node = db.node().id();
         for (left, renewed) in [(RENEW_BEFORE + hour, false), (RENEW_BEFORE - hour, true)] {
-            keyring.install(held_until(&authority, node, SystemTime::now() + left));
-            let before = keyring.held().unwrap();
+            keyring.install(valid_until(&authority, node, SystemTime::now() + left));
+            let before = keyring.loaded_cert().unwrap();
             let (shutdown, watched) = watch::channel(false);
             let running = tokio::spawn(renew_periodically(
                 db.clone(),
@@ -173,7 +178,7 @@ mod tests {
                 watched,
             ));
             let changed = async {
-                while Arc::ptr_eq(&before, &keyring.held().unwrap()) {
+                while Arc::ptr_eq(&before, &keyring.loaded_cert().unwrap()) {
                     tokio::task::yield_now().await;
                 }
             };
@@ -182,8 +187,8 @@ mod tests {
             }
             shutdown.send(true).unwrap();
             running.await.unwrap();
-            let held = keyring.held().unwrap();
-            assert_eq!(!Arc::ptr_eq(&before, &held), renewed);
+            let loaded_cert = keyring.loaded_cert().unwrap();
+            assert_eq!(!Arc::ptr_eq(&before, &loaded_cert), renewed);
         }
         assert!(
             !directory
@@ -197,11 +202,11 @@ mod tests {
     #[tokio::test]
     async fn one_that_has_expired_is_replaced_by_a_node_that_is_alone() {
         let (_folder, db, directory, keyring, authority) = certified().await;
-        keyring.install(held_until(&authority, db.node().id(), an_hour_ago()));
+        keyring.install(valid_until(&authority, db.node().id(), an_hour_ago()));
         certify(&db, 7, &directory, &keyring).await.unwrap();
-        assert!(!keyring.held().unwrap().expires_within(LONG));
+        assert!(!keyring.loaded_cert().unwrap().expires_within(LONG));
         // Another node's certificate is rejected.
-        keyring.install(held_until(&authority, NodeId(5), SystemTime::now() + LONG));
+        keyring.install(valid_until(&authority, NodeId(5), SystemTime::now() + LONG));
         let error = certify(&db, 7, &directory, &keyring).await.unwrap_err();
         assert!(error.contains("is that of n5"), "{error}");
     }

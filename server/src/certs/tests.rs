@@ -23,7 +23,7 @@ pub(crate) fn an_hour_ago() -> SystemTime {
 }
 
 /// A certificate that is valid until then.
-pub(crate) fn held_until(
+pub(crate) fn valid_until(
     authority: &Authority,
     node: NodeId,
     until: SystemTime,
@@ -36,7 +36,7 @@ pub(crate) fn held_until(
 /// Credentials with a certificate that expires at `until`.
 pub(crate) fn member_until(authority: &Authority, node: NodeId, until: SystemTime) -> Credentials {
     let keyring = Keyring::default();
-    keyring.install(held_until(authority, node, until));
+    keyring.install(valid_until(authority, node, until));
     Credentials::Member(keyring.into())
 }
 
@@ -48,16 +48,16 @@ pub(crate) fn member(authority: &Authority, node: NodeId) -> Credentials {
 #[test]
 fn a_certificate_names_its_node_and_its_time() {
     let authority = Authority::generate(7).unwrap();
-    let held = held_until(&authority, NodeId(3), SystemTime::now() + NODE_LIFETIME);
+    let loaded_cert = valid_until(&authority, NodeId(3), SystemTime::now() + NODE_LIFETIME);
     let name = NodeName {
         node: NodeId(3),
         cluster: 7,
     };
-    assert_eq!(held.name, name);
-    assert!(!held.expires_within(NODE_LIFETIME - HOUR));
-    assert!(held.expires_within(NODE_LIFETIME + HOUR));
+    assert_eq!(loaded_cert.name, name);
+    assert!(!loaded_cert.expires_within(NODE_LIFETIME - HOUR));
+    assert!(loaded_cert.expires_within(NODE_LIFETIME + HOUR));
     // An expired certificate still loads, so that it can be renewed.
-    let expired = held_until(&authority, NodeId(3), an_hour_ago());
+    let expired = valid_until(&authority, NodeId(3), an_hour_ago());
     assert!(expired.expires_within(Duration::ZERO));
 }
 
@@ -119,9 +119,9 @@ fn files_are_private_and_whole() {
     directory
         .save(&certificate, authority.certificate())
         .unwrap();
-    let held = directory.load().unwrap().unwrap();
-    assert_eq!(held.name.node, NodeId(4));
-    assert_eq!(held.authority(), authority.certificate());
+    let loaded_cert = directory.load().unwrap().unwrap();
+    assert_eq!(loaded_cert.name.node, NodeId(4));
+    assert_eq!(loaded_cert.authority(), authority.certificate());
     let mode = |name: &str| {
         let file = directory.path().join(name);
         std::fs::metadata(file).unwrap().permissions().mode() & 0o777

@@ -49,14 +49,14 @@ pub(super) fn keyring(contact: &ContactArguments) -> Result<Option<Arc<Keyring>>
         (None, Some(data_dir)) => CertDir::of_data_dir(data_dir),
         (None, None) => {
             return Err(Failure::Usage(
-                "say as whom to ask: --data-dir DIR of a node on this machine (or --insecure, if \
+                "no credentials: give --data-dir DIR of a node on this machine (or --insecure, if \
                  the nodes run with that)"
                     .to_owned(),
             ));
         }
     };
-    let held = directory.load().map_err(Failure::Certificates)?;
-    let held = held.ok_or_else(|| {
+    let loaded_cert = directory.load().map_err(Failure::Certificates)?;
+    let loaded_cert = loaded_cert.ok_or_else(|| {
         Failure::Certificates(format!(
             "there is no certificate of a node in {}: give the --data-dir of a node on this \
              machine that was started without --insecure",
@@ -64,7 +64,7 @@ pub(super) fn keyring(contact: &ContactArguments) -> Result<Option<Arc<Keyring>>
         ))
     })?;
     let keyring = Keyring::default();
-    keyring.install(held);
+    keyring.install(loaded_cert);
     Ok(Some(Arc::new(keyring)))
 }
 
@@ -73,24 +73,24 @@ pub(super) struct Contact {
     host: String,
     network: Network,
     /// The client certificate.
-    pub(super) held: Option<Arc<LoadedCertificate>>,
+    pub(super) loaded_cert: Option<Arc<LoadedCertificate>>,
 }
 
 impl Contact {
     /// Builds the client from the arguments, without connecting.
     pub(super) fn new(contact: &ContactArguments) -> Result<Self, Failure> {
         let keyring = keyring(contact)?;
-        let held = keyring.as_ref().and_then(|keyring| keyring.held());
+        let loaded_cert = keyring.as_ref().and_then(|keyring| keyring.loaded_cert());
         let credentials = keyring.map_or(Credentials::Insecure, Credentials::Member);
         let identity = Identity::at(String::new(), credentials);
-        if let Some(held) = &held {
+        if let Some(loaded_cert) = &loaded_cert {
             // The client identifies as the node whose certificate it uses.
-            identity.set(held.name.cluster, held.name.node);
+            identity.set(loaded_cert.name.cluster, loaded_cert.name.node);
         }
         Ok(Self {
             host: contact.host.clone(),
             network: Network::new(Arc::new(ViewCache::default()), Arc::new(identity)),
-            held,
+            loaded_cert,
         })
     }
 

@@ -90,7 +90,9 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let (level, target) = (event.metadata().level(), event.metadata().target());
-        let known = COMPONENTS.iter().find(|(of, _)| target.starts_with(of));
+        let known = COMPONENTS
+            .iter()
+            .find(|(prefix, _)| target.starts_with(prefix));
         let component = known.map_or(target, |(_, component)| component);
         SystemTime.format_time(&mut line)?;
         write!(line, " {level:>5} {component}: ")?;

@@ -90,7 +90,8 @@ impl Contact {
         self.ask(Call::SetNodeState { node, state }).await?;
         // Only the node itself knows that it was drained.
         let mut statuses = self.fetch_overview().await?.view.nodes.into_iter();
-        let drained = statuses.find(|of| of.row.place.node == node && of.alive && of.stopping);
+        let drained =
+            statuses.find(|other| other.row.place.node == node && other.alive && other.stopping);
         if let Some(status) = drained {
             self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
                 .await?;
@@ -101,14 +102,14 @@ impl Contact {
 
     /// Generates a join token and prints it. The cluster receives only the hash of its secret.
     async fn token(&self, ttl: Duration) -> Result<(), Failure> {
-        let held = self.held.as_ref().ok_or_else(|| {
+        let loaded_cert = self.loaded_cert.as_ref().ok_or_else(|| {
             Failure::Usage(
                 "nodes that run with --insecure are joined without a token: give a new one \
                  --insecure and --join HOST:PORT"
                     .to_owned(),
             )
         })?;
-        let token = JoinToken::generate(held.authority()).map_err(Failure::Usage)?;
+        let token = JoinToken::generate(loaded_cert.authority()).map_err(Failure::Usage)?;
         let call = Call::StoreToken {
             hash: JoinToken::hash(token.secret()),
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),

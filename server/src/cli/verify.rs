@@ -76,7 +76,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
     let options = Options {
         addresses: addresses.collect::<Result<_, _>>()?,
         level,
-        judged: level,
+        verified_level: level,
         clients: command.clients.into(),
         only: command.only.clone(),
         seed: rand::random(),

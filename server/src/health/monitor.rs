@@ -190,7 +190,11 @@ impl Rounds {
         let Some(engine) = engine.filter(|_| is_worth_it) else {
             return Vec::new();
         };
-        let spans: Vec<_> = found.unavailable.iter().map(|(_, of)| of.clone()).collect();
+        let spans: Vec<_> = found
+            .unavailable
+            .iter()
+            .map(|(_, span)| span.clone())
+            .collect();
         let named = engine.name_spans(&spans).await.unwrap_or_default();
         let tables: BTreeSet<String> = named.into_iter().flat_map(|span| span.tables).collect();
         tables.into_iter().collect()

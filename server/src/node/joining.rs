@@ -124,9 +124,9 @@ fn keep(
     }
     // Verify before saving: the next start depends on these files.
     let key = directory.key()?;
-    let held = LoadedCertificate::new(certificate.clone(), authority.clone(), key.into())?;
+    let loaded_cert = LoadedCertificate::new(certificate.clone(), authority.clone(), key.into())?;
     directory.save(&certificate, &authority)?;
-    keyring.install(held);
+    keyring.install(loaded_cert);
     Ok(())
 }
 

@@ -197,8 +197,8 @@ impl Certificates {
     fn load(data_dir: &Path) -> Result<Self, String> {
         let directory = CertDir::of_data_dir(data_dir);
         let keyring = Arc::new(Keyring::default());
-        if let Some(held) = directory.load()? {
-            keyring.install(held);
+        if let Some(loaded_cert) = directory.load()? {
+            keyring.install(loaded_cert);
         }
         Ok(Self { directory, keyring })
     }
@@ -214,17 +214,18 @@ impl Certificates {
         config: &NodeConfig,
         data_dir: &Path,
     ) -> Result<(Arc<dyn JoinClient>, bool), Failure> {
-        let held = self.keyring.held();
-        if let (Some(token), Some(held)) = (&config.join_token, &held)
+        let loaded_cert = self.keyring.loaded_cert();
+        if let (Some(token), Some(loaded_cert)) = (&config.join_token, &loaded_cert)
             && !config.join.is_empty()
-            && !token.is_of(held.authority())
+            && !token.is_of(loaded_cert.authority())
         {
             return Err(Failure::Foreign {
                 path: data_dir.to_path_buf(),
                 other: "the join token".to_owned(),
             });
         }
-        let valid = held.is_some_and(|held| !held.expires_within(Duration::ZERO));
+        let valid =
+            loaded_cert.is_some_and(|loaded_cert| !loaded_cert.expires_within(Duration::ZERO));
         match &config.join_token {
             Some(token) if !config.join.is_empty() => {
                 let by_token = ByToken {

@@ -146,7 +146,7 @@ impl Network {
 impl Inner {
     fn counters(&self, class: Class) -> Arc<Counters> {
         let mut all = self.counters.iter();
-        all.find(|(of, _)| *of == class)
+        all.find(|(candidate, _)| *candidate == class)
             .map(|(_, counters)| Arc::clone(counters))
             .unwrap_or_default()
     }

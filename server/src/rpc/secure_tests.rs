@@ -325,7 +325,7 @@ async fn a_removed_node_is_ignored() {
 async fn an_unfinished_handshake_blocks_no_connection() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
-    let mut held = Vec::new();
+    let mut sockets = Vec::new();
     for begun in [
         &[][..],
         &[0x16],
@@ -335,7 +335,7 @@ async fn an_unfinished_handshake_blocks_no_connection() {
         for _ in 0..40 {
             let mut socket = TcpStream::connect(&peer.address).await.unwrap();
             socket.write_all(begun).await.unwrap();
-            held.push(socket);
+            sockets.push(socket);
         }
     }
     let start = Instant::now();
@@ -343,7 +343,7 @@ async fn an_unfinished_handshake_blocks_no_connection() {
     now_at_last(&network).await;
     assert!(start.elapsed() < Duration::from_secs(2).min(NOTICED));
     // The stalled connections are eventually closed.
-    for socket in &mut held {
+    for socket in &mut sockets {
         let mut rest = Vec::new();
         // Closed or reset.
         let closed = tokio::time::timeout(LONG, socket.read_to_end(&mut rest)).await;

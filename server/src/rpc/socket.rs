@@ -104,12 +104,14 @@ async fn dial(
             },
         )),
         Credentials::Member(keyring) => {
-            let held = keyring.held().ok_or("this node has no certificate yet")?;
+            let loaded_cert = keyring
+                .loaded_cert()
+                .ok_or("this node has no certificate yet")?;
             let name = NodeName {
                 node: to,
-                ..held.name
+                ..loaded_cert.name
             };
-            Some((held.client(), name))
+            Some((loaded_cert.client(), name))
         }
     };
     let connecting = timeout(CONNECT_TIME_MAX, TcpStream::connect(address));
@@ -219,7 +221,9 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
     }
     let speaks_tls = first == [TLS_HANDSHAKE];
     let acceptor = match identity.credentials() {
-        Credentials::Member(keyring) => keyring.held().map(|held| held.acceptor()),
+        Credentials::Member(keyring) => keyring
+            .loaded_cert()
+            .map(|loaded_cert| loaded_cert.acceptor()),
         Credentials::Insecure | Credentials::Joining(_) => None,
     };
     match acceptor {

@@ -111,7 +111,9 @@ impl Handler for Echo {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>> {
         async move {
             match call {
-                Call::Now { .. } => Ok(CallAnswer::Now(Moment::alone(Timestamp(42)))),
+                Call::Now { .. } => Ok(CallAnswer::Now(Moment::without_announcements(Timestamp(
+                    42,
+                )))),
                 Call::Heartbeat(_) => Ok(CallAnswer::Done),
                 Call::Close { range: 0, .. } => futures::future::pending().await,
                 Call::Close { .. } => panic!("asked to"),
@@ -595,7 +597,7 @@ async fn proxy(to: String, mut silent: watch::Receiver<bool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
-        let mut held = Vec::new();
+        let mut sockets = Vec::new();
         loop {
             let near = listener.accept().await.unwrap().0;
             let far = TcpStream::connect(&to).await.unwrap();
@@ -606,7 +608,7 @@ async fn proxy(to: String, mut silent: watch::Receiver<bool>) -> String {
                 _ = copy(&mut far_in, &mut near_out) => {}
                 _ = silent.wait_for(|silent| *silent) => {}
             }
-            held.push((near_in, near_out, far_in, far_out));
+            sockets.push((near_in, near_out, far_in, far_out));
         }
     });
     address

@@ -15,7 +15,7 @@ use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::registry::{FunctionBody, registry};
-use crate::types::{Datum, OWN_BLANKS, Oid, PgType};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// The clauses of a call; each is either consumed or rejected.
 pub(crate) struct Parts<'q> {
@@ -517,7 +517,9 @@ impl Binder<'_> {
         let value = match &test {
             Expr::Call { args, .. } => match args.first() {
                 // Trailing blanks are trimmed for the comparison only.
-                Some(taken) if left_ty.typmod == OWN_BLANKS && taken.ty().oid == left_ty.oid => {
+                Some(taken)
+                    if left_ty.typmod == KEEPS_BLANKS_TYPMOD && taken.ty().oid == left_ty.oid =>
+                {
                     left
                 }
                 Some(taken) => taken.clone(),

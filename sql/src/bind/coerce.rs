@@ -5,7 +5,7 @@ use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
 use crate::types::UserTypes;
 use crate::types::registry::{CastContext, CastMethod, registry};
-use crate::types::{Datum, OWN_BLANKS, Oid, PgType, format_type, io, typmod};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, io, typmod};
 
 /// The context of a coercion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -169,7 +169,7 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let from = e.ty();
         let explicit = context == Context::Explicit;
-        if target.typmod == OWN_BLANKS && from.oid == target.oid {
+        if target.typmod == KEEPS_BLANKS_TYPMOD && from.oid == target.oid {
             return Ok(match from.blanks() {
                 Some(_) => in_out(e, target),
                 None => e,
@@ -201,7 +201,7 @@ impl Binder<'_> {
                         Expr::Cast {
                             arg: Box::new(e),
                             kind,
-                            ty: PgType::with_typmod(Oid::BPCHAR, OWN_BLANKS),
+                            ty: PgType::with_typmod(Oid::BPCHAR, KEEPS_BLANKS_TYPMOD),
                             explicit,
                         }
                     }
@@ -460,10 +460,10 @@ fn in_out(e: Expr, ty: PgType) -> Expr {
     }
 }
 
-/// Trims the trailing blanks of an `OWN_BLANKS` expression for comparison.
+/// Trims the trailing blanks of an `KEEPS_BLANKS_TYPMOD` expression for comparison.
 pub(crate) fn comparable(e: Expr) -> Expr {
     match e.ty() {
-        ty if ty.typmod == OWN_BLANKS => in_out(e, PgType::new(ty.oid)),
+        ty if ty.typmod == KEEPS_BLANKS_TYPMOD => in_out(e, PgType::new(ty.oid)),
         _ => e,
     }
 }

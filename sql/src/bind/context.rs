@@ -17,7 +17,7 @@ use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::type_scope::TypeScope;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::parse::Statement;
 use crate::types::registry::EvalContext;
 use crate::types::{Oid, PgType};
@@ -67,7 +67,7 @@ pub struct Binder<'a> {
     /// The `regclass` literals of stored text: relation, literal and position.
     pub(crate) named_relations: Vec<(Oid, String, usize)>,
     /// Checks for cancellation periodically during binding.
-    pub(crate) steps: Steps,
+    pub(crate) steps: InterruptCounter,
     /// The statement has an unfolded call of a long-running function (`Function::is_long`).
     pub(crate) is_long: Cell<bool>,
     /// How many views are being expanded.
@@ -116,7 +116,7 @@ impl<'a> Binder<'a> {
             queries: 0,
             view_edits: None,
             named_relations: Vec::new(),
-            steps: Steps::default(),
+            steps: InterruptCounter::default(),
             is_long: Cell::new(false),
             views: 0,
             size: super::size::TreeSize::default(),

@@ -17,7 +17,7 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::TEMPORARY_ALIAS;
 use crate::parse::lexer::char_position;
-use crate::types::{OWN_BLANKS, Oid, PgType};
+use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// Maximum nesting depth of views.
 const VIEWS_MAX: usize = 60;
@@ -244,7 +244,7 @@ impl Binder<'_> {
             let common = PgType::with_typmod(common, typmod);
             tests.push(self.compare("=", l.expr.clone(), r.expr.clone(), at)?);
             let shown = match common.typmod {
-                OWN_BLANKS if kind == JoinKind::Full => common,
+                KEEPS_BLANKS_TYPMOD if kind == JoinKind::Full => common,
                 _ => PgType::new(common.oid),
             };
             let le = self.coerce(l.expr, shown, Context::Implicit, at)?;

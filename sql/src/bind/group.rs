@@ -473,7 +473,7 @@ fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
         })
         .unwrap_or_else(|| "?".to_owned());
     let position = level
-        .seen
+        .first_references
         .borrow()
         .iter()
         .find(|(c, _, p)| *c == id && *p > 0)

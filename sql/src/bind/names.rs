@@ -163,7 +163,7 @@ pub(crate) struct Level<'p> {
     /// The columns of this level's FROM, as opposed to outer references.
     own: BTreeSet<ColId>,
     /// The first reference to each column, for error messages.
-    pub(crate) seen: RefCell<Vec<(ColId, String, usize)>>,
+    pub(crate) first_references: RefCell<Vec<(ColId, String, usize)>>,
     /// The first error in a window definition; PostgreSQL checks these after all other clauses.
     pub(crate) in_window: RefCell<Option<SqlError>>,
     /// Whether a column was resolved here (for LATERAL).
@@ -199,7 +199,7 @@ impl<'p> Level<'p> {
             collected: RefCell::default(),
             windows: &[],
             own,
-            seen: RefCell::default(),
+            first_references: RefCell::default(),
             in_window: RefCell::default(),
             used: Cell::new(false),
             lateral: None,
@@ -282,7 +282,7 @@ impl<'p> Level<'p> {
     fn take(&self, c: &NamedColumn, position: usize) -> Expr {
         self.used.set(true);
         for id in c.expr.columns() {
-            self.seen
+            self.first_references
                 .borrow_mut()
                 .push((id, c.name.to_string(), position));
         }

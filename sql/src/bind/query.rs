@@ -17,7 +17,7 @@ use super::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
 use crate::parse::lexer::char_position;
-use crate::types::{OWN_BLANKS, Oid, PgType, format_type};
+use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type};
 
 /// A bound query within a statement.
 pub(crate) struct BoundSubquery {
@@ -526,7 +526,9 @@ impl Binder<'_> {
             };
             let target = PgType::with_typmod(common, typmod).of_operands();
             for (side, ty) in [(&mut left, l.ty), (&mut right, r.ty)] {
-                if ty.oid != common || (typmod == OWN_BLANKS) != (ty.typmod == OWN_BLANKS) {
+                if ty.oid != common
+                    || (typmod == KEEPS_BLANKS_TYPMOD) != (ty.typmod == KEEPS_BLANKS_TYPMOD)
+                {
                     self.coerce_output(side, i, target, 0)?;
                 }
             }

@@ -36,7 +36,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    /// Coerces an unknown-typed literal to text and trims the trailing blanks of an `OWN_BLANKS` value.
+    /// Coerces an unknown-typed literal to text and trims the trailing blanks of an `KEEPS_BLANKS_TYPMOD` value.
     fn resolve_output_type(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
         self.expr = comparable(binder.resolve_unknown(expr)?);
@@ -286,7 +286,10 @@ impl Binder<'_> {
                     level.used.set(true);
                     for c in &level.ns.columns {
                         for id in c.expr.columns() {
-                            level.seen.borrow_mut().push((id, c.name.to_string(), 0));
+                            level
+                                .first_references
+                                .borrow_mut()
+                                .push((id, c.name.to_string(), 0));
                         }
                         out.push(Item {
                             expr: c.expr.clone(),
@@ -360,8 +363,8 @@ impl Binder<'_> {
     }
 
     /// Propagates the field names and types of a record expression to its output column.
-    pub(crate) fn name_fields(&mut self, of: &Expr, column: ColId) {
-        let fields = match of {
+    pub(crate) fn name_fields(&mut self, record: &Expr, column: ColId) {
+        let fields = match record {
             Expr::Column(id, _) => self.records.get(id).map(Arc::clone),
             Expr::Row(items, names) => {
                 let fields = items.iter().enumerate();

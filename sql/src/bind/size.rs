@@ -12,7 +12,7 @@ use super::context::Binder;
 use super::tree::{Expr, Rel};
 use super::walk::{children, node_count, parts};
 use crate::error::{SqlError, SqlState};
-use crate::memory_limit::{self, Growth};
+use crate::memory_limit::{self, GrowthCheck};
 use crate::parse::depth::{too_deep, too_repetitive, with_stack};
 
 /// Nodes of all counted copies in a statement.
@@ -35,7 +35,7 @@ pub(crate) struct TreeSize {
     links: usize,
     /// Expressions that were bound.
     bound: usize,
-    growth: Growth,
+    growth: GrowthCheck,
 }
 
 impl Binder<'_> {
@@ -64,7 +64,9 @@ impl Binder<'_> {
     /// cancellation, too, since each level above a large copy takes time in proportion to it.
     pub(crate) fn count_bound(&mut self) -> Result<(), SqlError> {
         self.size.bound += 1;
-        self.size.growth.at(self.size.bound * size_of::<Expr>())?;
+        self.size
+            .growth
+            .check_size(self.size.bound * size_of::<Expr>())?;
         self.steps.steps(self.size.nodes)
     }
 

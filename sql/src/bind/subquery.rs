@@ -14,7 +14,7 @@ use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
 use crate::types::elements::Elements;
 use crate::types::registry::Operator;
-use crate::types::{Datum, OWN_BLANKS, Oid, PgType};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 fn operator_of(op: &BinaryOperator) -> Result<(String, usize), SqlError> {
     match op {
@@ -164,7 +164,7 @@ impl Binder<'_> {
                 return Err(SqlError::internal("operator types"));
             };
             lefts.push(self.coerce(l, PgType::new(*lt), Context::Implicit, at)?);
-            if column.ty.oid != *rt || column.ty.typmod == OWN_BLANKS {
+            if column.ty.oid != *rt || column.ty.typmod == KEEPS_BLANKS_TYPMOD {
                 self.coerce_output(&mut bound, i, PgType::new(*rt), at)?;
             }
             functions.push(op.function);

@@ -99,7 +99,7 @@ impl CatalogCache {
     async fn read(&self, txn: &Txn) -> Result<Arc<CatalogSnapshot>, SqlError> {
         let in_the_past = txn.options().as_of.is_some();
         // These reads are not tracked: each statement registers its own catalog dependencies.
-        let txn = &txn.beside();
+        let txn = &txn.unvalidated_reader();
         let version = match txn.get(&rows::version_key()).await? {
             Some(bytes) => rows::decode_u64(&bytes)?,
             None if in_the_past => {

@@ -257,8 +257,8 @@ impl CatalogChange {
         old: Option<&TableDesc>,
         new: Option<&TableDesc>,
     ) -> Result<(), SqlError> {
-        let of = |table: &TableDesc| rule_of(table).map(|rule| (table.storage, rule));
-        let (old, new) = (old.and_then(of), new.and_then(of));
+        let placement_of = |table: &TableDesc| rule_of(table).map(|rule| (table.storage, rule));
+        let (old, new) = (old.and_then(placement_of), new.and_then(placement_of));
         if old == new {
             return Ok(());
         }

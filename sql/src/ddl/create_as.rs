@@ -67,7 +67,7 @@ impl Ddl {
             ..TableDesc::default()
         };
         if let Some(text) = &create.view_text {
-            if self.runner.source_at.is_some() {
+            if self.runner.source_as_of.is_some() {
                 return Err(SqlError::unsupported(
                     "a materialized view AS OF SYSTEM TIME",
                 ));

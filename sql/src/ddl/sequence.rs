@@ -324,7 +324,7 @@ impl Ddl {
         sequence.storage = storage_in(sequence.schema, self.new_oid().await?);
         let sequences = self.runner.shared.sequences_of(&sequence);
         sequences
-            .place(&self.engine().db, &sequence, position)
+            .initialize(&self.engine().db, &sequence, position)
             .await?;
         self.change.put_sequence(sequence)
     }

@@ -122,7 +122,7 @@ impl Ddl {
         table: &Arc<TableDesc>,
     ) -> Result<(), SqlError> {
         let owned = past.sequences.values();
-        let owned = owned.filter(|s| s.owned_by.is_some_and(|(of, _)| of == table.oid));
+        let owned = owned.filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table.oid));
         for old in owned {
             self.change.check_free(old.schema, &old.name)?;
             let mut sequence = old.as_ref().clone();

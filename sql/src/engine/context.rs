@@ -419,13 +419,18 @@ impl EvalContext for StatementContext {
         wait(self.bounds.run(all.map(Ok)))
     }
 
-    fn reset_statistics(&self, of: StatementFilter) -> Result<(), SqlError> {
-        let reset = self.shared.statistics(StatisticsOf { reset: Some(of) });
+    fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
+        let reset = self.shared.statistics(StatisticsOf {
+            reset: Some(filter),
+        });
         wait(self.bounds.run(reset.map(|_| Ok(()))))
     }
 
-    fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
-        wait(self.bounds.run(self.shared.engine.stored_bytes(of).boxed()))
+    fn stored_bytes(&self, object: Stored) -> Result<StoredBytes, SqlError> {
+        wait(
+            self.bounds
+                .run(self.shared.engine.stored_bytes(object).boxed()),
+        )
     }
 
     fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {

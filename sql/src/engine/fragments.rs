@@ -66,7 +66,7 @@ impl Engine {
             statement_time: 0,
             isolation: txn.options().isolation,
             read_only: true,
-            source_at: None,
+            source_as_of: None,
             txn,
         };
         let context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));

@@ -38,7 +38,10 @@ impl WaitObserver for LockLog {
             tracing::info!(target: STATEMENT_LOG, "process {pid} acquired {mode} on {object} after {ms:.3} ms");
             return;
         };
-        let pids: Vec<String> = blockers.iter().map(|of| of.session.to_string()).collect();
+        let pids: Vec<String> = blockers
+            .iter()
+            .map(|blocker| blocker.session.to_string())
+            .collect();
         let blocked = match pids.is_empty() {
             true => String::new(),
             false => format!(", blocked by process {}", pids.join(", ")),

@@ -75,7 +75,7 @@ impl Engine {
         bootstrap(&db).await?;
         let runtime = exec::Runtime::new(
             config.memory_bytes,
-            exec::SpillFiles::beside(&db, config.disk_bytes),
+            exec::SpillFiles::in_scratch_of(&db, config.disk_bytes),
             exec::ColumnCache::new(config.columns_bytes),
         )?;
         let threads = LongThreads::start().map_err(SqlError::internal)?;

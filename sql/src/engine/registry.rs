@@ -94,7 +94,7 @@ impl LocalSessions for Engine {
 
     fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
         match asked.reset {
-            Some(of) => self.statistics.reset(of),
+            Some(filter) => self.statistics.reset(filter),
             None => return self.statistics.all(),
         }
         Vec::new()
@@ -107,8 +107,8 @@ impl Engine {
         let (me, nodes) = (self.db.node().id(), self.db.node().router.view().nodes);
         let nodes = nodes
             .iter()
-            .filter(|of| of.row.state != NodeState::Gone && of.row.roles.query);
-        let nodes = nodes.map(|of| (of.row.place.node, of.alive));
+            .filter(|status| status.row.state != NodeState::Gone && status.row.roles.query);
+        let nodes = nodes.map(|status| (status.row.place.node, status.alive));
         nodes.filter(|(node, _)| *node != me).collect()
     }
 

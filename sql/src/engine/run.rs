@@ -34,7 +34,7 @@ pub(crate) struct Runner {
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
     /// The AS OF timestamp of a schema change's source query, if any.
-    pub(crate) source_at: Option<Timestamp>,
+    pub(crate) source_as_of: Option<Timestamp>,
 }
 
 /// The catalog rows of these tables, of their columns' user-defined types, and of further `types`. A statement must

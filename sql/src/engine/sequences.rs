@@ -199,7 +199,7 @@ impl Sequences {
 
     /// Writes the first position of a new storage. Like every position it is written outside of the
     /// user's transaction, whose `nextval` would otherwise neither see it nor let it commit.
-    pub(crate) async fn place(
+    pub(crate) async fn initialize(
         &self,
         db: &Db,
         sequence: &SequenceDesc,

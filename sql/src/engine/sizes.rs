@@ -10,17 +10,17 @@ use crate::types::stored::Stored;
 
 impl Engine {
     /// The current storage size of an object, regardless of the caller's snapshot.
-    pub(crate) async fn stored_bytes(&self, of: Stored) -> Result<StoredBytes, SqlError> {
+    pub(crate) async fn stored_bytes(&self, object: Stored) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
-        for span in self.spans_of(of).await? {
+        for span in self.spans_of(object).await? {
             sum += self.db.node().router.stored_bytes(span).await?;
         }
         Ok(sum)
     }
 
-    async fn spans_of(&self, of: Stored) -> Result<Vec<Span>, SqlError> {
+    async fn spans_of(&self, object: Stored) -> Result<Vec<Span>, SqlError> {
         let tables = Span::prefix(&[keys::TABLE]);
-        Ok(match of {
+        Ok(match object {
             Stored::Index { storage, id } => vec![keys::index_span(storage, id)],
             Stored::Database(database) => {
                 let txn = self.begin_reading().await?;
@@ -28,7 +28,7 @@ impl Engine {
                 let tables = catalog
                     .tables
                     .values()
-                    .filter(|of| of.kind == RelationKind::Table);
+                    .filter(|object| object.kind == RelationKind::Table);
                 let spans = tables.flat_map(|table| {
                     let ids = table
                         .indexes

@@ -84,9 +84,10 @@ impl Statistics {
         all
     }
 
-    pub(crate) fn reset(&self, of: StatementFilter) {
+    pub(crate) fn reset(&self, filter: StatementFilter) {
         let is_chosen = |(database, id): Key| {
-            of.database.is_none_or(|of| of == database) && of.id.is_none_or(|of| of == id)
+            filter.database.is_none_or(|filter| filter == database)
+                && filter.id.is_none_or(|filter| filter == id)
         };
         for shard in &self.shards {
             shard.lock().retain(|key, _| !is_chosen(*key));
@@ -136,6 +137,9 @@ mod tests {
         }
         let all = statistics.all();
         assert!((4_500..=SHARDS * SHARD_ENTRIES_MAX).contains(&all.len()));
-        assert_eq!(all.iter().find(|of| of.id == 0).unwrap().times.calls, 49);
+        assert_eq!(
+            all.iter().find(|entry| entry.id == 0).unwrap().times.calls,
+            49
+        );
     }
 }

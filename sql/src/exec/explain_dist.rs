@@ -88,7 +88,7 @@ impl DistOperator {
         Self {
             what: spread.what.clone(),
             me: spread.me,
-            here: spread.here.clone(),
+            here: spread.local_ranges.clone(),
             read_here: spread.read_here(),
             parts: parts.collect(),
         }

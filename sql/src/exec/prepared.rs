@@ -68,12 +68,12 @@ impl Executable {
             && *self.has_arrays.get_or_init(|| has_arrays(source.rel))
             && let Some(rel) = with_constant_arrays(source.rel, cx)
         {
-            return build::plan(&rel, &source.wanted, &sizes).map(Arc::new);
+            return build::plan(&rel, &source.needed_columns, &sizes).map(Arc::new);
         }
         if let Some(plan) = self.plan.get() {
             return Ok(Arc::clone(plan));
         }
-        let made = build::plan(source.rel, &source.wanted, &sizes)?;
+        let made = build::plan(source.rel, &source.needed_columns, &sizes)?;
         Ok(Arc::clone(self.plan.get_or_init(|| Arc::new(made))))
     }
 }
@@ -129,5 +129,5 @@ pub struct StatementSource<'a> {
     /// The relation.
     pub rel: &'a Rel,
     /// The columns that the statement needs.
-    pub wanted: Vec<Column>,
+    pub needed_columns: Vec<Column>,
 }

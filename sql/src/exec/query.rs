@@ -122,7 +122,7 @@ pub async fn run(
     let plan = executable.plan(
         &StatementSource {
             rel: &query.rel,
-            wanted: wanted.clone(),
+            needed_columns: wanted.clone(),
         },
         &cx,
     )?;

@@ -44,7 +44,7 @@ struct Shared {
 
 impl SpillFiles {
     /// Spills to the store's scratch directory, up to `bytes_max` in total.
-    pub fn beside(store: &Db, bytes_max: u64) -> Self {
+    pub fn in_scratch_of(store: &Db, bytes_max: u64) -> Self {
         let (scratch, store) = (store.scratch(), store.clone());
         Self::new(scratch, Box::new(move || store.disk_stats()), bytes_max)
     }

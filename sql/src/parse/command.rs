@@ -19,7 +19,7 @@ const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
 ];
 
 /// Consumes the remaining tokens of an unsupported statement.
-pub(super) fn rest(p: &mut Parser<'_>, what: &'static str) -> Statement {
+pub(super) fn skip_unsupported(p: &mut Parser<'_>, what: &'static str) -> Statement {
     while !p.finished() {
         p.advance();
     }
@@ -57,18 +57,18 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
             p.advance();
             utility::declare(p)
         }
-        "merge" => Ok(rest(p, "MERGE")),
-        "grant" => Ok(rest(p, "GRANT")),
-        "revoke" => Ok(rest(p, "REVOKE")),
-        "do" => Ok(rest(p, "DO")),
-        "call" => Ok(rest(p, "CALL")),
-        "reindex" => Ok(rest(p, "REINDEX")),
-        "cluster" => Ok(rest(p, "CLUSTER")),
+        "merge" => Ok(skip_unsupported(p, "MERGE")),
+        "grant" => Ok(skip_unsupported(p, "GRANT")),
+        "revoke" => Ok(skip_unsupported(p, "REVOKE")),
+        "do" => Ok(skip_unsupported(p, "DO")),
+        "call" => Ok(skip_unsupported(p, "CALL")),
+        "reindex" => Ok(skip_unsupported(p, "REINDEX")),
+        "cluster" => Ok(skip_unsupported(p, "CLUSTER")),
         "refresh" => object::refresh(p),
-        "reassign" => Ok(rest(p, "REASSIGN OWNED")),
-        "security" => Ok(rest(p, "SECURITY LABEL")),
-        "import" => Ok(rest(p, "IMPORT FOREIGN SCHEMA")),
-        "load" => Ok(rest(p, "LOAD")),
+        "reassign" => Ok(skip_unsupported(p, "REASSIGN OWNED")),
+        "security" => Ok(skip_unsupported(p, "SECURITY LABEL")),
+        "import" => Ok(skip_unsupported(p, "IMPORT FOREIGN SCHEMA")),
+        "load" => Ok(skip_unsupported(p, "LOAD")),
         _ => p.unexpected(),
     }
 }
@@ -94,7 +94,7 @@ fn explain(p: &mut Parser<'_>) -> Parse<Statement> {
 fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
     p.advance();
     if p.at(&["transaction"]) {
-        return Ok(rest(p, "PREPARE TRANSACTION"));
+        return Ok(skip_unsupported(p, "PREPARE TRANSACTION"));
     }
     let name = p.column_id()?.value;
     let types = match p.peek().token {
@@ -127,7 +127,7 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
         }
         "commit" | "end" => {
             if p.at(&["prepared"]) {
-                return Ok(Some(rest(p, "COMMIT PREPARED")));
+                return Ok(Some(skip_unsupported(p, "COMMIT PREPARED")));
             }
             utility::skip_work_keyword(p);
             Statement::Commit {
@@ -137,7 +137,7 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
         "rollback" | "abort" => {
             let out = utility::rollback(p)?;
             if matches!(out, Statement::Unsupported(_)) {
-                rest(p, "ROLLBACK PREPARED")
+                skip_unsupported(p, "ROLLBACK PREPARED")
             } else {
                 out
             }
@@ -238,7 +238,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         return user_type::create(p);
     }
     if p.at(&["role", "postgres"]) {
-        rest(p, "CREATE ROLE");
+        skip_unsupported(p, "CREATE ROLE");
         return Ok(Statement::CreateFirstRole);
     }
     if p.at(&["extension", "if", "not", "exists", "pg_stat_statements"])
@@ -287,7 +287,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         _ => None,
     };
     if let Some(what) = unsupported {
-        return Ok(rest(p, what));
+        return Ok(skip_unsupported(p, what));
     }
     p.advance();
     let statement = match word.as_str() {
@@ -345,7 +345,7 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         }
         _ => return p.unexpected(),
     };
-    Ok(rest(p, what))
+    Ok(skip_unsupported(p, what))
 }
 
 fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
@@ -362,14 +362,14 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         return Ok(if p.finished() {
             Statement::KeepFirstRole
         } else {
-            rest(p, "ALTER ROLE")
+            skip_unsupported(p, "ALTER ROLE")
         });
     }
     let what = match p.word().unwrap_or("") {
         "table" => {
             p.advance();
             if p.at(&["all"]) {
-                return Ok(rest(p, "ALTER TABLE ALL"));
+                return Ok(skip_unsupported(p, "ALTER TABLE ALL"));
             }
             return table::alter_table(p, ObjectKind::Table);
         }
@@ -416,5 +416,5 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),
     };
-    Ok(rest(p, what))
+    Ok(skip_unsupported(p, what))
 }

@@ -8,7 +8,7 @@
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 
 /// Longest identifier in bytes (NAMEDATALEN - 1).
@@ -48,7 +48,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let mut lexer = Lexer { text, chars, at: 0 };
     let mut out =
         Vec::with_capacity((text.len() / 4).min(memory_limit::LARGE / size_of::<Lexed>()));
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     while let Some(lexed) = lexer.next()? {
         steps.step()?;
         if out.len() == out.capacity() {

@@ -118,15 +118,15 @@ mod tests {
 
     #[test]
     fn constants_case_and_spacing_do_not_count() {
-        let of = |sql| fingerprint_of_text(sql).unwrap();
-        let first = of("UPDATE t SET a = a + 1 WHERE b = 'x'");
+        let hash_of = |sql| fingerprint_of_text(sql).unwrap();
+        let first = hash_of("UPDATE t SET a = a + 1 WHERE b = 'x'");
         assert_eq!(
             first,
-            of("update \"t\"\n set a=a + -2.5 /* c */ where b = $$y$$")
+            hash_of("update \"t\"\n set a=a + -2.5 /* c */ where b = $$y$$")
         );
-        assert_ne!(first, of("UPDATE t SET a = a - 1 WHERE b = 'x'"));
-        assert_ne!(first, of("UPDATE \"T\" SET a = a + 1 WHERE b = 'x'"));
-        assert_ne!(of("SELECT a, bc"), of("SELECT ab, c"));
+        assert_ne!(first, hash_of("UPDATE t SET a = a - 1 WHERE b = 'x'"));
+        assert_ne!(first, hash_of("UPDATE \"T\" SET a = a + 1 WHERE b = 'x'"));
+        assert_ne!(hash_of("SELECT a, bc"), hash_of("SELECT ab, c"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use sqlparser::tokenizer::Token;
 
-use super::command::rest;
+use super::command::skip_unsupported;
 use super::cursor::{Parse, Parser};
 use super::statement::{SchemaChange, Statement};
 
@@ -35,7 +35,7 @@ pub struct NewLabel {
 pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.qualified()?;
     if !p.eat(&["as", "enum"]) {
-        return Ok(rest(p, "CREATE TYPE other than AS ENUM"));
+        return Ok(skip_unsupported(p, "CREATE TYPE other than AS ENUM"));
     }
     let labels = p.parens(|p| match p.ahead(0) {
         Token::RParen => Ok(Vec::new()),
@@ -70,7 +70,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     } else if p.eat(&["owner", "to"]) {
         AlterType::Owner(p.label()?.value)
     } else if p.at(&["set"]) || p.word_at(1) == Some("attribute") {
-        return Ok(rest(p, "this form of ALTER TYPE"));
+        return Ok(skip_unsupported(p, "this form of ALTER TYPE"));
     } else {
         p.eat(&["drop"]);
         return p.unexpected();

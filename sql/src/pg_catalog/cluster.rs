@@ -116,23 +116,23 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
             SpanReport::Gap(start, end) => (start, end, None),
         };
         let table = storages.table(start);
-        let of = |value: fn(&RangeReport) -> Datum| range.map_or(NULL, value);
+        let reported = |value: fn(&RangeReport) -> Datum| range.map_or(NULL, value);
         vec![
-            of(|range| number(range.descriptor.range)),
+            reported(|range| number(range.descriptor.range)),
             t(storages.text(start, eval)),
             t(storages.text(end, eval)),
             t_or_null(table.map(|table| table.schema_name.as_str())),
             t_or_null(table.map(|table| table.name.as_str())),
-            of(|range| number(range.descriptor.generation)),
-            of(|range| number(range.leader.place.node.0)),
-            of(|range| {
+            reported(|range| number(range.descriptor.generation)),
+            reported(|range| number(range.leader.place.node.0)),
+            reported(|range| {
                 let members = range.membership.members.values();
                 let mut nodes: Vec<_> = members.map(|place| place.node.0).collect();
                 nodes.sort_unstable();
                 array(Oid::INT8, nodes.into_iter().map(number).collect())
             }),
-            of(|range| number(range.bytes)),
-            of(|range| b(range.settled)),
+            reported(|range| number(range.bytes)),
+            reported(|range| b(range.settled)),
         ]
     };
     Ok(span_reports(overview).into_iter().map(row).collect())
@@ -170,9 +170,9 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
         rows.push(vec![number(range), t(what), t(why)]);
     };
     for begun in &overview.moves {
-        let of = |range: &&RangeReport| range.descriptor.range == begun.range;
+        let is_moving = |range: &&RangeReport| range.descriptor.range == begun.range;
         let text = |key: &[u8]| storages.text(key, eval);
-        let what = altered(begun, overview.ranges.iter().find(of), text);
+        let what = altered(begun, overview.ranges.iter().find(is_moving), text);
         add(begun.range, what, begun.why.clone());
     }
     for range in &overview.ranges {

@@ -223,13 +223,14 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 0,
                 "n",
             ));
-            for (of, columns, how) in [
+            for (relation, columns, how) in [
                 (&**table, &key.columns, "a"),
                 (parent, &key.parent_columns, "n"),
             ] {
-                let attnums = of.columns_at(columns).map(|c| i32::from(c.attnum));
-                edges
-                    .extend(attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, of.oid, n, how)));
+                let attnums = relation.columns_at(columns).map(|c| i32::from(c.attnum));
+                edges.extend(
+                    attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, relation.oid, n, how)),
+                );
             }
         }
     }

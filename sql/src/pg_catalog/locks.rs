@@ -51,7 +51,8 @@ pub(super) fn pg_locks(
         let (advisory, database) = named(&lock.key).unzip();
         let table = storages.table(&lock.key);
         let kind = advisory.map_or("tuple", |_| "advisory");
-        let of = |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
+        let advisory_field =
+            |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
         vec![
             t(kind),
             database.or(table.map(|_| catalog.database)).map_or(NULL, o),
@@ -60,9 +61,9 @@ pub(super) fn pg_locks(
             NULL,
             NULL,
             NULL,
-            of(|lock| n(lock.class)),
-            of(|lock| n(lock.object)),
-            of(|lock| Datum::Int2(lock.numbers.into())),
+            advisory_field(|lock| n(lock.class)),
+            advisory_field(|lock| n(lock.object)),
+            advisory_field(|lock| Datum::Int2(lock.numbers.into())),
             t(format!("{}/{}", owner.node.0, owner.txn.0)),
             i4(owner.session),
             t(lock_mode(&lock.key, lock.strength)),

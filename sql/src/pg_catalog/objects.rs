@@ -55,7 +55,7 @@ static OPCLASS: LazyLock<Vec<OpClass>> = LazyLock::new(|| {
 
 /// The b-tree operator class that an index on a column of that type uses.
 pub(super) fn default_opclass(ty: Oid) -> Oid {
-    let of = |ty: Oid| {
+    let class_of = |ty: Oid| {
         OPCLASS
             .iter()
             .find(|c| c.default && c.input == ty)
@@ -67,7 +67,9 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
         other if other.is_enum() => Oid::ANYENUM,
         other => other,
     };
-    of(base).or_else(|| of(Oid::ANYARRAY)).unwrap_or_default()
+    class_of(base)
+        .or_else(|| class_of(Oid::ANYARRAY))
+        .unwrap_or_default()
 }
 
 pub(super) fn pg_opclass(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

@@ -106,7 +106,10 @@ pub(super) fn tablespace_size(
     (name, oid): (Option<&str>, Oid),
 ) -> Result<Datum, SqlError> {
     let mut known = TABLESPACES.into_iter();
-    match (known.find(|of| of.0 == oid || Some(of.1) == name), name) {
+    match (
+        known.find(|entry| entry.0 == oid || Some(entry.1) == name),
+        name,
+    ) {
         (Some((.., stored)), _) => Ok(number(cx.stored_bytes(stored)?.total())),
         (None, None) => Ok(NULL),
         (None, Some(name)) => Err(SqlError::new(
@@ -130,7 +133,9 @@ pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<V
     };
     let mut rows = Vec::new();
     let tables = catalog.tables.values().map(AsRef::as_ref);
-    for table in tables.filter(|of| of.kind == RelationKind::Table && of.schema != TEMPORARY) {
+    for table in tables
+        .filter(|relation| relation.kind == RelationKind::Table && relation.schema != TEMPORARY)
+    {
         rows.push(row(
             "table",
             Some(table),

@@ -263,23 +263,23 @@ fn definitions() {
         Datum::Text(text) => text.to_string(),
         other => format!("{other:?}"),
     };
-    let of = |oid: u32| [Datum::Oid(Oid(oid))];
+    let oid_args = |oid: u32| [Datum::Oid(Oid(oid))];
     assert_eq!(
-        text_of_call("pg_get_indexdef", &of(20_004)),
+        text_of_call("pg_get_indexdef", &oid_args(20_004)),
         "CREATE INDEX thing_i ON public.thing USING btree (price DESC, \"Label\")"
     );
     let second = [Datum::Oid(Oid(20_004)), Datum::Int4(2), Datum::Bool(true)];
     assert_eq!(text_of_call("pg_get_indexdef", &second), "\"Label\"");
     assert_eq!(
-        text_of_call("pg_get_constraintdef", &of(20_003)),
+        text_of_call("pg_get_constraintdef", &oid_args(20_003)),
         "PRIMARY KEY (id)"
     );
     assert_eq!(
-        text_of_call("pg_get_constraintdef", &of(20_005)),
+        text_of_call("pg_get_constraintdef", &oid_args(20_005)),
         "CHECK ((price > 0.5) AND (\"Label\" <> 'id'))"
     );
     assert_eq!(
-        text_of_call("pg_get_viewdef", &of(20_010)),
+        text_of_call("pg_get_viewdef", &oid_args(20_010)),
         " SELECT id FROM thing;"
     );
     let args = [Datum::text("public.thing"), Datum::text("id")];
@@ -301,8 +301,11 @@ fn definitions() {
         ),
         "a label"
     );
-    assert_eq!(text_of_call("pg_get_userbyid", &of(10)), "postgres");
-    assert_eq!(text_of_call("pg_get_userbyid", &of(99)), "unknown (OID=99)");
+    assert_eq!(text_of_call("pg_get_userbyid", &oid_args(10)), "postgres");
+    assert_eq!(
+        text_of_call("pg_get_userbyid", &oid_args(99)),
+        "unknown (OID=99)"
+    );
     assert!(describe(&s, &CONTEXT, &["public".to_owned()], "no_such_thing", &[]).is_err());
 }
 

@@ -164,7 +164,7 @@ pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan
 
 /// An empty plan if a condition is constant false or NULL. The input is then never evaluated, so it cannot
 /// fail.
-pub(super) fn nothing(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
+pub(super) fn empty_if_false(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
     let is_never = |condition: &Expr| {
         let constant = matches!(condition, Expr::Const(..));
         constant && !matches!(condition, Expr::Const(Datum::Bool(true), _))
@@ -178,7 +178,7 @@ pub(super) fn nothing(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
 
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
-    if let Some(plan) = nothing(rel, &conditions) {
+    if let Some(plan) = empty_if_false(rel, &conditions) {
         return plan;
     }
     match rel {

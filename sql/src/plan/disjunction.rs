@@ -32,8 +32,8 @@ pub(super) fn factor(branches: &[Expr], out: &mut Vec<Expr>) {
     }
 }
 
-/// The condition that an OR implies for the columns `of` one relation, if every branch constrains them.
-pub(super) fn implied(condition: &Expr, of: &BTreeSet<ColId>) -> Option<Expr> {
+/// The condition that an OR implies for the `columns` of one relation, if every branch constrains them.
+pub(super) fn implied(condition: &Expr, columns: &BTreeSet<ColId>) -> Option<Expr> {
     let Expr::Or(branches) = condition else {
         return None;
     };
@@ -41,7 +41,10 @@ pub(super) fn implied(condition: &Expr, of: &BTreeSet<ColId>) -> Option<Expr> {
         let mut own = conjuncts_of(branch);
         own.retain(|c| {
             let used = free::of_expr(c);
-            !used.is_empty() && used.is_subset(of) && !c.has_subquery() && !free::is_volatile(c)
+            !used.is_empty()
+                && used.is_subset(columns)
+                && !c.has_subquery()
+                && !free::is_volatile(c)
         });
         (!own.is_empty()).then(|| all_of(own))
     };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::access;
-use super::build::{Sizes, build, extract, filter, ids, nothing};
+use super::build::{Sizes, build, empty_if_false, extract, filter, ids};
 use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
@@ -16,7 +16,7 @@ use crate::types::registry::Comparison;
 pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     let mut leaves = Vec::new();
     flatten(rel, &mut leaves, &mut conditions);
-    if let Some(plan) = nothing(rel, &conditions) {
+    if let Some(plan) = empty_if_false(rel, &conditions) {
         return plan;
     }
     let outputs: Vec<BTreeSet<ColId>> = leaves.iter().map(|l| ids(&l.output())).collect();
@@ -47,8 +47,8 @@ pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> 
     // The first in FROM order unless another one is much smaller.
     let smallest = (0..left.len())
         .min_by(|a, b| {
-            let of = |i: usize| left.get(i).map_or(f64::MAX, rows);
-            of(*a).total_cmp(&of(*b))
+            let rows_at = |i: usize| left.get(i).map_or(f64::MAX, rows);
+            rows_at(*a).total_cmp(&rows_at(*b))
         })
         .unwrap_or(0);
     let first = match (left.first().map(rows), left.get(smallest).map(rows)) {

@@ -115,7 +115,7 @@ fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<V
             (access.index.as_ref(), access.equal.len())
         }
     };
-    let of = |position: usize| -> Option<ColId> {
+    let column_at = |position: usize| -> Option<ColId> {
         let at = scan.positions.iter().position(|p| *p == position)?;
         columns.get(at).map(|c| c.id)
     };
@@ -123,7 +123,9 @@ fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<V
     match index {
         None => {
             for position in scan.table.storage_key.iter().skip(fixed) {
-                let Some(column) = of(*position) else { break };
+                let Some(column) = column_at(*position) else {
+                    break;
+                };
                 order.push(Ordered {
                     column,
                     descending: false,
@@ -133,7 +135,9 @@ fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<V
         }
         Some(index) => {
             for c in index.columns.iter().skip(fixed) {
-                let Some(column) = of(c.column) else { break };
+                let Some(column) = column_at(c.column) else {
+                    break;
+                };
                 let not_null = scan.table.columns.get(c.column).is_some_and(|d| d.not_null);
                 order.push(Ordered {
                     column,

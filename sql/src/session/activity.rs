@@ -21,7 +21,7 @@ const SHOWN_BYTES_MAX: usize = 1_023;
 const LOGGED_BYTES_MAX: usize = 64 << 10;
 
 /// The whole characters within the first `bytes` of a text.
-fn beginning(text: &str, bytes: usize) -> &str {
+fn truncated(text: &str, bytes: usize) -> &str {
     let end = text.floor_char_boundary(bytes);
     text.get(..end).unwrap_or_default()
 }
@@ -51,7 +51,7 @@ impl Session {
         activity.query_started = Some(now);
         activity.transaction_started.get_or_insert(now);
         activity.query.clear();
-        activity.query.push_str(beginning(text, SHOWN_BYTES_MAX));
+        activity.query.push_str(truncated(text, SHOWN_BYTES_MAX));
     }
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
@@ -72,14 +72,14 @@ impl Session {
     pub(super) fn note_start(&mut self, parsed: &Parsed) {
         self.start_counting(parsed);
         let values = self.shared.values();
-        let is_logged = values.logged != LoggedStatements::None
-            && values.logged >= self.kind_of(&parsed.statement);
+        let is_logged = values.log_statement != LoggedStatements::None
+            && values.log_statement >= self.kind_of(&parsed.statement);
         if is_logged {
-            let text = beginning(&parsed.text, LOGGED_BYTES_MAX);
+            let text = truncated(&parsed.text, LOGGED_BYTES_MAX);
             tracing::info!(target: STATEMENT_LOG, pid = self.shared.pid, "statement: {text:?}");
         }
-        self.timed = values
-            .logged_from
+        self.duration_log = values
+            .log_min_duration
             .map(|limit| (Arc::clone(&parsed.text), limit));
     }
 
@@ -87,12 +87,12 @@ impl Session {
     /// statement if it took at least `log_min_duration_statement`.
     pub fn note_end(&mut self, duration: Duration, rows: Option<u64>) {
         self.end_counting(duration, rows);
-        if let Some((text, limit)) = self.timed.take()
+        if let Some((text, limit)) = self.duration_log.take()
             && duration >= limit
         {
             let (ms, text) = (
                 duration.as_secs_f64() * 1e3,
-                beginning(&text, LOGGED_BYTES_MAX),
+                truncated(&text, LOGGED_BYTES_MAX),
             );
             let pid = self.shared.pid;
             tracing::info!(target: STATEMENT_LOG, pid, "duration: {ms:.3} ms  statement: {text:?}");
@@ -134,15 +134,18 @@ impl Session {
     pub(super) fn start_counting(&mut self, parsed: &Parsed) {
         let counted = match &parsed.statement {
             Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,
-            Statement::Execute(execute) => self.statements.get(&execute.name).map(|of| &*of.parsed),
+            Statement::Execute(execute) => self
+                .statements
+                .get(&execute.name)
+                .map(|prepared| &*prepared.parsed),
             _ => Some(parsed),
         };
-        self.counted = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
+        self.statistics_key = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
     }
 
     /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
     pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
-        if let (Some((id, text)), Some(rows)) = (self.counted.take(), rows) {
+        if let (Some((id, text)), Some(rows)) = (self.statistics_key.take(), rows) {
             let key = (self.shared.catalog.database, id);
             self.shared
                 .engine
@@ -153,7 +156,7 @@ impl Session {
 
     /// The fingerprint of the statement that runs, for [`Self::count_more`].
     pub fn fingerprint(&self) -> Option<i64> {
-        self.counted.as_ref().map(|(id, _)| *id)
+        self.statistics_key.as_ref().map(|(id, _)| *id)
     }
 
     /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.

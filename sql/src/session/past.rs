@@ -66,7 +66,7 @@ impl Runner {
     pub(crate) async fn in_the_past(
         &self,
     ) -> Result<Option<(Self, Arc<CatalogSnapshot>)>, SqlError> {
-        match self.source_at {
+        match self.source_as_of {
             Some(at) => self.as_of(at).await.map(Some),
             None => Ok(None),
         }
@@ -88,7 +88,7 @@ impl Runner {
         let reader = Self {
             txn,
             read_only: true,
-            source_at: None,
+            source_as_of: None,
             ..self.clone()
         };
         Ok((reader, catalog))
@@ -143,7 +143,7 @@ impl Session {
         ) {
             // The table is created at the current time, from historical data.
             let at = self.moment_of(when, params, types).await?;
-            self.source_at = Some(at);
+            self.source_as_of = Some(at);
             return Ok(());
         }
         let reads = matches!(

@@ -344,18 +344,21 @@ mod tests {
     #[test]
     fn a_digest_knows_rows_and_not_their_order() {
         let row = |n: i64, text: &str| vec![Datum::Int8(n), Datum::text(text)];
-        let of = |rows: &[Vec<Datum>]| {
+        let digest_of = |rows: &[Vec<Datum>]| {
             let mut digest = Digest::default();
             digest.add(Some(&RowBatch::Rows(rows.to_vec())), &[]);
             digest.add(None, &[]);
             digest
         };
-        let one = of(&[row(1, "a"), row(2, "b")]);
-        assert_eq!(one, of(&[row(2, "b"), row(1, "a")]));
-        assert_ne!(one, of(&[row(2, "a"), row(1, "b")]));
-        assert_ne!(one, of(&[row(1, "a")]));
-        assert_ne!(of(&[vec![Datum::Null]]), of(&[vec![Datum::text("NULL")]]));
+        let one = digest_of(&[row(1, "a"), row(2, "b")]);
+        assert_eq!(one, digest_of(&[row(2, "b"), row(1, "a")]));
+        assert_ne!(one, digest_of(&[row(2, "a"), row(1, "b")]));
+        assert_ne!(one, digest_of(&[row(1, "a")]));
+        assert_ne!(
+            digest_of(&[vec![Datum::Null]]),
+            digest_of(&[vec![Datum::text("NULL")]])
+        );
         let many = vec![row(1, "a"); 10_001];
-        assert!(!of(&many).ended, "so many rows are not looked at");
+        assert!(!digest_of(&many).ended, "so many rows are not looked at");
     }
 }

@@ -94,12 +94,12 @@ pub struct Session {
     pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
-    pub(super) source_at: Option<Timestamp>,
+    pub(super) source_as_of: Option<Timestamp>,
     deadline: Option<Instant>,
     /// The running statement and its `log_min_duration_statement`, if enabled.
-    pub(super) timed: Option<(Arc<str>, Duration)>,
+    pub(super) duration_log: Option<(Arc<str>, Duration)>,
     /// The fingerprint and the text under which it counts in `pg_stat_statements`.
-    pub(super) counted: Option<(i64, Arc<str>)>,
+    pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Pipelined statements, starting with the next to run; empty if no others follow that one.
     pub(super) ahead: VecDeque<Next>,
     _listing: Registration,
@@ -120,10 +120,10 @@ impl Session {
             has_open_readers: false,
             result_catalog: None,
             statement_time: now_micros(),
-            source_at: None,
+            source_as_of: None,
             deadline: None,
-            timed: None,
-            counted: None,
+            duration_log: None,
+            statistics_key: None,
             ahead: VecDeque::new(),
         }
     }
@@ -283,7 +283,7 @@ impl Session {
     /// Sets the start time and deadline of a new statement.
     pub(crate) fn begin_command(&mut self) {
         self.statement_time = now_micros();
-        self.source_at = None;
+        self.source_as_of = None;
         self.begin_bounds();
     }
 
@@ -319,7 +319,7 @@ impl Session {
         if values.logs_lock_waits {
             txn.observe_waits(LockLog::of(&shared));
         }
-        let source_at = self.source_at;
+        let source_as_of = self.source_as_of;
         let tx = self.transaction();
         if tx.statements == 0 && !tx.block {
             tx.time = statement_time;
@@ -333,7 +333,7 @@ impl Session {
             statement_time,
             isolation: tx.isolation,
             read_only: tx.read_only,
-            source_at,
+            source_as_of,
         }
     }
 

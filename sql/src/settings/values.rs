@@ -29,9 +29,9 @@ pub(crate) struct Values {
     /// `idle_session_timeout`, 0 for none.
     pub(crate) idle_session_timeout_ms: u64,
     /// `log_statement`.
-    pub(crate) logged: LoggedStatements,
+    pub(crate) log_statement: LoggedStatements,
     /// `log_min_duration_statement`.
-    pub(crate) logged_from: Option<Duration>,
+    pub(crate) log_min_duration: Option<Duration>,
     /// `log_lock_waits`.
     pub(crate) logs_lock_waits: bool,
     /// `deadlock_timeout`; deadlock detection itself runs sooner.
@@ -74,8 +74,8 @@ impl Default for Values {
             lock_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
-            logged: LoggedStatements::None,
-            logged_from: None,
+            log_statement: LoggedStatements::None,
+            log_min_duration: None,
             logs_lock_waits: false,
             deadlock_timeout_ms: 1_000,
             isolation: IsolationLevel::Serializable,
@@ -142,7 +142,7 @@ impl Values {
             "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = number(),
             "idle_session_timeout" => self.idle_session_timeout_ms = number(),
             "log_statement" => {
-                self.logged = match canonical {
+                self.log_statement = match canonical {
                     "ddl" => LoggedStatements::Ddl,
                     "mod" => LoggedStatements::Mod,
                     "all" => LoggedStatements::All,
@@ -150,7 +150,7 @@ impl Values {
                 };
             }
             "log_min_duration_statement" => {
-                self.logged_from = canonical.parse().ok().map(Duration::from_millis);
+                self.log_min_duration = canonical.parse().ok().map(Duration::from_millis);
             }
             "log_lock_waits" => self.logs_lock_waits = canonical == "on",
             "deadlock_timeout" => self.deadlock_timeout_ms = number(),

@@ -19,7 +19,7 @@ pub(crate) fn damaged() -> SqlError {
 impl Representation {
     /// `None` for types that no column can have.
     pub fn of_column(oid: Oid) -> Option<Self> {
-        Some(Self::of(oid)).filter(|of| *of != Self::Record)
+        Some(Self::of(oid)).filter(|stored| *stored != Self::Record)
     }
 
     /// Bytes of the fixed slot; `None` for variable length.

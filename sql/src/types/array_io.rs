@@ -8,8 +8,8 @@ use super::io;
 use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::{Steps, push_escaped};
-use crate::memory_limit::{Growth, Written};
+use crate::interrupt::{InterruptCounter, push_escaped};
+use crate::memory_limit::{GrowthCheck, Written};
 use crate::{interrupt, memory_limit};
 
 const DIMS_MAX: usize = 6;
@@ -28,8 +28,8 @@ struct Parser<'a> {
     element: PgType,
     cx: &'a dyn EvalContext,
     items: Vec<Datum>,
-    steps: Steps,
-    growth: Growth,
+    steps: InterruptCounter,
+    growth: GrowthCheck,
     lengths: Vec<Option<i32>>,
     /// Nesting depth of the elements.
     leaf: Option<usize>,
@@ -49,8 +49,8 @@ pub(super) fn parse(
         element,
         cx,
         items: Vec::new(),
-        steps: Steps::default(),
-        growth: Growth::default(),
+        steps: InterruptCounter::default(),
+        growth: GrowthCheck::default(),
         lengths: Vec::new(),
         leaf: None,
     };
@@ -279,7 +279,8 @@ impl Parser<'_> {
         };
         self.items.push(datum);
         self.steps.step()?;
-        self.growth.at(self.items.len() * size_of::<Datum>())
+        self.growth
+            .check_size(self.items.len() * size_of::<Datum>())
     }
 }
 
@@ -404,7 +405,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs {
             // Each level of nesting doubles the quotes.
-            let _room = memory_limit::take(text.len() * 4).map_err(interrupt::unwind);
+            let _reservation = memory_limit::take(text.len() * 4).map_err(interrupt::unwind);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));
             push_escaped(text, escape, &mut escaped);

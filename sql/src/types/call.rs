@@ -24,7 +24,7 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     };
     let value = if args.iter().any(is_large) {
         cx.check_cancelled()?;
-        let _room = reserve_result(function, args)?;
+        let _reservation = reserve_result(function, args)?;
         catch_interrupt(|| eval(cx, args))??
     } else if function.is_long {
         catch_interrupt(|| eval(cx, args))??

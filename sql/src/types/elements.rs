@@ -10,7 +10,7 @@ use super::datum::Datum;
 use super::oid::Oid;
 use super::sort_key;
 use crate::error::SqlError;
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 
 /// Arrays up to this length are searched linearly.
 const LINEAR_SEARCH_MAX: usize = 8;
@@ -97,7 +97,7 @@ impl ElementSet {
         ty: Oid,
         items: impl Iterator<Item = &'a Datum>,
     ) -> Result<Self, SqlError> {
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         let mut known = Self {
             array,
             ty,

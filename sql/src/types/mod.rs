@@ -66,7 +66,7 @@ pub use datum::{Datum, Interval};
 pub use format_type::format_type;
 pub(crate) use functions::SEQUENCE_COLUMNS;
 pub use numeric::Numeric;
-pub use oid::{OWN_BLANKS, Oid, PgType};
+pub use oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 pub use other::OtherValue;
 pub(crate) use other::TypeOps;
 pub use record::{RecordValue, RowNames};

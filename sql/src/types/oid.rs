@@ -15,14 +15,14 @@ pub struct PgType {
     /// Row of pg_type.
     pub oid: Oid,
     /// PostgreSQL's encoding of the modifier (length + 4 and so on); -1 for none. Values below -1 also mean
-    /// none, but record the padding: [`OWN_BLANKS`], or the negated typmod of the source `char(n)` (see
+    /// none, but record the padding: [`KEEPS_BLANKS_TYPMOD`], or the negated typmod of the source `char(n)` (see
     /// [`PgType::blanks`]).
     pub typmod: i32,
 }
 
 /// The typmod of `bpchar` values that include their trailing blanks, because their widths differ. The blanks
 /// are for output only: comparison and storage trim them.
-pub const OWN_BLANKS: i32 = -2;
+pub const KEEPS_BLANKS_TYPMOD: i32 = -2;
 
 impl PgType {
     /// The type without a modifier.
@@ -60,9 +60,9 @@ impl PgType {
     pub fn mixed(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
         let made = Self::made_of(oid, values.clone());
-        let is_filled = |ty: Self| ty.blanks().is_some() || ty.typmod == OWN_BLANKS;
+        let is_filled = |ty: Self| ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
         match made.typmod == -1 && oid == Oid::BPCHAR && values.clone().any(is_filled) {
-            true => Self::with_typmod(oid, OWN_BLANKS),
+            true => Self::with_typmod(oid, KEEPS_BLANKS_TYPMOD),
             false => made,
         }
     }
@@ -70,7 +70,7 @@ impl PgType {
     /// The type to coerce operands to for a result of this type: they keep their typmods, or are padded.
     pub fn of_operands(self) -> Self {
         match self.typmod {
-            OWN_BLANKS => self,
+            KEEPS_BLANKS_TYPMOD => self,
             _ => Self::new(self.oid),
         }
     }

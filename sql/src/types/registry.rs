@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::advisory::AdvisoryCall;
 use super::backend::{Backend, Signal};
 use super::datum::Datum;
-use super::oid::{OWN_BLANKS, Oid, PgType};
+use super::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use super::statistics::{StatementFilter, StatementStatistics};
 use super::stored::Stored;
 use super::user::{NoUserTypes, UserTypes};
@@ -311,7 +311,7 @@ impl Function {
     /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
         let depends_on_type = match ty.oid {
-            Oid::BPCHAR => ty.blanks().is_some() || ty.typmod == OWN_BLANKS,
+            Oid::BPCHAR => ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD,
             Oid::REGCLASS
             | Oid::REGTYPE
             | Oid::REGPROC

@@ -27,7 +27,7 @@ impl Generator<'_> {
 
     /// A random type; comparable where asked for.
     pub(super) fn any_type(&mut self, is_comparable: bool) -> Type {
-        let ty = self.random.one(TYPES);
+        let ty = self.random.one_of(TYPES);
         if is_comparable && !ty.is_comparable() {
             return Type::Int4;
         }
@@ -121,7 +121,7 @@ impl Generator<'_> {
             10 => return Expression::form(Type::Bool, "({} IS NOT NULL)", vec![left]),
             11 => {
                 let bounds = vec![left, self.leaf(ty).tree, self.leaf(ty).tree];
-                let form = self.random.one([
+                let form = self.random.one_of([
                     "({} BETWEEN {} AND {})",
                     "({} NOT BETWEEN SYMMETRIC {} AND {})",
                 ]);
@@ -130,7 +130,7 @@ impl Generator<'_> {
             _ => {
                 let count = 1 + self.random.below(4);
                 let list = (0..count).map(|_| self.leaf(ty).tree).collect();
-                let form = self.random.one(["({} IN ({}))", "({} NOT IN ({}))"]);
+                let form = self.random.one_of(["({} IN ({}))", "({} NOT IN ({}))"]);
                 return Expression::form(Type::Bool, form, vec![left, Tree::list(", ", 1, list)]);
             }
         };
@@ -191,7 +191,7 @@ impl Generator<'_> {
             "least({}, {})",
         ];
         let form = match ty.is_comparable() {
-            true => self.random.one(forms),
+            true => self.random.one_of(forms),
             false => forms[0],
         };
         Expression::form(ty, form, vec![left.tree, right.tree]).with_bits(bits)

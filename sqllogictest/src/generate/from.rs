@@ -14,7 +14,7 @@ impl Generator<'_> {
     pub(super) fn from(&mut self, depth: usize) -> Relation {
         let mut whole = self.joined(depth);
         if self.random.chance(15) {
-            let other = self.beside(&whole, depth);
+            let other = self.right_side(&whole, depth);
             let form = match other.1 {
                 true => "{}, LATERAL {}",
                 false => "{}, {}",
@@ -28,7 +28,7 @@ impl Generator<'_> {
         let mut whole = self.member(depth);
         let joins = match depth {
             0 => self.random.below(2),
-            _ => self.random.one([0, 0, 0, 1, 1, 1, 2, 2, 3]),
+            _ => self.random.one_of([0, 0, 0, 1, 1, 1, 2, 2, 3]),
         };
         for _ in 0..joins {
             whole = self.join(whole, depth);
@@ -38,7 +38,7 @@ impl Generator<'_> {
 
     /// A single member that multiplies the rows no further than there is room; true where it names
     /// columns of `left`.
-    fn beside(&mut self, left: &Relation, depth: usize) -> (Relation, bool) {
+    fn right_side(&mut self, left: &Relation, depth: usize) -> (Relation, bool) {
         let is_lateral = depth > 0 && self.random.chance(35);
         let depth = depth.saturating_sub(1);
         let right = self.for_each_of(left.rows, |generator| {
@@ -72,7 +72,7 @@ impl Generator<'_> {
             return self.join_by_key(left, key);
         }
         let kind = self.random.below(10);
-        let (right, is_lateral) = self.beside(&left, depth);
+        let (right, is_lateral) = self.right_side(&left, depth);
         if is_lateral {
             return self.join_on(left, right, true);
         }
@@ -94,7 +94,7 @@ impl Generator<'_> {
         let keys = key_of(&right).unwrap_or_else(|| key.clone());
         let kind = self
             .random
-            .one(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+            .one_of(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
         // In one piece: without this condition every row would meet every other.
         let form = format!("{{}} {kind} {{}} ON {} = {}", key.sql(), keys.sql());
         Relation {
@@ -105,8 +105,8 @@ impl Generator<'_> {
 
     fn join_on(&mut self, left: Relation, right: Relation, is_lateral: bool) -> Relation {
         let kind = match is_lateral {
-            true => self.random.one(["JOIN LATERAL", "LEFT JOIN LATERAL"]),
-            false => self.random.one([
+            true => self.random.one_of(["JOIN LATERAL", "LEFT JOIN LATERAL"]),
+            false => self.random.one_of([
                 "JOIN",
                 "JOIN",
                 "LEFT JOIN",
@@ -178,7 +178,7 @@ impl Generator<'_> {
         }
         let kind = self
             .random
-            .one(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+            .one_of(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
         let form = match is_natural {
             true => format!("{{}} NATURAL {kind} {{}}"),
             false => format!("{{}} {kind} {{}} USING ({})", names.join(", ")),
@@ -288,7 +288,7 @@ impl Generator<'_> {
 
     fn series(&mut self) -> Relation {
         let alias = self.name('q');
-        let (call, ty) = self.random.one([
+        let (call, ty) = self.random.one_of([
             ("generate_series(1, 4)", Type::Int4),
             ("generate_series(3, -1, -2)", Type::Int4),
             ("unnest('{1,2,2,NULL}'::int4[])", Type::Int4),
@@ -392,16 +392,16 @@ fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -
     }
 }
 
-fn merged_field(name: String, of: Expression) -> Field {
-    let tree = Tree::form(Role::Value(of.ty), "{}", vec![Tree::text(name.clone())]);
+fn merged_field(name: String, source: Expression) -> Field {
+    let tree = Tree::form(Role::Value(source.ty), "{}", vec![Tree::text(name.clone())]);
     Field {
         name,
         expression: Expression {
             tree,
             // Inside of a subquery the bare name could be another column's.
             is_column: false,
-            is_canonical: !of.ty.has_multiple_forms(),
-            ..of
+            is_canonical: !source.ty.has_multiple_forms(),
+            ..source
         },
         is_hidden: false,
         is_nameable: true,

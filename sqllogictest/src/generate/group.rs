@@ -283,7 +283,7 @@ impl Generator<'_> {
             false => String::new(),
         };
         let frame = match form.ends_with(')') && self.random.chance(50) {
-            true => self.random.one([
+            true => self.random.one_of([
                 " ROWS BETWEEN 1 PRECEDING AND CURRENT ROW",
                 " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING",
                 " ROWS BETWEEN 2 PRECEDING AND 1 FOLLOWING EXCLUDE CURRENT ROW",
@@ -339,7 +339,7 @@ impl Generator<'_> {
 
     /// An order with a frame that ends between unequal rows.
     fn range(&mut self) -> Tree {
-        let ty = self.random.one([
+        let ty = self.random.one_of([
             Int4,
             Int8,
             Numeric,
@@ -355,7 +355,7 @@ impl Generator<'_> {
             Date | Timestamp | Timestamptz | Interval | Time => "'1 day 02:00'",
             _ => "2",
         };
-        let direction = self.random.one(["", "", " DESC", " NULLS FIRST"]);
+        let direction = self.random.one_of(["", "", " DESC", " NULLS FIRST"]);
         let frame = match self.random.below(6) {
             0 => format!(" RANGE BETWEEN {offset} PRECEDING AND CURRENT ROW"),
             1 => format!(" RANGE BETWEEN {offset} PRECEDING AND {offset} FOLLOWING"),

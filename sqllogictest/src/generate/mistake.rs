@@ -65,7 +65,7 @@ impl Generator<'_> {
     /// A wrong statement.
     pub(super) fn mistake(&mut self) -> Tree {
         if self.random.chance(40) {
-            return Tree::text(self.random.one(QUERIES));
+            return Tree::text(self.random.one_of(QUERIES));
         }
         let mut tree = self.whole_query();
         let mut index = self.random.below(tree.size());
@@ -74,7 +74,7 @@ impl Generator<'_> {
             if let Some(node) = tree.at_mut(index)
                 && matches!(node.role, Role::Value(Type::Int4 | Type::Text | Type::Bool))
             {
-                *node = Tree::text(self.random.one(EXPRESSIONS));
+                *node = Tree::text(self.random.one_of(EXPRESSIONS));
                 break;
             }
             index += 1;

@@ -35,11 +35,11 @@ mod tests {
     use super::*;
 
     /// Whether a value that follows a NULL keeps its sign.
-    fn stays_negative(value: &[u8], of: Type) -> bool {
+    fn stays_negative(value: &[u8], ty: Type) -> bool {
         let length = u8::try_from(value.len()).unwrap();
         let head = [0, 2, 255, 255, 255, 255, 0, 0, 0, length];
         let mut row = [&head, value].concat();
-        let (name, type_oid) = (String::new(), of.oid());
+        let (name, type_oid) = (String::new(), ty.oid());
         let column = Column { name, type_oid };
         clear_signs(&mut row, &[column.clone(), column]).unwrap();
         row[head.len()] >= 0x80

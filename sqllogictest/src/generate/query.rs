@@ -139,7 +139,7 @@ impl Generator<'_> {
             };
             let kind = self
                 .random
-                .one(["", "", "MATERIALIZED ", "NOT MATERIALIZED "]);
+                .one_of(["", "", "MATERIALIZED ", "NOT MATERIALIZED "]);
             let form = format!("{name} AS {kind}({{}})");
             definitions.push(Tree::form(Role::Plain, &form, vec![query.tree]));
             self.ctes.push(Relation {
@@ -181,7 +181,7 @@ impl Generator<'_> {
         let filter = Tree::optional(" AND {}", vec![self.value(Type::Bool, 1).tree]);
         self.scopes.pop();
         self.row_budget = row_budget;
-        let union = self.random.one(["UNION", "UNION ALL"]);
+        let union = self.random.one_of(["UNION", "UNION ALL"]);
         let form = format!(
             "SELECT 1 AS i, {{}}::text AS t FROM {{}} {union} \
              SELECT {name}.i + 1, {{}}::text FROM {name} WHERE {name}.i < 4{{}}"
@@ -217,7 +217,7 @@ impl Generator<'_> {
         for (field, other) in left.fields.iter_mut().zip(&right.fields) {
             field.expression.bits = field.expression.bits.max(other.expression.bits);
         }
-        let operation = self.random.one([
+        let operation = self.random.one_of([
             "UNION",
             "UNION ALL",
             "UNION ALL",
@@ -268,7 +268,7 @@ impl Generator<'_> {
             "({})",
         ];
         Tree {
-            role: Role::Order((0..4).map(|_| self.random.one(forms)).collect()),
+            role: Role::Order((0..4).map(|_| self.random.one_of(forms)).collect()),
             parts: Vec::new(),
         }
     }

@@ -31,7 +31,7 @@ impl Random {
     }
 
     /// One element of an array.
-    pub(super) fn one<T: Copy, const N: usize>(&mut self, of: [T; N]) -> T {
-        of[self.below(N)]
+    pub(super) fn one_of<T: Copy, const N: usize>(&mut self, choices: [T; N]) -> T {
+        choices[self.below(N)]
     }
 }

@@ -112,7 +112,7 @@ impl Run {
             .enumerate()
             .map(|(index, name)| Table::new(name, has_large && index == 0, &mut random))
             .collect();
-        let zone = random.one(ZONES);
+        let zone = random.one_of(ZONES);
         self.zone = zone;
         self.pair.set_zone(zone)?;
         if let Err(error) = self.pair.build(&tables)? {

@@ -80,7 +80,7 @@ impl Table {
             is_indexed: false,
         }];
         for _ in 0..1 + random.below(6) {
-            let ty = random.one(TYPES);
+            let ty = random.one_of(TYPES);
             if columns.iter().all(|column| column.name != ty.column()) {
                 columns.push(column(ty, random));
             }
@@ -195,10 +195,10 @@ fn key_rules(random: &mut Random) -> Vec<String> {
 
 fn column(ty: Type, random: &mut Random) -> Column {
     let declared = match ty {
-        Type::Numeric => random.one(["numeric", "numeric(10,2)", "numeric(12,4)"]),
-        Type::Varchar => random.one(["varchar", "varchar(3)", "varchar(10)"]),
-        Type::Char => random.one(["char(3)", "char(4)", "char(6)"]),
-        Type::Timestamp => random.one(["timestamp", "timestamp", "timestamp(0)"]),
+        Type::Numeric => random.one_of(["numeric", "numeric(10,2)", "numeric(12,4)"]),
+        Type::Varchar => random.one_of(["varchar", "varchar(3)", "varchar(10)"]),
+        Type::Char => random.one_of(["char(3)", "char(4)", "char(6)"]),
+        Type::Timestamp => random.one_of(["timestamp", "timestamp", "timestamp(0)"]),
         Type::Numerics => "numeric[]",
         _ => ty.sql(),
     };

@@ -15,7 +15,7 @@ impl Generator<'_> {
             is_canonical: self.random.chance(40),
             ..Shape::default()
         };
-        let depth = self.random.one(DEPTHS);
+        let depth = self.random.one_of(DEPTHS);
         let query = self.query(&shape, depth);
         match shape.is_canonical && !query.tree.is_ordered() {
             true => self.limited(query).tree,
@@ -26,11 +26,11 @@ impl Generator<'_> {
     /// Counts the answers of a subquery that must run once for each row. It names a column of a table:
     /// without one PostgreSQL runs it once.
     pub(super) fn volatile_count(&mut self) -> Tree {
-        let table = self.random.one(NAMES);
-        let call = self.random.one(["random()", "gen_random_uuid()"]);
+        let table = self.random.one_of(NAMES);
+        let call = self.random.one_of(["random()", "gen_random_uuid()"]);
         let condition = self
             .random
-            .one(["q.k > 2", "q.k IS NOT NULL", "q.k % 2 = 0"]);
+            .one_of(["q.k > 2", "q.k IS NOT NULL", "q.k % 2 = 0"]);
         Tree::text(format!(
             "SELECT count(r), count(DISTINCT r) \
              FROM (SELECT (SELECT {call} WHERE {condition}) AS r FROM {table} AS q) AS x"
@@ -49,8 +49,10 @@ impl Generator<'_> {
             ]
         });
         self.scopes.pop();
-        let group = self.random.one(["1, 2", "(1), 2", "(1), (2)", "2, (g1)"]);
-        let order = self.random.one([
+        let group = self
+            .random
+            .one_of(["1, 2", "(1), 2", "(1), (2)", "2, (g1)"]);
+        let order = self.random.one_of([
             "g1, g2, g3",
             "(g1) DESC, g2, (3)",
             "(2), (1), g3 DESC",

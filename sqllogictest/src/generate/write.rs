@@ -36,7 +36,7 @@ impl Generator<'_> {
         }
         if is_transaction {
             steps.push(Tree::text(
-                self.random.one(["COMMIT", "COMMIT", "ROLLBACK"]),
+                self.random.one_of(["COMMIT", "COMMIT", "ROLLBACK"]),
             ));
         }
         let read: Vec<Tree> = self
@@ -59,13 +59,13 @@ impl Generator<'_> {
         let mut steps = vec![Tree::text("SAVEPOINT s")];
         steps.extend(self.change(number));
         if self.random.chance(50) {
-            steps.push(Tree::text(self.random.one([
+            steps.push(Tree::text(self.random.one_of([
                 "SELECT 1 / 0",
                 "SELECT nothing",
                 "INSERT INTO a (k) VALUES ('x')",
             ])));
         }
-        steps.push(Tree::text(self.random.one([
+        steps.push(Tree::text(self.random.one_of([
             "ROLLBACK TO s",
             "ROLLBACK TO s",
             "RELEASE s",
@@ -182,7 +182,7 @@ impl Generator<'_> {
                     vec![value, filter],
                 )
             }
-            _ => Tree::text(self.random.one(["DO NOTHING", "(k) DO NOTHING"])),
+            _ => Tree::text(self.random.one_of(["DO NOTHING", "(k) DO NOTHING"])),
         };
         self.scopes.pop();
         let returning = self.returning(table, table.name);
@@ -288,7 +288,7 @@ impl Generator<'_> {
         let filter = self.for_each_of(target.rows, |generator| generator.value(Type::Bool, 1).tree);
         self.scopes.pop();
         let name = table.name;
-        let form = self.random.one([
+        let form = self.random.one_of([
             "WITH w AS (DELETE FROM {} WHERE {} RETURNING {}.k) SELECT count(*), sum(w.k), (SELECT count(*) FROM {}) FROM w",
             "WITH w AS (DELETE FROM {} WHERE {} RETURNING {}.*) SELECT k, k IN (SELECT k FROM {}) FROM w",
             "WITH w AS (UPDATE {} SET k = k + 100000000 WHERE {} RETURNING {}.k) SELECT w.k, x.k FROM w FULL JOIN {} AS x ON x.k = w.k",

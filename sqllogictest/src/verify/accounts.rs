@@ -16,8 +16,8 @@ pub(super) struct Accounts {
     wrong: Mutex<Vec<i64>>,
 }
 
-fn sum(client: &mut Client, of: &str) -> Result<i64, WireError> {
-    let sum = format!("SELECT coalesce(sum(balance), 0) FROM accounts WHERE {of}");
+fn sum(client: &mut Client, source: &str) -> Result<i64, WireError> {
+    let sum = format!("SELECT coalesce(sum(balance), 0) FROM accounts WHERE {source}");
     number(client, &sum)
 }
 

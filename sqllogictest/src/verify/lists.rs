@@ -157,8 +157,8 @@ impl<'a> ValueIndex<'a> {
 
     fn appends(&self) -> Vec<(usize, u64, u64)> {
         let mut all = Vec::new();
-        for (txn, of) in self.history.iter().enumerate() {
-            all.extend(of.ops.iter().filter_map(|op| match op {
+        for (txn, record) in self.history.iter().enumerate() {
+            all.extend(record.ops.iter().filter_map(|op| match op {
                 Op::Append(k, value) => Some((txn, *k, *value)),
                 Op::Read(..) => None,
             }));
@@ -169,13 +169,13 @@ impl<'a> ValueIndex<'a> {
     /// The reads of committed transactions, without their own appends.
     fn reads(&self) -> Vec<(usize, u64, &'a [u64])> {
         let mut all = Vec::new();
-        for (txn, of) in self.history.iter().enumerate() {
-            if of.ended.txn_outcome != TxnOutcome::Committed {
+        for (txn, record) in self.history.iter().enumerate() {
+            if record.ended.txn_outcome != TxnOutcome::Committed {
                 continue;
             }
-            for (at, op) in of.ops.iter().enumerate() {
+            for (at, op) in record.ops.iter().enumerate() {
                 if let Op::Read(k, list) = op {
-                    let before = of.ops.get(..at).unwrap_or_default();
+                    let before = record.ops.get(..at).unwrap_or_default();
                     let own = |op: &&Op| matches!(op, Op::Append(to, _) if to == k);
                     let own = before.iter().filter(own).count();
                     let others = list.len().saturating_sub(own);
@@ -190,11 +190,11 @@ impl<'a> ValueIndex<'a> {
     fn is_committed(&self, txn: usize) -> bool {
         self.history
             .get(txn)
-            .is_some_and(|of| match of.ended.txn_outcome {
+            .is_some_and(|record| match record.ended.txn_outcome {
                 TxnOutcome::Committed => true,
                 TxnOutcome::Aborted => false,
                 // If any of it is there.
-                TxnOutcome::Unknown => of.ops.iter().any(|op| match op {
+                TxnOutcome::Unknown => record.ops.iter().any(|op| match op {
                     Op::Append(k, value) => self.orders.get(k).is_some_and(|o| o.contains(value)),
                     Op::Read(..) => false,
                 }),
@@ -214,7 +214,7 @@ impl<'a> ValueIndex<'a> {
             for value in list {
                 let writer = self.writers.get(value).copied();
                 let txn_outcome = writer.and_then(|writer| self.history.get(writer));
-                match txn_outcome.map(|of| of.ended.txn_outcome) {
+                match txn_outcome.map(|record| record.ended.txn_outcome) {
                     None => {
                         let odd = format!("list {k} has {value}, which nobody wrote");
                         self.wrong.insert(odd);
@@ -229,7 +229,11 @@ impl<'a> ValueIndex<'a> {
                 }
             }
             let writer = self.writers.get(last).copied().unwrap_or(txn);
-            let mut own = self.history.get(writer).into_iter().flat_map(|of| &of.ops);
+            let mut own = self
+                .history
+                .get(writer)
+                .into_iter()
+                .flat_map(|record| &record.ops);
             let later = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
             if writer != txn && later != Some(&Op::Append(k, *last)) && later.is_some() {
                 self.wrong.insert(format!(
@@ -245,7 +249,7 @@ impl<'a> ValueIndex<'a> {
         }
         for (txn, k, value) in self.appends() {
             let is_there = self.orders.get(&k).is_some_and(|o| o.contains(&value));
-            let txn_outcome = self.history.get(txn).map(|of| of.ended.txn_outcome);
+            let txn_outcome = self.history.get(txn).map(|record| record.ended.txn_outcome);
             if txn_outcome == Some(TxnOutcome::Committed) && !is_there {
                 let lost = format!("{value} was appended to list {k}, and is not there");
                 self.wrong.insert(lost);
@@ -299,7 +303,7 @@ impl<'a> ValueIndex<'a> {
     fn describe(&self, cycle: &Cycle) -> String {
         let mut text = format!("{}:", cycle.name);
         for (txn, why) in &cycle.steps {
-            let Some(of) = self.history.get(*txn) else {
+            let Some(record) = self.history.get(*txn) else {
                 continue;
             };
             let why = match why {
@@ -313,7 +317,7 @@ impl<'a> ValueIndex<'a> {
                 Op::Append(k, value) => format!("{k} << {value}"),
                 Op::Read(k, list) => format!("{k} = ..{:?}", list.last()),
             };
-            let ops: Vec<String> = of.ops.iter().map(short).collect();
+            let ops: Vec<String> = record.ops.iter().map(short).collect();
             let _ = write!(text, " T{txn} [{}] {why}", ops.join("; "));
         }
         let first = cycle.steps.first().map_or(0, |(txn, _)| *txn);
@@ -338,9 +342,10 @@ fn judge(history: &[Txn], judged: Level) -> Vec<String> {
     known.check_lists(judged);
     let mut graph = known.graph();
     if judged == Level::Strict {
-        let committed = |(_, of): &(usize, &Txn)| of.ended.txn_outcome == TxnOutcome::Committed;
+        let committed =
+            |(_, record): &(usize, &Txn)| record.ended.txn_outcome == TxnOutcome::Committed;
         let times = history.iter().enumerate().filter(committed);
-        let times = times.map(|(txn, of)| (txn, of.ended.began, of.ended.ended));
+        let times = times.map(|(txn, record)| (txn, record.ended.began, record.ended.ended));
         graph.add_times(&times.collect::<Vec<_>>());
     }
     let cycles = graph.cycles().into_iter();

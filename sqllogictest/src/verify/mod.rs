@@ -68,7 +68,7 @@ pub struct Options {
     /// At which the transactions run.
     pub level: Level,
     /// The level that is verified. A stricter one than the clients use shows that a checker finds anomalies.
-    pub judged: Level,
+    pub verified_level: Level,
     /// Clients of each checker.
     pub clients: usize,
     /// Only the checkers of these names; all when there is none.
@@ -247,7 +247,7 @@ pub fn run(
     for (checker, tally) in checkers.iter().zip(tallies) {
         let mut anomalies = Vec::new();
         with_retries(options, |client| {
-            anomalies = checker.verdict(client, options.judged)?;
+            anomalies = checker.verdict(client, options.verified_level)?;
             Ok(())
         })?;
         verdicts.push(Verdict {

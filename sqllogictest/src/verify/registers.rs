@@ -89,8 +89,8 @@ fn judge(uses: &mut [RegisterAccess], judged: Level) -> Vec<String> {
     for register in 1..=REGISTERS {
         let mut versions: Vec<i64> = uses
             .iter()
-            .filter(|of| of.register == register && of.writes)
-            .map(|of| of.version)
+            .filter(|access| access.register == register && access.writes)
+            .map(|access| access.version)
             .collect();
         versions.sort_unstable();
         for pair in versions
@@ -106,27 +106,27 @@ fn judge(uses: &mut [RegisterAccess], judged: Level) -> Vec<String> {
         return wrong;
     }
     // In the order in which they began, beside those that were over by then.
-    uses.sort_unstable_by_key(|of| of.ended.began);
+    uses.sort_unstable_by_key(|access| access.ended.began);
     let mut over: Vec<RegisterAccess> = uses.to_vec();
-    over.sort_unstable_by_key(|of| of.ended.ended);
+    over.sort_unstable_by_key(|access| access.ended.ended);
     let mut over = over.into_iter().peekable();
     let mut newest = [0; REGISTERS as usize + 1];
-    for of in uses {
-        while let Some(earlier) = over.next_if(|earlier| earlier.ended.ended < of.ended.began) {
+    for access in uses {
+        while let Some(earlier) = over.next_if(|earlier| earlier.ended.ended < access.ended.began) {
             if let Some(newest) = newest.get_mut(earlier.register as usize) {
                 *newest = earlier.version.max(*newest);
             }
         }
         let known = newest
-            .get(of.register as usize)
+            .get(access.register as usize)
             .copied()
             .unwrap_or_default();
-        if of.version < known + i64::from(of.writes) {
+        if access.version < known + i64::from(access.writes) {
             wrong.push(format!(
                 "register {} was {} as {} after somebody had seen {known} (not linearizable)",
-                of.register,
-                if of.writes { "written" } else { "read" },
-                of.version
+                access.register,
+                if access.writes { "written" } else { "read" },
+                access.version
             ));
         }
     }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     fn found(uses: &[(u64, u64, bool, i64)]) -> usize {
-        let of = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
+        let access = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,
             ended: Ended {
                 txn_outcome: TxnOutcome::Committed,
@@ -148,7 +148,11 @@ mod tests {
             writes: *writes,
             version: *version,
         };
-        judge(&mut uses.iter().map(of).collect::<Vec<_>>(), Level::Strict).len()
+        judge(
+            &mut uses.iter().map(access).collect::<Vec<_>>(),
+            Level::Strict,
+        )
+        .len()
     }
 
     #[test]

@@ -398,7 +398,7 @@ fn a_network_that_fails_costs_seconds_and_no_rows() {
         let options = Options {
             addresses: load.addresses(),
             level: Level::Serializable,
-            judged: Level::Strict,
+            verified_level: Level::Strict,
             clients: 2,
             only: Vec::new(),
             seed: 1,

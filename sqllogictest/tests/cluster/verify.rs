@@ -84,7 +84,7 @@ fn nothing_is_seen_that_cannot_be() {
     let options = Options {
         addresses: cluster.nodes.iter().map(|node| node.address()).collect(),
         level: Level::Serializable,
-        judged: Level::Strict,
+        verified_level: Level::Strict,
         clients: 3,
         only: Vec::new(),
         seed: 1,

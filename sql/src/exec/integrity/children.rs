@@ -17,7 +17,7 @@ use crate::exec::error::is_rerun;
 use crate::exec::reader::RowReader;
 use crate::exec::vector::batch_size::BATCH_BYTES;
 use crate::exec::write::{apply, values_at};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::parse::statement::ReferentialAction;
 use crate::table::key;
@@ -90,7 +90,7 @@ pub(super) async fn handle(
     cause: Cause,
     parents: &[Event],
 ) -> Result<Arc<Events>, SqlError> {
-    let (mut removed, mut steps) = (Removed::new(), Steps::default());
+    let (mut removed, mut steps) = (Removed::new(), InterruptCounter::default());
     for parent in parents {
         steps.steps(1)?;
         removed.extend(link.key_of_parent(&parent.values)?.map(|key| (key, parent)));

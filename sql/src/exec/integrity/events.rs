@@ -75,11 +75,11 @@ fn touching<'a>(
     positions: &'a [usize],
     changes: &'a [RowChange],
 ) -> impl Iterator<Item = &'a RowChange> {
-    let of = |row: &[Datum]| identity(table, positions, &values_at(row, positions));
+    let key_of = |row: &[Datum]| identity(table, positions, &values_at(row, positions));
     changes
         .iter()
         .filter(move |change| match (&change.old, &change.new) {
-            (Some(old), Some(new)) => of(old) != of(new),
+            (Some(old), Some(new)) => key_of(old) != key_of(new),
             _ => true,
         })
 }

@@ -166,7 +166,7 @@ impl<'a> Link<'a> {
         };
         Ok(Self {
             relationship: Relationship {
-                through: (!key::is_primary(index))
+                row_prefix: (!key::is_primary(index))
                     .then(|| key::row_key_of_entry(parent.storage, &[])),
                 removals: markers(parent, b'r'),
                 additions: (!has_span).then(|| markers(child, b'a')),

@@ -56,7 +56,7 @@ impl SpansByLeader {
     /// Resolves a draft's spans; `None` unless another node leads some of them.
     fn of(executor: &Executor, draft: &Draft<'_>, me: NodeId) -> Result<Option<Self>, SqlError> {
         let led = |draft: &Draft<'_>| match draft.base {
-            Base::Scan(scan) => LeaderSpans::by(executor, scan, me),
+            Base::Scan(scan) => LeaderSpans::group_by_leader(executor, scan, me),
             Base::Shuffled(_) => Ok(None),
         };
         let ground = match &draft.base {
@@ -212,7 +212,11 @@ fn distributed(
             .collect()
     };
     let partitions: BTreeSet<NodeId> = ground.others().chain([sql_peers.me]).collect();
-    let Draft { work, base, needs } = draft;
+    let Draft {
+        work,
+        base,
+        broadcasts: needs,
+    } = draft;
     let exchange_inputs = given(&needs);
     Ok(match (base, ground) {
         (Base::Shuffled(sides), SpansByLeader::Shuffled(led)) => {
@@ -221,7 +225,7 @@ fn distributed(
                 if let Some(shuffle) = &mut side.work.shuffle {
                     shuffle.partitions = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
                 }
-                let exchange_inputs = given(&side.needs);
+                let exchange_inputs = given(&side.broadcasts);
                 DistributedScan::new(executor, sql_peers.clone(), side.work, led, exchange_inputs)
             };
             let sides = sides

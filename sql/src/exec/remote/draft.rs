@@ -52,7 +52,7 @@ pub(super) struct Draft<'p> {
     /// The source of their rows.
     pub(super) base: Base<'p>,
     /// Plans to broadcast. They are the last exchange inputs, in this order.
-    pub(super) needs: Vec<Branch<'p>>,
+    pub(super) broadcasts: Vec<Branch<'p>>,
 }
 
 /// A subplan and its path from the root: the input index at each operator.
@@ -202,7 +202,7 @@ impl<'p> Draft<'p> {
                 Some(Self {
                     work: FragmentOperators::with(Source::Table(rows)),
                     base: Base::Scan(scan),
-                    needs: Vec::new(),
+                    broadcasts: Vec::new(),
                 })
             }
             Op::Filter { input, conditions } => {
@@ -233,7 +233,7 @@ impl<'p> Draft<'p> {
                 let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
                 let mut draft = draft.flatten().filter(|draft| draft.returns_rows())?;
                 draft.work.groups = Some(Groups {
-                    half: AggregateStage::First,
+                    stage: AggregateStage::First,
                     keys,
                     calls,
                     columns: plan.columns.clone(),
@@ -246,7 +246,7 @@ impl<'p> Draft<'p> {
 
     /// All plans to execute and broadcast first, including those of its shuffled sides.
     pub(super) fn broadcast_inputs(&self) -> Vec<Branch<'p>> {
-        let mut needs = self.needs.clone();
+        let mut needs = self.broadcasts.clone();
         if let Base::Shuffled(sides) = &self.base {
             needs.extend(sides.iter().flat_map(|side| side.broadcast_inputs()));
         }
@@ -259,7 +259,7 @@ impl<'p> Draft<'p> {
     }
 
     fn returns_rows(&self) -> bool {
-        self.work.half().is_none()
+        self.work.stage().is_none()
     }
 
     /// Adds a distributed final stage to a grouped aggregate. Partial results are shuffled across nodes
@@ -275,7 +275,7 @@ impl<'p> Draft<'p> {
         }
         let mut work = self.work.clone();
         if let Some(groups) = &mut work.groups {
-            groups.half = AggregateStage::Second;
+            groups.stage = AggregateStage::Second;
         }
         self.work.shuffle = Some(Shuffle {
             keys: Keys::First(keys),
@@ -285,14 +285,14 @@ impl<'p> Draft<'p> {
         Self {
             work,
             base: Base::Shuffled(vec![self]),
-            needs: Vec::new(),
+            broadcasts: Vec::new(),
         }
     }
 
     /// Pushes a top-N into the draft.
     fn first(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
-        let can = make_portable(keys, params) && self.returns_rows() && top.most <= TOP_MAX;
+        let can = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
         if let Source::Table(rows) = &mut self.work.source {
             // Without sort keys a fragment stops early, so the scan may not cover the table.
             rows.of_all &= !top.keys.is_empty();
@@ -342,7 +342,7 @@ impl<'p> Draft<'p> {
             }
             if let Some(mut draft) = Self::from_branch(spread, params, known) {
                 let exchange_input = draft.exchange_inputs();
-                draft.needs.push(given.clone());
+                draft.broadcasts.push(given.clone());
                 let step = joined(given.plan, exchange_input, gives_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
@@ -362,7 +362,7 @@ impl<'p> Draft<'p> {
         let draft = Self {
             work,
             base: Base::Shuffled(sides),
-            needs: Vec::new(),
+            broadcasts: Vec::new(),
         };
         draft.and_then(Step::Join(Box::new(joined(right, 1, false))))
     }
@@ -373,7 +373,7 @@ impl<'p> Draft<'p> {
             Base::Scan(_) => 0,
             Base::Shuffled(sides) => sides.len(),
         };
-        shuffled + self.needs.len()
+        shuffled + self.broadcasts.len()
     }
 
     /// Whether its rows come from a scan and may be shuffled. Reads through an index return to the gateway

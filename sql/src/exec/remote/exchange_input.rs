@@ -58,8 +58,8 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
             // Poll all producers concurrently to avoid deadlock: one may be blocked on another partition,
             // whose consumer waits for a producer that is blocked on this one.
             let pages = partitions.clone().flat_map(|partition| {
-                let of = |from| shuffled(&reading, from, partition);
-                from.iter().copied().map(of).collect::<Vec<_>>()
+                let input_from = |from| shuffled(&reading, from, partition);
+                from.iter().copied().map(input_from).collect::<Vec<_>>()
             });
             Ok(stream::select_all(pages).boxed())
         }

@@ -57,7 +57,7 @@ impl PlanFragment {
     ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
         let plan = self.work.plan(&self.spans, read);
         let executor = self.executor(cx);
-        match self.work.half() {
+        match self.work.stage() {
             Some(half) => aggregate_stage(&executor, &plan, half).await,
             None => {
                 let lowered = lower(&executor, &plan).await?;

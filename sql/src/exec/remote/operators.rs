@@ -74,7 +74,7 @@ pub(super) struct Joined {
 /// A partial or final aggregate.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Groups {
-    pub(super) half: AggregateStage,
+    pub(super) stage: AggregateStage,
     pub(super) keys: Vec<Expr>,
     pub(super) calls: Vec<AggCall>,
     pub(super) columns: Vec<Column>,
@@ -95,7 +95,7 @@ pub struct Top {
     /// Sort keys; empty for the table's key order.
     pub keys: Vec<SortKey>,
     /// The row limit.
-    pub most: u64,
+    pub limit: u64,
 }
 
 /// Rows are shuffled: those with equal keys go to the same partition.
@@ -156,7 +156,7 @@ impl FragmentOperators {
             1 => format!("a join of {rows}"),
             n => format!("{n} joins of {rows}"),
         };
-        let second = |groups: &Groups| groups.half == AggregateStage::Second;
+        let second = |groups: &Groups| groups.stage == AggregateStage::Second;
         match (&self.groups, &self.top, &self.shuffle) {
             (Some(groups), ..) if second(groups) => "Groups merged".to_owned(),
             (Some(_), _, Some(shuffle)) => {
@@ -164,7 +164,7 @@ impl FragmentOperators {
                 format!("Aggregate over {rows}, shuffled to {partitions} nodes")
             }
             (Some(_), ..) => format!("Aggregate over {rows}"),
-            (None, Some(top), _) => format!("First {} rows of {rows}", top.most),
+            (None, Some(top), _) => format!("First {} rows of {rows}", top.limit),
             (None, None, Some(shuffle)) => {
                 format!("Scan of {rows}, shuffled to {} nodes", shuffle.partitions)
             }
@@ -176,8 +176,8 @@ impl FragmentOperators {
     }
 
     /// Its aggregation stage, if any.
-    pub fn half(&self) -> Option<AggregateStage> {
-        self.groups.as_ref().map(|groups| groups.half)
+    pub fn stage(&self) -> Option<AggregateStage> {
+        self.groups.as_ref().map(|groups| groups.stage)
     }
 
     /// Its output partitioning, if any.
@@ -294,7 +294,7 @@ impl Top {
             let (input, keys) = (Box::new(plan), self.keys.clone());
             plan = many(Op::Sort { input, keys }, &columns);
         }
-        let most = Datum::Int8(i64::try_from(self.most).unwrap_or(i64::MAX));
+        let most = Datum::Int8(i64::try_from(self.limit).unwrap_or(i64::MAX));
         let limit = Op::Limit {
             input: Box::new(plan),
             limit: Some(Expr::Const(most, PgType::new(Oid::INT8))),

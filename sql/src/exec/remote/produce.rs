@@ -31,7 +31,7 @@ pub(super) struct Progress {
     pub(super) begin: Notify,
     pub(super) finished: Mutex<Finished>,
     /// Whether the partial aggregate is small, once known.
-    pub(super) few: watch::Sender<Option<bool>>,
+    pub(super) is_small: watch::Sender<Option<bool>>,
 }
 
 /// Runs a fragment one page ahead of its readers. `to` has a sender per partition, or one without a shuffle.
@@ -118,7 +118,7 @@ async fn to_partitions(
         let mut stream = batches_of(part, &cx, &read).await?;
         partitioner.shuffle_by(&cx, shuffle, &part.columns());
         let (mut first, mut bytes, mut few) = (Vec::new(), 0, false);
-        while part.work.half().is_some() && bytes <= shuffle.few && !few {
+        while part.work.stage().is_some() && bytes <= shuffle.few && !few {
             match stream.next().await {
                 Some(batch) => {
                     bytes += batch.as_ref().map_or(0, bytes_of);
@@ -127,7 +127,7 @@ async fn to_partitions(
                 None => few = true,
             }
         }
-        progress.few.send_replace(Some(few));
+        progress.is_small.send_replace(Some(few));
         let mut stream = stream::iter(first).chain(stream);
         let mut all = true;
         while let Some(batch) = stream.next().await {
@@ -148,7 +148,7 @@ async fn to_partitions(
     };
     if let Err(error) = all.await {
         // Unblock the size request; the error is reported to page requests.
-        progress.few.send_replace(Some(true));
+        progress.is_small.send_replace(Some(true));
         partitioner.fail(error).await;
     }
 }

@@ -284,7 +284,7 @@ impl Cursor {
 
     /// Whether the partial aggregate is small.
     async fn few(&self) -> Option<bool> {
-        let mut few = self.progress.few.subscribe();
+        let mut few = self.progress.is_small.subscribe();
         *self.produced(few.wait_for(Option::is_some)).await?.ok()?
     }
 

@@ -120,7 +120,7 @@ async fn open(
     let each = shuffled.partitions.iter().zip(0..);
     let each = each.map(|(node, partition)| (*node, partition..partition + 1));
     let mut partitions: Vec<(NodeId, Range<u32>)> = each.collect();
-    if shuffled.work.half() == Some(AggregateStage::Second)
+    if shuffled.work.stage() == Some(AggregateStage::Second)
         && few(sql_peers, &sources.begun).await?
     {
         let all = 0..u32::try_from(partitions.len()).unwrap_or(u32::MAX);
@@ -198,7 +198,7 @@ type PlacedFragment = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.
 fn parts_of(side: &DistributedScan) -> Vec<PlacedFragment> {
-    let here = side.here();
+    let here = side.local_fragment();
     let own = (!here.spans.is_empty()).then_some((side.sql_peers.me, here, None));
     let away = side.remote_fragments().into_iter();
     let away = away.map(

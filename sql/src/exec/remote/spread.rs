@@ -63,7 +63,7 @@ pub struct Placement {
 
 impl LeaderSpans {
     /// Groups a scan's spans by leader; `None` unless it is a distributable forward scan of spans.
-    pub(super) fn by(
+    pub(super) fn group_by_leader(
         executor: &Executor,
         scan: &TableScan,
         me: NodeId,
@@ -159,7 +159,7 @@ impl DistributedScan {
     }
 
     /// The local fragment, when row order does not matter.
-    pub fn here(&self) -> PlanFragment {
+    pub fn local_fragment(&self) -> PlanFragment {
         let own = self.runs.iter().filter(|run| run.leader.is_none());
         self.part(own.flat_map(|run| run.spans.clone()).collect())
     }

@@ -23,7 +23,7 @@ pub struct DistributionReport {
     /// This node.
     pub me: NodeId,
     /// The ranges that this node reads itself.
-    pub here: Vec<u64>,
+    pub local_ranges: Vec<u64>,
     /// Rows read by all fragments.
     read: Arc<AtomicUsize>,
     away: Mutex<Vec<Arc<FragmentReport>>>,
@@ -81,7 +81,7 @@ impl FragmentStats {
         let spread = Arc::new(DistributionReport {
             what,
             me,
-            here,
+            local_ranges: here,
             read: Arc::clone(read),
             away: Mutex::default(),
         });

@@ -129,7 +129,7 @@ impl Grouper {
                     None => {
                         memory_limit::track_allocation(bytes.len())?;
                         index.insert(bytes, groups.len());
-                        executor.hold(1, keys.len() + calls.len() * 2)?;
+                        executor.reserve_rows(1, keys.len() + calls.len() * 2)?;
                         groups.push(Group {
                             keys: values.clone(),
                             calls: start(calls)?,

@@ -184,7 +184,7 @@ impl Executor {
                         text.map_or(Datum::Null, |text| Datum::Json(text.into()))
                     };
                     rows.push(vec![Datum::text(change), json(was), json(is)]);
-                    self.hold(1, 12)?;
+                    self.reserve_rows(1, 12)?;
                 }
             }
             if order != Ordering::Greater

@@ -84,7 +84,7 @@ impl Executor {
     }
 
     /// Accounts for rows held until the running operator ends; fails at the statement's memory limit.
-    pub fn hold(&self, rows: usize, width: usize) -> Result<(), SqlError> {
+    pub fn reserve_rows(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let held = self.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if held > self.cx.runtime.memory_max() {
@@ -126,7 +126,7 @@ impl Executor {
             let rows = self.run_op(plan, outer, wanted).await?;
             // Release the operator's memory. Its result must fit; a caller that keeps it accounts for it.
             self.held.fetch_min(before, Ordering::Relaxed);
-            self.hold(rows.len(), plan.columns.len())?;
+            self.reserve_rows(rows.len(), plan.columns.len())?;
             self.held.fetch_min(before, Ordering::Relaxed);
             Ok(rows)
         })
@@ -176,7 +176,7 @@ impl Executor {
                 let args = self.computed(args, &Slots::default(), &[], outer).await?;
                 let mut rows = self.call_set(function, &args).await?;
                 if *ordinality {
-                    let _room = memory_limit::take(rows.len() * size_of::<Datum>())?;
+                    let _reservation = memory_limit::take(rows.len() * size_of::<Datum>())?;
                     for (i, row) in rows.iter_mut().enumerate() {
                         row.reserve_exact(1);
                         row.push(Datum::Int8(i64::try_from(i).unwrap_or(i64::MAX - 1) + 1));
@@ -381,7 +381,7 @@ impl Executor {
                 parts.push(self.call_set(function, &args).await?);
             }
             let longest = parts.iter().map(Vec::len).max().unwrap_or(0);
-            self.hold(longest, row.len() + sets.len())?;
+            self.reserve_rows(longest, row.len() + sets.len())?;
             for i in 0..longest {
                 self.checkpoint(i)?;
                 let mut new = Vec::with_capacity(row.len() + sets.len());
@@ -451,7 +451,7 @@ impl Executor {
                     }
                 }
             }
-            self.hold(out.len() - before, plan.columns.len())?;
+            self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !exact) {
             self.cx.runtime.set_rows_of(scan.table.storage, read);

@@ -42,7 +42,7 @@ impl Executor {
             return Err(SqlError::internal("not a join"));
         };
         let left_rows = self.run(left, outer, None).await?;
-        self.hold(left_rows.len(), left.columns.len())?;
+        self.reserve_rows(left_rows.len(), left.columns.len())?;
         if *lateral {
             return Box::pin(self.lateral_join(plan, left_rows, outer)).await;
         }
@@ -56,7 +56,7 @@ impl Executor {
             } else {
                 self.run(right, outer, None).await?
             };
-        self.hold(right_rows.len(), width)?;
+        self.reserve_rows(right_rows.len(), width)?;
         let by_key = if keys.is_empty() {
             None
         } else {
@@ -114,7 +114,7 @@ impl Executor {
                 }
             }
             unmatched_left(*kind, matched, row, width, &mut out)?;
-            self.hold(out.len() - before, plan.columns.len())?;
+            self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         if matches!(kind, JoinType::Right | JoinType::Full) {
             for (row, used) in right_rows.iter().zip(used) {
@@ -164,7 +164,7 @@ impl Executor {
                 }
             }
             unmatched_left(*kind, matched, row, width, &mut out)?;
-            self.hold(out.len() - before, plan.columns.len())?;
+            self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         Ok(out)
     }

@@ -6,9 +6,9 @@ use std::collections::{HashMap, HashSet};
 
 use crate::bind::tree::{Column, SetOp};
 use crate::error::SqlError;
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
-use crate::types::{Datum, OWN_BLANKS};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD};
 
 use super::Values;
 use super::order::group_key;
@@ -18,7 +18,7 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
         match value {
-            Datum::Text(text) if column.ty.typmod == OWN_BLANKS => {
+            Datum::Text(text) if column.ty.typmod == KEEPS_BLANKS_TYPMOD => {
                 let trimmed = Datum::text(text.trim_end_matches(' '));
                 group_key(&trimmed, column.ty.oid, &mut key);
             }
@@ -70,7 +70,7 @@ impl RowFilter {
 
     /// Counts rows of the right side.
     pub fn count_right(&mut self, rows: &[Values]) -> Result<(), SqlError> {
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         for row in rows {
             steps.step()?;
             *self.right.entry(row_key(row, &self.columns)?).or_default() += 1;
@@ -80,7 +80,7 @@ impl RowFilter {
 
     /// Returns the rows that belong to the result.
     pub fn filter_rows(&mut self, rows: Vec<Values>) -> Result<Vec<Values>, SqlError> {
-        let (mut kept, mut steps) = (Vec::new(), Steps::default());
+        let (mut kept, mut steps) = (Vec::new(), InterruptCounter::default());
         for row in rows {
             steps.step()?;
             if self.keeps(&row)? {

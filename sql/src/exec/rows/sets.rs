@@ -138,7 +138,7 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let mut rows = self.run(left, outer, None).await?;
-        self.hold(rows.len(), left.columns.len())?;
+        self.reserve_rows(rows.len(), left.columns.len())?;
         let others = self.run(right, outer, None).await?;
         let mut row_filter = RowFilter::of(op, all, &left.columns);
         match op {
@@ -194,7 +194,7 @@ impl Executor {
         copy_rows(&working, &mut out)?;
         while !working.is_empty() && out.len() < enough {
             self.pause().await?;
-            self.hold(working.len(), first.columns.len())?;
+            self.reserve_rows(working.len(), first.columns.len())?;
             self.set_cte(cte, std::mem::take(&mut working));
             working = self.run(step, outer, None).await?;
             if !all {

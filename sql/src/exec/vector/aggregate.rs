@@ -150,14 +150,14 @@ async fn in_two_stages(
     let cx = &executor.cx;
     let (grouped, gathered) = match distribution {
         Distribution::Spread(spread) => {
-            let here = spread.here();
+            let here = spread.local_fragment();
             let own = here.work.plan(&here.spans, &spread.read);
             let (grouped, half) = partial_aggregate(&here.executor(cx), &own, natives).await?;
             let away = remote_fragments(executor, &spread).await?;
             (grouped, remote::gather(executor, &spread, half, away))
         }
         Distribution::Shuffled(shuffled)
-            if shuffled.work.half() == Some(AggregateStage::Second) =>
+            if shuffled.work.stage() == Some(AggregateStage::Second) =>
         {
             return Ok(Lowered {
                 exec: remote::shuffle(executor, shuffled, schema_of(&plan.columns)),

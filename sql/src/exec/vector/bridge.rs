@@ -147,7 +147,8 @@ impl Running {
                 let mut rows = Vec::new();
                 while let Some(batch) = stream.next().await {
                     let batch = batch.map_err(from_datafusion)?;
-                    self.executor.hold(batch.num_rows(), columns.len())?;
+                    self.executor
+                        .reserve_rows(batch.num_rows(), columns.len())?;
                     rows_of(batch.columns(), batch.num_rows(), columns, &mut rows)?;
                 }
                 self.executor.set_cte(*cte, rows);

@@ -167,8 +167,10 @@ fn filter(
     } else {
         (JoinSide::Left, JoinSide::Right)
     };
-    let of = |side, width| (0..width).map(move |index| ColumnIndex { index, side });
-    let indices = of(of_left, left).chain(of(of_right, right)).collect();
+    let indexes_of = |side, width| (0..width).map(move |index| ColumnIndex { index, side });
+    let indices = indexes_of(of_left, left)
+        .chain(indexes_of(of_right, right))
+        .collect();
     let predicate = VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
     Ok(JoinFilter::new(predicate, indices, schema_of(both)))
 }

@@ -308,7 +308,7 @@ async fn first_in_parts(
         return Ok(None);
     };
     let (sorts, keys) = (!keys.is_empty(), keys.to_vec());
-    let wanted = RequestedResult::First(Top { keys, most });
+    let wanted = RequestedResult::First(Top { keys, limit: most });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
         Some(Distribution::Spread(spread)) if !sorts => in_parts(executor, plan, &spread).await?,
@@ -326,7 +326,10 @@ async fn in_parallel(
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     match distribution {
         Distribution::Spread(spread) => {
-            let here = spread.here().lowered(&executor.cx, &spread.read).await?;
+            let here = spread
+                .local_fragment()
+                .lowered(&executor.cx, &spread.read)
+                .await?;
             let away = remote_fragments(executor, &spread).await?;
             Ok(remote::gather(executor, &spread, here, away))
         }
@@ -441,7 +444,7 @@ async fn collect(
     let mut rows = Vec::new();
     while let Some(batch) = stream.next().await {
         let batch = batch.map_err(from_datafusion)?;
-        executor.hold(batch.num_rows(), lowered.columns.len())?;
+        executor.reserve_rows(batch.num_rows(), lowered.columns.len())?;
         rows_of(
             batch.columns(),
             batch.num_rows(),

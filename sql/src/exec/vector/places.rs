@@ -42,7 +42,7 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
             };
             match most(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
                 Some(most) => {
-                    let wanted = RequestedResult::First(Top { keys, most });
+                    let wanted = RequestedResult::First(Top { keys, limit: most });
                     place_as(executor, rows, wanted, Some(rows))
                 }
                 None => place(executor, rows),

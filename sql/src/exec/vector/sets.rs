@@ -17,7 +17,7 @@ use crate::error::SqlError;
 use crate::exec::error::{from_arrow, from_datafusion, into_datafusion};
 use crate::exec::rows::{Executor, RowFilter, Slots, Values};
 use crate::scheduling;
-use crate::types::OWN_BLANKS;
+use crate::types::KEEPS_BLANKS_TYPMOD;
 
 use super::leaf::{OwnExec, schema_of};
 use super::lower::{Lowered, plain_key};
@@ -52,7 +52,8 @@ pub(super) fn set_operation(
 
 /// Removes duplicate rows.
 pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
-    let is_plain = |column: &Column| plain_key(column.ty.oid) && column.ty.typmod != OWN_BLANKS;
+    let is_plain =
+        |column: &Column| plain_key(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD;
     if below.columns.iter().all(is_plain) {
         return distinct(below);
     }
@@ -189,7 +190,7 @@ impl FilterState {
     fn hold_new_keys(&mut self) -> Result<(), SqlError> {
         let before = std::mem::replace(&mut self.keys_held, self.row_filter.keys());
         self.executor
-            .hold(self.keys_held - before, self.positions.len())
+            .reserve_rows(self.keys_held - before, self.positions.len())
     }
 }
 

@@ -9,7 +9,7 @@ use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::error::rerun;
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
@@ -86,14 +86,15 @@ impl<'a> KeyChanges<'a> {
     ) -> Result<Self, SqlError> {
         let layout = cx.layout(table)?;
         let added_max = changes.len() * (1 + table.indexes.len());
-        let _room = memory_limit::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
+        let _reservation =
+            memory_limit::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
         let mut keys = Self {
             rows: Vec::with_capacity(changes.len()),
             removed: HashMap::with_capacity(changes.len()),
             added: Vec::with_capacity(added_max),
             removes_keys: false,
         };
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         for change in changes {
             steps.steps(1 + table.indexes.len())?;
             let first_added = keys.added.len();
@@ -192,7 +193,7 @@ pub async fn apply(
                 .filter_map(|(k, v)| v.map(|_| k)),
         );
     }
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for a in &added {
         steps.step()?;
         if let Some((index, row)) = a.exclusive

@@ -12,7 +12,7 @@ use crate::eval::{eval, holds};
 use crate::exec::context::ExecContext;
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
@@ -32,7 +32,7 @@ pub async fn insert(
     let wanted: Vec<_> = insert.columns.iter().map(|(_, c)| c.clone()).collect();
     let source = StatementSource {
         rel: &insert.source,
-        wanted: wanted.clone(),
+        needed_columns: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
     let whole = insert.on_conflict.is_some();
@@ -75,7 +75,7 @@ async fn changes_of(
     let checks = cx.runtime.checks(table, cx)?;
     let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
     let mut rows = Vec::with_capacity(sources.len());
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for source in sources {
         steps.steps(source.len())?;
         let mut row = vec![Datum::Null; table.columns.len()];
@@ -84,7 +84,7 @@ async fn changes_of(
                 *place = value;
             }
         }
-        ids.give(&mut row)?;
+        ids.assign(&mut row)?;
         check_row(table, &checks, &row, cx)?;
         rows.push(row);
     }
@@ -202,7 +202,7 @@ impl<'a> Arbiter<'a> {
             .map(|i| (!key::is_primary(&i)).then_some(i))
             .collect();
         let mut keys = Vec::with_capacity(rows.len() * indexes.len());
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         for row in rows {
             steps.steps(indexes.len())?;
             for index in &indexes {
@@ -253,7 +253,7 @@ impl<'a> Arbiter<'a> {
         // Effects of earlier rows on arbiter keys.
         let mut written: HashMap<Key, Written> = HashMap::new();
         let mut changes = Vec::with_capacity(rows.len());
-        let mut steps = Steps::default();
+        let mut steps = InterruptCounter::default();
         for row in rows {
             steps.steps(row.len() + self.indexes.len())?;
             let keys = self.keys_of(&row)?;
@@ -319,7 +319,7 @@ impl<'a> Arbiter<'a> {
         old: &[Datum],
         proposed: &[Datum],
     ) -> Result<Option<Vec<Datum>>, SqlError> {
-        let of = |columns: &[(usize, crate::bind::tree::Column)], row: &[Datum]| {
+        let project = |columns: &[(usize, crate::bind::tree::Column)], row: &[Datum]| {
             let slots = Slots::new(&columns.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>());
             let values: Vec<Datum> = columns
                 .iter()
@@ -327,8 +327,8 @@ impl<'a> Arbiter<'a> {
                 .collect();
             (slots, values)
         };
-        let (excluded_slots, excluded) = of(&self.insert.columns, proposed);
-        let (existing_slots, existing) = of(&update.existing, old);
+        let (excluded_slots, excluded) = project(&self.insert.columns, proposed);
+        let (existing_slots, existing) = project(&update.existing, old);
         let outer = Env::new(&excluded_slots, &excluded, None);
         let env = Env::new(&existing_slots, &existing, Some(&outer));
         let (cx, params) = (self.cx.eval.as_ref(), &self.cx.params);

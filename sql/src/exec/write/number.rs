@@ -28,7 +28,7 @@ impl RowIds {
     }
 
     /// Gives the next id to a row, if its table has ids.
-    pub(super) fn give(&mut self, row: &mut [Datum]) -> Result<(), SqlError> {
+    pub(super) fn assign(&mut self, row: &mut [Datum]) -> Result<(), SqlError> {
         let Some(place) = self.position.and_then(|position| row.get_mut(position)) else {
             return Ok(());
         };

@@ -34,7 +34,7 @@ pub async fn insert_rows(
                 *place = value;
             }
         }
-        ids.give(&mut row)?;
+        ids.assign(&mut row)?;
         check_row(table, &checks, &row, cx)?;
         changes.push(RowChange {
             old: None,

@@ -12,7 +12,7 @@ use crate::eval::eval;
 use crate::exec::context::{BoundCheck, ExecContext};
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
@@ -74,7 +74,7 @@ pub async fn update(
     let wanted = update.source.output();
     let source = StatementSource {
         rel: &update.source,
-        wanted: wanted.clone(),
+        needed_columns: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
@@ -104,7 +104,7 @@ fn changes_of(
 ) -> Result<(Vec<RowChange>, Vec<Vec<Datum>>), SqlError> {
     let table: &Arc<TableDesc> = &update.table;
     let (mut changes, mut kept) = (Vec::with_capacity(sources.len()), Vec::new());
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for source in sources {
         steps.steps(source.len())?;
         let old = row_of(table, &update.old, slots, &source);
@@ -168,7 +168,7 @@ pub async fn delete(
     let wanted = delete.source.output();
     let source = StatementSource {
         rel: &delete.source,
-        wanted: wanted.clone(),
+        needed_columns: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));

@@ -14,7 +14,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 
 /// The result to build from the collected rows.
 #[derive(Clone, Copy)]
-enum Into {
+enum ResultKind {
     Text,
     Bytes,
     Array(Oid),
@@ -27,15 +27,15 @@ enum Into {
 /// Keeps the rows; the partial state is the rows as an array of records.
 struct Collect {
     rows: Vec<Vec<Datum>>,
-    into: Into,
+    into: ResultKind,
     bytes: usize,
 }
 
 impl AggregateState for Collect {
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
-        let skip = matches!(self.into, Into::Text | Into::Bytes)
+        let skip = matches!(self.into, ResultKind::Text | ResultKind::Bytes)
             && args.first().is_none_or(Datum::is_null);
-        if matches!(self.into, Into::JsonObject | Into::JsonbObject)
+        if matches!(self.into, ResultKind::JsonObject | ResultKind::JsonbObject)
             && args.first().is_none_or(Datum::is_null)
         {
             return Err(SqlError::new(
@@ -79,7 +79,7 @@ impl AggregateState for Collect {
         }
         let value = |row: &Vec<Datum>, i: usize| row.get(i).cloned().unwrap_or_default();
         Ok(match self.into {
-            Into::Text => {
+            ResultKind::Text => {
                 let mut out = Buffer::default();
                 for (i, row) in self.rows.iter().enumerate() {
                     if i > 0 {
@@ -89,8 +89,8 @@ impl AggregateState for Collect {
                 }
                 Datum::Text(out.finish()?)
             }
-            Into::Bytes => {
-                let _room = memory_limit::take(self.bytes)?;
+            ResultKind::Bytes => {
+                let _reservation = memory_limit::take(self.bytes)?;
                 let mut out = Vec::new();
                 for (i, row) in self.rows.iter().enumerate() {
                     if let (true, Datum::Bytea(v)) = (i > 0, value(row, 1)) {
@@ -102,12 +102,12 @@ impl AggregateState for Collect {
                 }
                 Datum::Bytea(out.into())
             }
-            Into::Array(element) => {
-                let _room = memory_limit::take(self.rows.len() * size_of::<Datum>())?;
+            ResultKind::Array(element) => {
+                let _reservation = memory_limit::take(self.rows.len() * size_of::<Datum>())?;
                 let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
                 Datum::Array(Arc::new(ArrayValue::collected(element, items)?))
             }
-            Into::Json => {
+            ResultKind::Json => {
                 let mut out = Buffer::default();
                 out.push("[")?;
                 for (i, row) in self.rows.iter().enumerate() {
@@ -123,9 +123,9 @@ impl AggregateState for Collect {
                 out.push("]")?;
                 Datum::Json(out.finish()?)
             }
-            Into::Jsonb => {
+            ResultKind::Jsonb => {
                 // Memory for one copy of the values and two of their text.
-                let _room = memory_limit::take(self.bytes * 3)?;
+                let _reservation = memory_limit::take(self.bytes * 3)?;
                 let items = self
                     .rows
                     .iter()
@@ -134,7 +134,7 @@ impl AggregateState for Collect {
                 let value = Json::Array(items);
                 Datum::Json(catch_interrupt(|| value.to_text())?.into())
             }
-            Into::JsonObject => {
+            ResultKind::JsonObject => {
                 let mut out = Buffer::default();
                 out.push("{ ")?;
                 for (i, row) in self.rows.iter().enumerate() {
@@ -149,12 +149,12 @@ impl AggregateState for Collect {
                 out.push(" }")?;
                 Datum::Json(out.finish()?)
             }
-            Into::JsonbObject => {
+            ResultKind::JsonbObject => {
                 let pair = |row: &Vec<Datum>| -> Result<_, SqlError> {
                     let key = key_text(&value(row, 0), cx)?;
                     Ok((key, datum_to_value(&value(row, 1), cx)?))
                 };
-                let _room = memory_limit::take(self.bytes * 3)?;
+                let _reservation = memory_limit::take(self.bytes * 3)?;
                 let pairs = self
                     .rows
                     .iter()
@@ -170,7 +170,7 @@ impl AggregateState for Collect {
     }
 }
 
-fn collect(into: Into) -> State {
+fn collect(into: ResultKind) -> State {
     Box::new(Collect {
         rows: Vec::new(),
         into,
@@ -178,25 +178,25 @@ fn collect(into: Into) -> State {
     })
 }
 fn string_agg(_: &[PgType]) -> State {
-    collect(Into::Text)
+    collect(ResultKind::Text)
 }
 fn bytes_agg(_: &[PgType]) -> State {
-    collect(Into::Bytes)
+    collect(ResultKind::Bytes)
 }
 fn array_agg(args: &[PgType]) -> State {
-    collect(Into::Array(args.first().map_or(Oid::TEXT, |t| t.oid)))
+    collect(ResultKind::Array(args.first().map_or(Oid::TEXT, |t| t.oid)))
 }
 fn json_agg(_: &[PgType]) -> State {
-    collect(Into::Json)
+    collect(ResultKind::Json)
 }
 fn jsonb_agg(_: &[PgType]) -> State {
-    collect(Into::Jsonb)
+    collect(ResultKind::Jsonb)
 }
 fn json_object_agg(_: &[PgType]) -> State {
-    collect(Into::JsonObject)
+    collect(ResultKind::JsonObject)
 }
 fn jsonb_object_agg(_: &[PgType]) -> State {
-    collect(Into::JsonbObject)
+    collect(ResultKind::JsonbObject)
 }
 
 /// The aggregates of this file.

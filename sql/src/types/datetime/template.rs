@@ -1,6 +1,6 @@
 //! Tokenizes the date/time templates of `to_char`, `to_date` and `to_timestamp`.
 
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 
 /// A template keyword.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -241,7 +241,7 @@ fn strip(text: &mut &str, upper: &str, lower: &str) -> Option<bool> {
 pub fn follows_locale(template: &str) -> bool {
     let may_have_modifier = template.contains("TM") || template.contains("tm");
     may_have_modifier
-        && cut(template).iter().any(|piece| {
+        && tokenize(template).iter().any(|piece| {
             matches!(
                 piece,
                 Piece::Field(Field {
@@ -254,8 +254,8 @@ pub fn follows_locale(template: &str) -> bool {
 }
 
 /// Tokenizes a template. A modifier that precedes no keyword is dropped.
-pub(super) fn cut(template: &str) -> Vec<Piece<'_>> {
-    let (mut out, mut steps) = (Vec::new(), Steps::default());
+pub(super) fn tokenize(template: &str) -> Vec<Piece<'_>> {
+    let (mut out, mut steps) = (Vec::new(), InterruptCounter::default());
     let mut rest = template;
     while !rest.is_empty() {
         steps.checkpoint();

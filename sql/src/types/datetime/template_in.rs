@@ -2,7 +2,7 @@
 //!
 //! [`Reader`] extracts the fields, and [`super::template_day`] combines them.
 
-use super::template::{Field, Key, Piece, cut, is_separator};
+use super::template::{Field, Key, Piece, is_separator, tokenize};
 use super::template_day::{Calendar, Fields};
 use super::words::{DAYS, MONTHS};
 use super::zone::Zone;
@@ -34,7 +34,7 @@ fn invalid_value(value: &str, word: &str, detail: impl Into<String>) -> SqlError
 
 /// Parses a text according to a template.
 pub fn read(text: &str, template: &str) -> Result<Read, SqlError> {
-    let pieces = cut(template);
+    let pieces = tokenize(template);
     let mut reader = Reader {
         rest: text,
         skipped: 0,

@@ -1,7 +1,7 @@
 //! `to_char` for timestamps and intervals.
 
 use super::civil::{Civil, day_of_year, days_from_civil, iso_week, iso_week_start, weekday};
-use super::template::{Case, Field, Key, Piece, cut};
+use super::template::{Case, Field, Key, Piece, tokenize};
 use super::words::{DAYS, MONTHS, ordinal};
 use super::{DAY, HOUR, MINUTE, SECOND, Zone};
 use crate::error::{SqlError, SqlState};
@@ -265,7 +265,7 @@ impl Parts {
 
     fn fill(&self, template: &str) -> Result<String, SqlError> {
         let mut out = String::new();
-        for piece in cut(template) {
+        for piece in tokenize(template) {
             match piece {
                 Piece::Separator(c) | Piece::Text(c) => out.push(c),
                 Piece::Field(field) => self.write(field, &mut out)?,

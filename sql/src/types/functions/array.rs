@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::types::array::check_dimensions;
 use crate::types::array::{ArrayValue, FILLED_MAX};
@@ -302,7 +302,7 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         ));
     }
     let dims = lengths.into_iter().zip(lowers).collect();
-    let _room = memory_limit::take(count as usize * size_of::<Datum>())?;
+    let _reservation = memory_limit::take(count as usize * size_of::<Datum>())?;
     Ok(make(
         io::type_of(a.datum(0)),
         dims,
@@ -346,7 +346,7 @@ fn has(array: &ArrayValue, value: &Datum) -> bool {
 }
 /// Whether `array` has one of the values (`found` true), or lacks one (`found` false).
 fn any_is(values: &ArrayValue, array: &ArrayValue, found: bool) -> Result<bool, SqlError> {
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for value in &values.items {
         steps.steps(array.items.len() + 1)?;
         if has(array, value) == found {

@@ -1,7 +1,7 @@
 //! Parses and validates the numeric templates of `to_char` and `to_number`.
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 
 /// A template pattern that occupies a position in the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,7 +99,7 @@ fn keyword(text: &str) -> Option<(&'static str, bool)> {
 impl Template {
     /// Parses a template; `42601` if its patterns conflict.
     pub(super) fn parse(text: &str) -> Result<Self, SqlError> {
-        let (mut out, mut steps) = (Self::default(), Steps::default());
+        let (mut out, mut steps) = (Self::default(), InterruptCounter::default());
         let mut rest = text;
         while let Some(c) = rest.chars().next() {
             steps.step()?;

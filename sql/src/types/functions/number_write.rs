@@ -1,7 +1,7 @@
 //! `to_char` for numbers: fills the patterns of a template with digits.
 
 use crate::error::SqlError;
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::types::body::Args;
 use crate::types::datetime::ordinal;
 use crate::types::datum::Datum;
@@ -116,7 +116,7 @@ fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     }
     let pad = template.before.saturating_sub(length);
     let mut writer = Writer::new(template, text.as_bytes(), negative, pad);
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for mark in &template.marks {
         steps.step()?;
         writer.mark(*mark)?;

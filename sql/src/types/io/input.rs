@@ -5,7 +5,7 @@ use crate::error::SqlError;
 use crate::types::datum::Datum;
 use crate::types::enumeration;
 use crate::types::numeric::Numeric;
-use crate::types::oid::{OWN_BLANKS, Oid, PgType};
+use crate::types::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{TypeOps, array_io, datetime, json, regclass, search};
 
@@ -20,7 +20,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::XML
         | Oid::PG_NODE_TREE
         | Oid::ACLITEM => Datum::text(text),
-        Oid::BPCHAR if ty.typmod == OWN_BLANKS => Datum::text(text),
+        Oid::BPCHAR if ty.typmod == KEEPS_BLANKS_TYPMOD => Datum::text(text),
         Oid::BPCHAR => Datum::text(text.trim_end_matches(' ')),
         Oid::NAME => Datum::text(name(text)),
         Oid::CHAR => Datum::text(single_char(text)),

@@ -54,7 +54,7 @@ pub fn parse_float(text: &str, ty: &str) -> Result<f64, SqlError> {
 /// Input of `bool`.
 pub fn parse_bool(text: &str) -> Result<bool, SqlError> {
     let word = text.trim().to_ascii_lowercase();
-    let prefix = |of: &str, min: usize| word.len() >= min && of.starts_with(&word);
+    let prefix = |keyword: &str, min: usize| word.len() >= min && keyword.starts_with(&word);
     if word == "1" || word == "on" || prefix("true", 1) || prefix("yes", 1) {
         Ok(true)
     } else if word == "0" || prefix("off", 2) || prefix("false", 1) || prefix("no", 1) {

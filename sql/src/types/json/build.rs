@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit::Written;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datetime;
@@ -17,7 +17,7 @@ use super::value::Json;
 
 /// Appends a JSON string.
 pub(crate) fn quote(text: &str, out: &mut String) {
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     let is_special = |c: char| c < ' ' || c == '"' || c == '\\';
     out.push('"');
     let mut rest = text;

@@ -1,8 +1,8 @@
 //! The JSON parser. Errors have PostgreSQL's wording, with the offending line as context.
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
-use crate::memory_limit::Growth;
+use crate::interrupt::InterruptCounter;
+use crate::memory_limit::GrowthCheck;
 use crate::types::numeric::Numeric;
 
 use super::value::Json;
@@ -77,9 +77,9 @@ pub fn parse_raw(text: &str) -> Result<Raw<'_>, SqlError> {
         text,
         at: 0,
         depth: 0,
-        steps: Steps::default(),
+        steps: InterruptCounter::default(),
         values: 0,
-        growth: Growth::default(),
+        growth: GrowthCheck::default(),
     };
     let value = parser.value("Expected JSON value, but found")?;
     parser.space();
@@ -98,10 +98,10 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     depth: usize,
-    steps: Steps,
+    steps: InterruptCounter,
     /// Number of values parsed so far; they use more memory than their text.
     values: usize,
-    growth: Growth,
+    growth: GrowthCheck,
 }
 
 impl<'a> Parser<'a> {
@@ -169,7 +169,7 @@ impl<'a> Parser<'a> {
     fn value(&mut self, expected: &str) -> Result<Raw<'a>, SqlError> {
         self.steps.step()?;
         self.values += 1;
-        self.growth.at(self.values * VALUE_BYTES)?;
+        self.growth.check_size(self.values * VALUE_BYTES)?;
         self.space();
         let start = self.at;
         let kind = match self.peek() {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::error::SqlError;
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::memory_limit::Written;
 use crate::types::numeric::Numeric;
 use crate::types::sort_key::append_bytes;
@@ -183,11 +183,15 @@ impl Json {
         match (self, other) {
             // a top-level array contains a scalar that is one of its elements
             (Self::Array(items), other) if other.is_scalar() => Ok(items.contains(other)),
-            _ => self.contains_nested(other, &mut Steps::default()),
+            _ => self.contains_nested(other, &mut InterruptCounter::default()),
         }
     }
 
-    fn contains_nested(&self, other: &Self, steps: &mut Steps) -> Result<bool, SqlError> {
+    fn contains_nested(
+        &self,
+        other: &Self,
+        steps: &mut InterruptCounter,
+    ) -> Result<bool, SqlError> {
         steps.step()?;
         match (self, other) {
             (Self::Object(_), Self::Object(pairs)) => {

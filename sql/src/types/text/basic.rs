@@ -1,8 +1,8 @@
 //! Length, position, substring, concatenation.
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
-use crate::memory_limit::{Buffer, Growth, TEXT_BYTES_MAX};
+use crate::interrupt::InterruptCounter;
+use crate::memory_limit::{Buffer, GrowthCheck, TEXT_BYTES_MAX};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;
@@ -178,7 +178,7 @@ fn right(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn reverse(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let (text, mut steps) = (a.text(0)?, Steps::default());
+    let (text, mut steps) = (a.text(0)?, InterruptCounter::default());
     let letters = text.chars().rev().inspect(|_| steps.checkpoint());
     Ok(Datum::text(letters.collect::<String>()))
 }
@@ -201,7 +201,7 @@ fn replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
     if from.is_empty() {
         return Ok(a.datum(0).clone());
     }
-    let (mut out, mut steps) = (Buffer::default(), Steps::default());
+    let (mut out, mut steps) = (Buffer::default(), InterruptCounter::default());
     for (i, part) in text.split(from).enumerate() {
         steps.step()?;
         if i > 0 {
@@ -215,7 +215,7 @@ fn translate(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let from: Vec<char> = a.text(1)?.chars().collect();
     let to: Vec<char> = a.text(2)?.chars().collect();
     let mut out = String::new();
-    let (mut steps, mut growth) = (Steps::default(), Growth::default());
+    let (mut steps, mut growth) = (InterruptCounter::default(), GrowthCheck::default());
     for c in a.text(0)?.chars() {
         let found = from.iter().position(|f| *f == c);
         steps.steps(found.unwrap_or(from.len()) + 1)?;
@@ -223,7 +223,7 @@ fn translate(_: &dyn EvalContext, a: &[Datum]) -> Value {
             Some(i) => out.extend(to.get(i)),
             None => out.push(c),
         }
-        growth.at(out.len())?;
+        growth.check_size(out.len())?;
     }
     Ok(Datum::text(out))
 }

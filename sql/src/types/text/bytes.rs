@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::{Steps, catch_interrupt, push_escaped};
+use crate::interrupt::{InterruptCounter, catch_interrupt, push_escaped};
 use crate::types::binary::invalid_utf8;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
@@ -22,7 +22,7 @@ fn bytea(bytes: Vec<u8>) -> Datum {
 
 fn hex(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 2);
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for b in bytes {
         steps.checkpoint();
         io::push_hex(*b, &mut out);
@@ -53,7 +53,7 @@ const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 
 fn base64_encode(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() / 3 * 4 + bytes.len() / 57 + 4);
-    let (mut line, mut steps) = (0, Steps::default());
+    let (mut line, mut steps) = (0, InterruptCounter::default());
     for chunk in bytes.chunks(3) {
         steps.checkpoint();
         if line >= 76 {
@@ -79,7 +79,7 @@ fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
     let bad = |message: String| invalid_parameter(message);
     let mut out = Vec::new();
     let (mut word, mut count, mut padding) = (0u32, 0, 0);
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for c in text.chars().filter(|c| !c.is_ascii_whitespace()) {
         steps.step()?;
         let six = if c == '=' {

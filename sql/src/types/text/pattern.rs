@@ -1,7 +1,7 @@
 //! LIKE, ILIKE, SIMILAR TO and the regular expression operators.
 
 use crate::error::{SqlError, SqlState};
-use crate::interrupt::Steps;
+use crate::interrupt::InterruptCounter;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
@@ -31,7 +31,7 @@ pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
     // backtrack point of the last %: pattern position, text position
     let mut retry: Option<(usize, usize)> = None;
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     loop {
         if t >= text.len() {
             // No later start helps: it would leave less text for the same pattern.

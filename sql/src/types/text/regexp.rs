@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::regex::{Groups, Options, Regex};
 use crate::error::{SqlError, SqlState};
-use crate::memory_limit::Growth;
+use crate::memory_limit::GrowthCheck;
 
 /// Maximum number of compiled expressions cached per thread.
 const CACHED_MAX: usize = 32;
@@ -88,14 +88,14 @@ pub(super) fn for_matches(
     mut each: impl FnMut(&Groups) -> bool,
 ) -> Result<(), SqlError> {
     let mut matcher = regex.matcher(text)?;
-    let (mut found, mut growth) = (0, Growth::default());
+    let (mut found, mut growth) = (0, GrowthCheck::default());
     let mut at = from;
     while at <= text.len()
         && let Some(groups) = matcher.find(at)?
         && each(&groups)
     {
         found += 1;
-        growth.at(found * MATCH_BYTES)?;
+        growth.check_size(found * MATCH_BYTES)?;
         let (start, end) = whole(&groups);
         let next = text.get(end..).and_then(|rest| rest.chars().next());
         // after an empty match the search resumes one character later

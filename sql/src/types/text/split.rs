@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::error::SqlError;
-use crate::interrupt::Steps;
-use crate::memory_limit::{self, Buffer, Growth};
+use crate::interrupt::InterruptCounter;
+use crate::memory_limit::{self, Buffer, GrowthCheck};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
@@ -34,7 +34,7 @@ fn values<'a>(
     parts: impl Iterator<Item = &'a str>,
     null: Option<&str>,
 ) -> Result<Vec<Datum>, SqlError> {
-    let (mut steps, mut growth) = (Steps::default(), Growth::default());
+    let (mut steps, mut growth) = (InterruptCounter::default(), GrowthCheck::default());
     let (mut values, mut bytes) = (Vec::new(), 0);
     for part in parts {
         let value = if Some(part) == null {
@@ -45,7 +45,7 @@ fn values<'a>(
         bytes += value.memory();
         values.push(value);
         steps.step()?;
-        growth.at(bytes)?;
+        growth.check_size(bytes)?;
     }
     Ok(values)
 }
@@ -90,7 +90,7 @@ fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let null = a.datum(2).as_str();
     let mut out = Buffer::default();
     let mut first = true;
-    let mut steps = Steps::default();
+    let mut steps = InterruptCounter::default();
     for item in &array.items {
         steps.step()?;
         if item.is_null() && null.is_none() {

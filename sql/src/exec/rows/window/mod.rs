@@ -90,7 +90,7 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
         let rows = self.run(input, outer, None).await?;
-        self.hold(rows.len(), input.columns.len() + calls.len())?;
+        self.reserve_rows(rows.len(), input.columns.len() + calls.len())?;
         let mut results: Vec<Vec<Datum>> = Vec::with_capacity(calls.len());
         for call in calls {
             results.push(self.window_call(&rows, &input.columns, call, outer).await?);

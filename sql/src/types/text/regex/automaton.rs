@@ -40,7 +40,7 @@ pub(super) struct Task {
     pub(super) fragment: Fragment,
     pub(super) direction: Direction,
     /// Unanchored: matches may begin at every position, not only where the caller starts one.
-    pub(super) everywhere: bool,
+    pub(super) is_unanchored: bool,
 }
 
 /// Scratch space for computing reachable states.
@@ -185,7 +185,7 @@ impl Automaton {
                 }
             }
         }
-        if color.is_none() || self.task.everywhere {
+        if color.is_none() || self.task.is_unanchored {
             marks.reach(entry);
         }
         while let Some(at) = marks.open.pop() {

@@ -129,7 +129,7 @@ impl<'a> Scanner<'a> {
         let task = Task {
             fragment,
             direction,
-            everywhere: matches!(starts, Starts::Everywhere),
+            is_unanchored: matches!(starts, Starts::Everywhere),
         };
         let program = self.program;
         let Cache { automata, marks } = &mut self.cache;
