@@ -35,7 +35,7 @@ impl SimClock {
     /// A clock that reads `wall_origin_ms` now. Call it inside the runtime.
     pub fn new(wall_origin_ms: u64) -> Arc<Self> {
         Arc::new(Self {
-            origin: sim_now(),
+            origin: runtime_now(),
             suspended_ns: AtomicU64::new(0),
             wall_origin_ms: AtomicU64::new(wall_origin_ms),
         })
@@ -57,7 +57,7 @@ impl SimClock {
     }
 
     fn elapsed(&self) -> Duration {
-        sim_now().saturating_duration_since(self.origin)
+        runtime_now().saturating_duration_since(self.origin)
     }
 }
 
@@ -83,6 +83,6 @@ impl Clock for SimClock {
     clippy::disallowed_methods,
     reason = "a paused runtime's clock is the simulated one"
 )]
-pub(crate) fn sim_now() -> Instant {
+pub(crate) fn runtime_now() -> Instant {
     Instant::now()
 }

@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use crate::clock::sim_now;
+use crate::clock::runtime_now;
 use crate::host::Host;
 use crate::ids::NodeId;
 use crate::transport::{Envelope, Reply, Request, Transport, TransportError};
@@ -188,7 +188,7 @@ impl State {
         if bytes == 0 {
             return Duration::ZERO;
         }
-        let now = sim_now();
+        let now = runtime_now();
         let free = self.free.entry(line).or_insert(now);
         *free = (*free).max(now) + Duration::from_millis(time_ms);
         free.saturating_duration_since(now)

@@ -519,7 +519,7 @@ impl Interpreter<'_> {
             wanted.push(pair);
         }
         if slice {
-            Ok(cut(&array, &wanted))
+            Ok(array_slice(&array, &wanted))
         } else {
             Ok(element(&array, &wanted))
         }
@@ -675,7 +675,7 @@ fn element(array: &ArrayValue, wanted: &[[Option<i64>; 2]]) -> Datum {
     array.items.get(at).cloned().unwrap_or_default()
 }
 
-fn cut(array: &ArrayValue, wanted: &[[Option<i64>; 2]]) -> Datum {
+fn array_slice(array: &ArrayValue, wanted: &[[Option<i64>; 2]]) -> Datum {
     let empty = || Datum::Array(Arc::new(ArrayValue::vector(array.element, Vec::new())));
     if wanted.len() > array.dims.len() {
         return empty();

@@ -1,4 +1,4 @@
-//! Several nodes on one machine: they join by themselves, any of them answers, and none matters.
+//! Several nodes on one machine: they join, any of them serves queries, and any one may fail.
 
 #![cfg(test)]
 #![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]

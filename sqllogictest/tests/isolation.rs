@@ -1,4 +1,4 @@
-//! Sessions beside each other: no write skew, no lost update, no half of a transaction.
+//! Concurrent sessions see no write skew, lost update or partial transaction.
 //!
 //! Runs against PostgreSQL at serializable with `PONTOON_TEST_ENGINE=postgres`.
 

@@ -397,7 +397,7 @@ pub struct RangeReport {
     /// Requests per second at the leader.
     pub requests: u64,
     /// The node that sends most of the requests.
-    pub user: Option<RequestSource>,
+    pub top_source: Option<RequestSource>,
     /// The leader's term.
     pub term: u64,
 }
@@ -416,9 +416,9 @@ pub trait JoinClient: Send + Sync {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotJoined {
     /// Transient: a retry may succeed, at this address or another.
-    Yet(String),
+    Transient(String),
     /// Permanent for this address; another address may succeed.
-    Here(String),
+    RefusedHere(String),
     /// Permanent for all addresses.
-    Ever(String),
+    Permanent(String),
 }

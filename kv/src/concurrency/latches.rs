@@ -1,4 +1,4 @@
-//! Latches: all spans of a request at once, first come first served.
+//! Latches: a request acquires all of its spans at once, in order of arrival.
 //!
 //! A request waits for every conflicting earlier request, whether that holds its latches or is waiting. So
 //! there is no deadlock, and conflicting requests never overtake each other.

@@ -49,11 +49,11 @@ impl LoadHistory {
             } else {
                 known.requests = range.requests;
             }
-            let asked = range.user.map_or(0, |user| user.of);
+            let asked = range.top_source.map_or(0, |user| user.total_requests);
             if asked < KNOWN_AFTER && passed < FORGOTTEN_AFTER {
-                range.user = known.user.or(range.user);
+                range.top_source = known.user.or(range.top_source);
             } else {
-                known.user = range.user;
+                known.user = range.top_source;
             }
         }
     }
@@ -91,10 +91,10 @@ pub(super) mod tests {
             behind: Vec::new(),
             bytes: 0,
             requests,
-            user: Some(RequestSource {
+            top_source: Some(RequestSource {
                 node: NodeId(leader),
                 requests,
-                of: requests,
+                total_requests: requests,
             }),
             term: 1,
         }
@@ -106,7 +106,7 @@ pub(super) mod tests {
         let mut seen = |seconds, leader, requests| {
             let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
             used.note(&mut ranges, Duration::from_secs(seconds));
-            (ranges[&7].requests, ranges[&7].user.unwrap().node.0)
+            (ranges[&7].requests, ranges[&7].top_source.unwrap().node.0)
         };
         assert_eq!(seen(10, 1, 3_000), (3_000, 1));
         assert_eq!(seen(15, 1, 4_000), (4_000, 1));

@@ -304,14 +304,14 @@ async fn join(
         let called = with.joining.ask(address.clone(), candidate);
         let reason = match runtime.timeout(JOIN_TIMEOUT, called).await {
             Some(Ok(joined)) => return identity.accept(joined, &with.view_cache),
-            Some(Err(NotJoined::Here(message))) if !addresses.is_empty() => {
+            Some(Err(NotJoined::RefusedHere(message))) if !addresses.is_empty() => {
                 tracing::warn!("an address is left out: {message}");
                 continue;
             }
-            Some(Err(NotJoined::Ever(message) | NotJoined::Here(message))) => {
+            Some(Err(NotJoined::Permanent(message) | NotJoined::RefusedHere(message))) => {
                 return Err(Error::NotAdmitted { message });
             }
-            Some(Err(NotJoined::Yet(reason))) => reason,
+            Some(Err(NotJoined::Transient(reason))) => reason,
             None => format!("{address} does not answer"),
         };
         tracing::warn!(

@@ -18,7 +18,7 @@ use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
 use crate::placement::plan::{Plan, PlannerInput, shared};
 
-const REASON: &str = "two small ranges are to be on the same nodes, to become one";
+const REASON: &str = "two small ranges are colocated for a merge";
 
 /// The colocation of a range with its neighbour.
 pub(super) struct Colocation {

@@ -17,14 +17,14 @@ const REQUESTS_TO_MOVE: u64 = 500;
 /// The count needed to keep it there, which holds for half a minute after the last request.
 const REQUESTS_TO_STAY: u64 = 100;
 
-const REASON: &str = "most of what it is asked comes from there";
+const REASON: &str = "that node sends most of its requests";
 
 /// Whether a range is led by its main request source.
 pub(super) fn is_led_at_source(range: &RangeReport) -> bool {
-    range.user.is_some_and(|user| {
-        user.node == range.leader.place.node
-            && user.requests >= REQUESTS_TO_STAY
-            && user.requests >= user.of / 2
+    range.top_source.is_some_and(|source| {
+        source.node == range.leader.place.node
+            && source.requests >= REQUESTS_TO_STAY
+            && source.requests >= source.total_requests / 2
     })
 }
 
@@ -34,12 +34,13 @@ impl Plan<'_> {
         &self,
         range: &RangeReport,
     ) -> Option<(ChangeKind, &'static str)> {
-        let user = range.user?;
-        let most = user.requests >= REQUESTS_TO_MOVE && user.requests / 2 >= user.of / 3;
-        if !most || range.descriptor.range == SYSTEM_RANGE {
+        let source = range.top_source?;
+        let dominates =
+            source.requests >= REQUESTS_TO_MOVE && source.requests / 2 >= source.total_requests / 3;
+        if !dominates || range.descriptor.range == SYSTEM_RANGE {
             return None;
         }
-        let to = voter(range, user.node)?;
+        let to = voter(range, source.node)?;
         let complete = range.membership.learners().is_empty();
         let successors = self.successors(range, &self.leader_candidates(range));
         (complete && successors.contains(&to)).then_some((ChangeKind::Lead(to), REASON))

@@ -30,10 +30,9 @@ const LOAD_MIN: u64 = 1_000;
 /// The maximum number of candidate replica moves evaluated per round, best first.
 const TRIED_MAX: usize = 64;
 
-const REASON_LEAD: &str = "nodes are used unequally";
-const REASON_ADD: &str = "nodes are used unequally, and one that is used less shall lead it";
-const REASON_REMOVE: &str =
-    "it makes room on a node that is used less and shall lead another range";
+const REASON_LEAD: &str = "load is uneven";
+const REASON_ADD: &str = "load is uneven, and a less loaded node will lead it";
+const REASON_REMOVE: &str = "it makes room on a less loaded node, which will lead another range";
 
 /// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]

@@ -256,10 +256,10 @@ fn load_stays_where_nothing_can_make_room() {
 
 /// Sets a range's main request source and its share of the requests.
 fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
-    range.user = Some(RequestSource {
+    range.top_source = Some(RequestSource {
         node: NodeId(node),
         requests: 100 * percent,
-        of: 10_000,
+        total_requests: 10_000,
     });
 }
 

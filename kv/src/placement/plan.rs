@@ -443,7 +443,7 @@ impl<'a> Plan<'a> {
         // closer, which may leave the counts uneven; only the merge keeps that from repeating.
         if let Some((left, right)) = merge {
             let what = ChangeKind::Merge(right.descriptor.range);
-            planned.insert(0, (left, what, "two small ranges are to be one"));
+            planned.insert(0, (left, what, "two small ranges are merged"));
         }
         if !planned.is_empty() {
             return planned;
@@ -480,7 +480,7 @@ impl<'a> Plan<'a> {
         if let Some(learner) = members.learners.iter().find(lost) {
             return Some((
                 ChangeKind::Remove(*learner),
-                "the node of a learner is gone, or is to have none",
+                "the node of a learner is gone, or may hold no replica",
             ));
         }
         let target = members.target(self, range);

@@ -1,4 +1,4 @@
-//! Applies placement rules in the planner. A "seat" is a replica that matches the leader preference.
+//! Applies placement rules in the planner.
 
 use std::collections::BTreeSet;
 

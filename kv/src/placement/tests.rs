@@ -70,7 +70,7 @@ impl Model {
             behind: vec![(ReplicaId(1), Some(0))],
             bytes: 0,
             requests: 0,
-            user: None,
+            top_source: None,
             term: 1,
         };
         Self {

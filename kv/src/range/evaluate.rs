@@ -118,9 +118,9 @@ pub(super) fn check_writes(
             continue;
         }
         let newest = mvcc::newest_stored(&mut versions, key)?;
-        let looks = !state.planted.has(Fault::CommitsAgain);
+        let checks_replay = !state.planted.has(Fault::CommitsAgain);
         match &newest {
-            Some((newest, _)) if looks && newest.start == request.start => {
+            Some((newest, _)) if checks_replay && newest.start == request.start => {
                 return Ok(Checked::Committed(newest.commit));
             }
             Some((newest, _)) if newest.commit > write.base => conflict = true,

@@ -93,7 +93,7 @@ fn installed(
         left: AtomicUsize::new(writes),
     });
     let mut left = TestReplica::open(&failing, 2, "a", "m");
-    let replaced = || left.state.replaced.load(Ordering::SeqCst);
+    let replaced = || left.state.rows_epoch.load(Ordering::SeqCst);
     assert_eq!(replaced(), 0);
     let mut pieces = spool.begin(GroupId(2)).unwrap();
     for piece in sent {
@@ -103,7 +103,7 @@ fn installed(
     let done = left.machine.install_snapshot(applied, &mut *pieces).is_ok();
     if content(&behind) != before {
         let marked = is_interrupted(&*behind, 2).unwrap();
-        let replaced = state.replaced.load(Ordering::SeqCst);
+        let replaced = state.rows_epoch.load(Ordering::SeqCst);
         assert!(
             replaced == 1 || marked,
             "rows were taken away behind readers"

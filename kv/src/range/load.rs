@@ -38,7 +38,7 @@ pub struct RequestSource {
     /// Its requests.
     pub requests: u64,
     /// The requests of all nodes.
-    pub of: u64,
+    pub total_requests: u64,
 }
 
 /// Statistics of the requests that this replica serves as leader.
@@ -131,7 +131,7 @@ impl Load {
         let user = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
-            of: last_sample.recent_requests.values().sum::<f64>() as u64,
+            total_requests: last_sample.recent_requests.values().sum::<f64>() as u64,
         });
         user.filter(|user| user.requests > 0)
     }
@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(seconds(1, 0, 0), None);
         let user = seconds(20, 10, 990).unwrap();
         assert_eq!(user.node, NodeId(2));
-        assert!(user.requests > 10_000 && user.requests * 100 >= user.of * 98);
+        assert!(user.requests > 10_000 && user.requests * 100 >= user.total_requests * 98);
         let later = seconds(10, 0, 0).unwrap();
         assert_eq!(later.node, NodeId(2));
         assert!(later.requests.abs_diff(user.requests / 2) < 10);

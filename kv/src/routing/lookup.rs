@@ -23,9 +23,9 @@ fn is_outdated(replica: &Replica) -> bool {
 impl Router {
     /// The range that holds `key`.
     pub(crate) fn route(&self, key: &[u8]) -> Result<Route, Refusal> {
-        let held = self.ranges.at(key);
-        let trusted = |held: &&Arc<Replica>| !self.is_leaderless(held) && !is_outdated(held);
-        if let Some(replica) = held.as_ref().filter(trusted) {
+        let local = self.ranges.at(key);
+        let trusted = |local: &&Arc<Replica>| !self.is_leaderless(local) && !is_outdated(local);
+        if let Some(replica) = local.as_ref().filter(trusted) {
             return Ok(Route::Local(Arc::clone(replica)));
         }
         let system = keys::system_span();
@@ -33,13 +33,13 @@ impl Router {
             true => self.system_address(),
             false => self.range_cache.at(key),
         };
-        match (remote, held) {
-            (Some(remote), Some(held)) if !remote.is_newer_than(&held) => {
-                held.state().outdated.store(false, Ordering::Relaxed);
-                Ok(Route::Local(held))
+        match (remote, local) {
+            (Some(remote), Some(local)) if !remote.is_newer_than(&local) => {
+                local.state().outdated.store(false, Ordering::Relaxed);
+                Ok(Route::Local(local))
             }
             (Some(remote), _) => Ok(Route::Remote(remote)),
-            (None, Some(held)) => Ok(Route::Local(held)),
+            (None, Some(local)) => Ok(Route::Local(local)),
             (None, None) => Err(Refusal::Moved),
         }
     }
@@ -47,11 +47,11 @@ impl Router {
     /// Caches a range address. A local replica with older information is no longer used for routing: a
     /// lagging follower may have bounds from before a split.
     pub(crate) fn learn_address(&self, address: Address) {
-        let held = self.ranges.at(&address.descriptor.span.start);
-        let held = held.filter(|held| RemoteRange::new(address.clone()).is_newer_than(held));
+        let local = self.ranges.at(&address.descriptor.span.start);
+        let local = local.filter(|local| RemoteRange::new(address.clone()).is_newer_than(local));
         self.range_cache.learn(address);
-        if let Some(held) = held {
-            held.state().outdated.store(true, Ordering::Relaxed);
+        if let Some(local) = local {
+            local.state().outdated.store(true, Ordering::Relaxed);
         }
     }
 
@@ -66,14 +66,16 @@ impl Router {
     /// of the span that it holds.
     pub(crate) fn route_part(&self, span: &Span, reverse: bool) -> Result<(Route, Span), Refusal> {
         let found = if reverse {
-            let held = self.ranges.before(&span.end);
+            let local = self.ranges.before(&span.end);
             let remote = || self.range_cache.before(&span.end);
-            match held {
-                Some(held) if self.is_leaderless(&held) || is_outdated(&held) => match remote() {
-                    Some(remote) if remote.is_newer_than(&held) => Some(Route::Remote(remote)),
-                    _ => Some(Route::Local(held)),
-                },
-                Some(held) => Some(Route::Local(held)),
+            match local {
+                Some(local) if self.is_leaderless(&local) || is_outdated(&local) => {
+                    match remote() {
+                        Some(remote) if remote.is_newer_than(&local) => Some(Route::Remote(remote)),
+                        _ => Some(Route::Local(local)),
+                    }
+                }
+                Some(local) => Some(Route::Local(local)),
                 None => remote().map(Route::Remote),
             }
         } else {

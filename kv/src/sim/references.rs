@@ -166,14 +166,14 @@ impl Referrer {
 
     async fn final_check(&mut self) -> Result<(), String> {
         for _ in 0..FINAL_CHECKS_MAX {
-            let look = async {
+            let check = async {
                 let txn = self.begin().await?;
                 for parent in 0..PARENTS {
                     self.audit(&txn, parent).await?;
                 }
                 Ok::<_, Error>(())
             };
-            if look.await.is_ok() {
+            if check.await.is_ok() {
                 return Ok(());
             }
             sleep(Duration::from_millis(300)).await;

@@ -11,11 +11,11 @@ use crate::store::Store;
 use crate::timestamp::Timestamp;
 
 impl Store {
-    pub(crate) async fn holds_bytes(&self, span: Span, least: usize) -> Result<bool, Error> {
+    pub(crate) async fn holds_bytes(&self, span: Span, bytes_min: usize) -> Result<bool, Error> {
         let engine = Arc::clone(&self.engine);
-        let look = move || holds_bytes(&*engine, &span, least);
+        let measure = move || holds_bytes(&*engine, &span, bytes_min);
         self.runtime
-            .blocking(look)
+            .blocking(measure)
             .await
             .unwrap_or(Err(Error::Cancelled))
     }

@@ -40,7 +40,7 @@ impl Store {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (disk_budget, log) = (Arc::clone(&self.disk_budget), Arc::clone(&self.log));
         let reclaims = self.reclaim.is_running();
-        let look = move || {
+        let take_sample = move || {
             let needs = engine.prepare_disk();
             let Some(free) = volume.free_bytes() else {
                 return;
@@ -56,7 +56,7 @@ impl Store {
             move_ballast(&disk_budget, &*volume, disk_budget.observe(sample));
         };
         // Returns `None` only when the runtime is shutting down.
-        let _ = self.runtime.blocking(look).await;
+        let _ = self.runtime.blocking(take_sample).await;
         self.host.keep_logs_short(self.disk_budget.stats().is_short);
         if self.disk_budget.is_low() {
             self.reclaim.request_trim();

@@ -67,7 +67,7 @@ impl Commit {
         let deadline = &self.gateway.router.deadline();
         let prewritten = || async {
             let parts = parts(&self.gateway, &piece)?;
-            self.note(&parts);
+            self.record_spans(&parts);
             for part in &parts {
                 self.prewrite(part, &DecidedBy::RecordLater, deadline)
                     .await?;

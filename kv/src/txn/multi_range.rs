@@ -331,7 +331,7 @@ impl Commit {
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
         let mut parts = parts(&self.gateway, writes)?;
-        self.note(&parts);
+        self.record_spans(&parts);
         let primary_keys = parts
             .iter()
             .find(|part| part.writes.contains_key(&self.primary));
@@ -352,7 +352,7 @@ impl Commit {
     }
 
     /// Notes where intents are about to be written.
-    pub(super) fn note(&self, parts: &[RangeWrites]) {
+    pub(super) fn record_spans(&self, parts: &[RangeWrites]) {
         let mut spans = self.spans.lock();
         for (range, span) in parts
             .iter()

@@ -1,4 +1,4 @@
-//! openraft's values <-> ours.
+//! Converts between openraft's types and this crate's.
 //!
 //! openraft counts log entries from 0, [`LogPosition`] from 1: the first entry of a log has index
 //! 0 there and 1 here.

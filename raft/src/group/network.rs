@@ -27,7 +27,7 @@ use super::acknowledged::Acknowledged;
 use super::convert;
 use super::types::{RaftVote, Types};
 use super::unanswered::Unanswered;
-use crate::clock::sim_now;
+use crate::clock::runtime_now;
 use crate::counts::Counters;
 use crate::group::pacer::{AppendPacer, paced};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
@@ -349,7 +349,7 @@ impl RaftNetworkV2<Types> for Connection {
         if let Some(acknowledged) = self.acknowledged.lost_by(term, self.to.replica) {
             return Err(self.report_log_loss(term, acknowledged).await);
         }
-        if self.unanswered.note_append(self.to.replica, sim_now()) {
+        if self.unanswered.note_append(self.to.replica, runtime_now()) {
             let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.time_limit);
             probe.await?;
         }

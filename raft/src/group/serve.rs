@@ -1,4 +1,4 @@
-//! Messages from other replicas -> openraft.
+//! Passes the messages of other replicas to openraft.
 //!
 //! Votes are refused for one lease after a replica was opened: before it stopped it may have
 //! acknowledged a leader, whose lease counts on this replica's refusal, and openraft does not

@@ -34,7 +34,7 @@ impl JoinClient for InsecureJoin {
             let recipient = Recipient::Address(address.clone());
             match network.call(recipient, Call::Join(candidate)).await {
                 Ok(Answer::Joined(joined)) => Ok(joined),
-                Ok(Answer::Denied(denial)) => Err(NotJoined::Ever(denial.to_string())),
+                Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 other => Err(not_joined(&network, address, other).await),
             }
         }
@@ -61,7 +61,7 @@ impl JoinClient for ByToken {
         let (token, directory) = (self.token.clone(), self.directory.clone());
         let keyring = Arc::clone(&self.keyring);
         async move {
-            let prepared = prepare(&token, &directory).map_err(NotJoined::Ever);
+            let prepared = prepare(&token, &directory).map_err(NotJoined::Permanent);
             let (pin, request) = prepared?;
             // A separate network, so that later requests use new connections with the certificate.
             let credentials = Credentials::Joining(Arc::clone(&pin));
@@ -84,15 +84,15 @@ impl JoinClient for ByToken {
                     let [certificate, authority] =
                         [certificate, authority].map(|der| CertificateDer::from(der.to_vec()));
                     keep(&token, &directory, &keyring, certificate, authority)
-                        .map_err(NotJoined::Ever)?;
+                        .map_err(NotJoined::Permanent)?;
                     Ok(joined)
                 }
                 Ok(Answer::Denied(denial @ Denial::Token)) => {
-                    Err(NotJoined::Ever(format!("{denial}; {GET_ANOTHER}")))
+                    Err(NotJoined::Permanent(format!("{denial}; {GET_ANOTHER}")))
                 }
-                Ok(Answer::Denied(denial)) => Err(NotJoined::Ever(denial.to_string())),
+                Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
-                    Err(NotJoined::Ever(format!(
+                    Err(NotJoined::Permanent(format!(
                         "the node to join belongs to another cluster than the join token; check \
                          --join, or {GET_ANOTHER}"
                     )))
@@ -137,20 +137,20 @@ async fn not_joined(
     answer: Result<Answer, PeerError>,
 ) -> NotJoined {
     let reason = match answer {
-        Ok(_) => return NotJoined::Yet(format!("{address} sent an unexpected response")),
+        Ok(_) => return NotJoined::Transient(format!("{address} sent an unexpected response")),
         Err(PeerError::Unreachable { reason }) => reason,
-        Err(error) => return NotJoined::Yet(format!("{address}: {error}")),
+        Err(error) => return NotJoined::Transient(format!("{address}: {error}")),
     };
     if network
         .obstacle(Recipient::Address(address.clone()))
         .is_some()
     {
-        return NotJoined::Here(reason);
+        return NotJoined::RefusedHere(reason);
     }
     match wrong_address(&address).await {
-        Some(wrong) => NotJoined::Here(format!(
+        Some(wrong) => NotJoined::RefusedHere(format!(
             "--join {address} does not name the --listen-rpc of a node: {wrong}"
         )),
-        None => NotJoined::Yet(reason),
+        None => NotJoined::Transient(reason),
     }
 }

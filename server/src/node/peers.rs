@@ -259,7 +259,7 @@ impl JoinClient for NoJoin {
     fn ask(&self, _: String, _: JoinRequest) -> BoxFuture<'static, Result<Joined, NotJoined>> {
         let message = "the store does not know its number: its first start was interrupted; start \
                        again with --join and --join-token (another one if that has expired)";
-        async move { Err(NotJoined::Ever(message.to_owned())) }.boxed()
+        async move { Err(NotJoined::Permanent(message.to_owned())) }.boxed()
     }
 }
 

@@ -159,8 +159,8 @@ impl<S: Stream> Connection<S> {
             .map(|limit| Instant::now() + limit);
         loop {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let look = self.session.has_locks().then_some(LOCK_CHECK_INTERVAL);
-            let woken = match left.into_iter().chain(look).min() {
+            let lock_check = self.session.has_locks().then_some(LOCK_CHECK_INTERVAL);
+            let woken = match left.into_iter().chain(lock_check).min() {
                 None => Some(self.io.wait().await),
                 Some(limit) => tokio::time::timeout(limit, self.io.wait()).await.ok(),
             };

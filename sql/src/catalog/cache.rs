@@ -127,7 +127,7 @@ impl CatalogCache {
     /// Called before a transaction writes rows: its commit fails if the catalog has changed since its
     /// snapshot. Otherwise a READ COMMITTED writer, whose reads are not validated, would leave rows without
     /// entries in a concurrently created index.
-    pub fn hold(&self, txn: &Txn) {
+    pub fn require_unchanged(&self, txn: &Txn) {
         txn.require_catalog();
     }
 

@@ -28,12 +28,14 @@ pub(crate) fn csv_field(
     value: &str,
     options: &CopyOptions,
     force: bool,
-    alone: bool,
+    is_only_column: bool,
     out: &mut Vec<u8>,
 ) {
     let special = |b: u8| b == options.delimiter || b == options.quote || b == b'\n' || b == b'\r';
-    let quote =
-        force || value == options.null || (alone && value == "\\.") || value.bytes().any(special);
+    let quote = force
+        || value == options.null
+        || (is_only_column && value == "\\.")
+        || value.bytes().any(special);
     if !quote {
         out.extend_from_slice(value.as_bytes());
         return;

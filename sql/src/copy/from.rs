@@ -479,7 +479,7 @@ pub(crate) fn copy_in(
     };
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
-    runner.shared.catalog.hold(&context.txn);
+    runner.shared.catalog.require_unchanged(&context.txn);
     let tied = catalog.foreign_key_closure(&table).into_iter();
     let rows: Vec<_> = tied
         .map(|oid| RowKind::Table.key(catalog.database, oid))

@@ -24,7 +24,7 @@ use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
-use crate::exec::remote::{BackendsOf, StatisticsOf};
+use crate::exec::remote::{BackendsRequest, StatisticsRequest};
 use crate::parse::TEMPORARY_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, Settings, Values, isolation_name};
@@ -410,17 +410,17 @@ impl EvalContext for StatementContext {
     }
 
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
-        let all = self.shared.backends(BackendsOf::default());
+        let all = self.shared.backends(BackendsRequest::default());
         wait(self.bounds.run(all.map(Ok)))
     }
 
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
-        let all = self.shared.statistics(StatisticsOf::default());
+        let all = self.shared.statistics(StatisticsRequest::default());
         wait(self.bounds.run(all.map(Ok)))
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
-        let reset = self.shared.statistics(StatisticsOf {
+        let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
         });
         wait(self.bounds.run(reset.map(|_| Ok(()))))

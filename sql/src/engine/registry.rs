@@ -19,7 +19,7 @@ use super::termination::Cause;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::remote::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
+use crate::exec::remote::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::StatementStatistics;
@@ -63,7 +63,7 @@ impl Drop for Registration {
 }
 
 impl LocalSessions for Engine {
-    fn count(&self, asked: SessionsOf) -> usize {
+    fn count(&self, asked: SessionsRequest) -> usize {
         let sessions = self.sessions.by_database.lock();
         let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
         let mut count = 0;
@@ -76,7 +76,7 @@ impl LocalSessions for Engine {
         count
     }
 
-    fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
+    fn backends(&self, asked: BackendsRequest) -> Vec<Backend> {
         let all: Vec<_> = self.sessions.by_database.lock().values().cloned().collect();
         let all = all.iter().filter_map(Weak::upgrade);
         let wanted = all.filter(|shared| asked.pid.is_none_or(|pid| pid == shared.pid));
@@ -92,7 +92,7 @@ impl LocalSessions for Engine {
         wanted.filter_map(backend).collect()
     }
 
-    fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
+    fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics> {
         match asked.reset {
             Some(filter) => self.statistics.reset(filter),
             None => return self.statistics.all(),
@@ -113,7 +113,7 @@ impl Engine {
     }
 
     /// [`LocalSessions::count`] of all nodes that answer.
-    pub(crate) async fn count_everywhere(&self, asked: SessionsOf) -> usize {
+    pub(crate) async fn count_everywhere(&self, asked: SessionsRequest) -> usize {
         let here = self.count(asked);
         let Some(sql_peers) = self.runtime.sql_peers() else {
             return here;
@@ -165,7 +165,7 @@ impl SharedSession {
     }
 
     /// [`LocalSessions::backends`] of all nodes that respond, sorted by pid.
-    pub(crate) async fn backends(&self, asked: BackendsOf) -> Vec<Backend> {
+    pub(crate) async fn backends(&self, asked: BackendsRequest) -> Vec<Backend> {
         let mut found = self.engine.backends(asked);
         let is_found = asked.pid.is_some() && !found.is_empty();
         if let Some(sql_peers) = self.engine.runtime.sql_peers().filter(|_| !is_found) {
@@ -177,7 +177,7 @@ impl SharedSession {
     }
 
     /// [`LocalSessions::statistics`], summed over all nodes that answer.
-    pub(crate) async fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics> {
+    pub(crate) async fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics> {
         let mut found = self.engine.statistics(asked);
         if let Some(sql_peers) = self.engine.runtime.sql_peers() {
             let ask = |node| asked.ask(&sql_peers, node);
@@ -189,7 +189,7 @@ impl SharedSession {
     /// Signals a session on any node and waits up to `wait_max` for it to exit. Returns false, with
     /// PostgreSQL's warning, if the session does not exist or the wait times out.
     pub(crate) async fn signal(&self, pid: i32, signal: Signal, wait_max: Duration) -> bool {
-        let asked = |signal| BackendsOf {
+        let asked = |signal| BackendsRequest {
             pid: Some(pid),
             signal,
         };

@@ -34,7 +34,7 @@ impl Session {
         let tx = self.transaction();
         if tx.has_begun() {
             // A replay would run earlier statements under different modes.
-            tx.log = None;
+            tx.replay_log = None;
         }
         self.shared.deferred.set(constraints, deferred);
         self.check_deferred(false).await

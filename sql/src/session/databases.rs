@@ -18,7 +18,7 @@ use crate::engine::context::{DATABASE_OWNER, SharedSession, now_micros};
 use crate::engine::node::{Engine, SessionStart};
 use crate::engine::termination::Cause;
 use crate::error::{SqlError, SqlState};
-use crate::exec::remote::SessionsOf;
+use crate::exec::remote::SessionsRequest;
 use crate::parse::statement::DatabaseCommand;
 use crate::settings::values::Settings;
 
@@ -108,7 +108,7 @@ impl Session {
         let is_part = self
             .transaction
             .as_ref()
-            .is_some_and(|tx| tx.block || tx.own_catalog);
+            .is_some_and(|tx| tx.block || tx.has_changed_catalog);
         if is_part && !matches!(command, DatabaseCommand::Rename(_)) {
             let message = format!("{tag} cannot run inside a transaction block");
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
@@ -126,7 +126,7 @@ impl Session {
         if is_refused {
             return Ok(());
         }
-        let asked = SessionsOf {
+        let asked = SessionsRequest {
             database: database.oid,
             terminates,
         };

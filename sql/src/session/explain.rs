@@ -68,7 +68,7 @@ impl Session {
         let bounds = runner.bounds.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
         if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
-            self.shared.catalog.hold(&runner.txn);
+            self.shared.catalog.require_unchanged(&runner.txn);
         }
         let context = runner.context(&catalog, params);
         let lines = bounds

@@ -21,7 +21,7 @@ pub(super) type Next = (Arc<Prepared>, Arc<[Datum]>);
 impl Session {
     /// Whether [`Self::queue_prefetch`] may be of use now.
     pub fn wants_prefetch(&self) -> bool {
-        self.ahead.is_empty() && self.shared.engine.db.has_others()
+        self.pipelined.is_empty() && self.shared.engine.db.has_others()
     }
 
     /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
@@ -42,16 +42,16 @@ impl Session {
             }
         }
         if let Some(first) = self.portals.get(portal).filter(|_| !ahead.is_empty()) {
-            self.ahead.push_back(first.next());
-            self.ahead.extend(ahead);
+            self.pipelined.push_back(first.next());
+            self.pipelined.extend(ahead);
         }
     }
 
     /// Advances the queue past `prepared`, or clears it on a mismatch.
     pub(super) fn pass(&mut self, prepared: &Arc<Prepared>) {
-        match self.ahead.pop_front() {
+        match self.pipelined.pop_front() {
             Some((next, _)) if Arc::ptr_eq(&next, prepared) => {}
-            _ => self.ahead.clear(),
+            _ => self.pipelined.clear(),
         }
     }
 
@@ -65,10 +65,11 @@ impl Session {
     ) -> Option<BoxFuture<'a, ()>> {
         let own = exec::rows_ahead(statement, cx)?;
         // A plain read of one row takes one round trip anyway.
-        if self.ahead.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some()) {
+        if self.pipelined.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some())
+        {
             return None;
         }
-        let next = self.ahead.iter().map_while(|(prepared, params)| {
+        let next = self.pipelined.iter().map_while(|(prepared, params)| {
             let bound = prepared.bound(runner, &cx.catalog).ok()?;
             let cx = runner.context(&cx.catalog, Arc::clone(params));
             exec::rows_ahead(&bound.statement, &cx)

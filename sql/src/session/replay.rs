@@ -184,7 +184,7 @@ impl ReplayLog {
 impl Session {
     /// Logs an executed statement and hashes its result as it streams. `values` are the variables it ran
     /// with.
-    pub(super) fn note_done(
+    pub(super) fn record_for_replay(
         &mut self,
         work: &Work<'_>,
         params: Arc<[Datum]>,
@@ -198,8 +198,8 @@ impl Session {
         // A query outside a block usually ends its transaction, so it is not logged.
         let kept = tx.block || matches!(outcome, Outcome::Done(_));
         let full = |log: &ReplayLog| log.steps.len() >= STEPS_MAX;
-        let Some(log) = tx.log.as_mut().filter(|log| kept && !full(log)) else {
-            tx.log = None;
+        let Some(log) = tx.replay_log.as_mut().filter(|log| kept && !full(log)) else {
+            tx.replay_log = None;
             return outcome;
         };
         let result_digest = Arc::new(ResultDigest::default());
@@ -256,7 +256,7 @@ impl Session {
                 return Err(conflict);
             };
             let whole = |log: &ReplayLog| log.is_whole(tx.statements);
-            let Some(log) = tx.log.take().filter(whole) else {
+            let Some(log) = tx.replay_log.take().filter(whole) else {
                 return Err(conflict);
             };
             let mut last = None;
@@ -265,7 +265,7 @@ impl Session {
                 self.pause(attempt).await?;
                 match self.repeat(&log).await {
                     Ok(true) => {
-                        self.transaction().log = Some(log);
+                        self.transaction().replay_log = Some(log);
                         return Ok(());
                     }
                     Err(error) if is_conflict(&error) => last = Some(error),

@@ -101,15 +101,15 @@ pub struct Session {
     /// The fingerprint and the text under which it counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Pipelined statements, starting with the next to run; empty if no others follow that one.
-    pub(super) ahead: VecDeque<Next>,
-    _listing: Registration,
+    pub(super) pipelined: VecDeque<Next>,
+    _registration: Registration,
 }
 
 impl Session {
     pub(crate) fn new(shared: SharedSession) -> Self {
         let shared = Arc::new(shared);
         Self {
-            _listing: Registration::of(&shared),
+            _registration: Registration::of(&shared),
             shared,
             transaction: None,
             statements: HashMap::new(),
@@ -124,7 +124,7 @@ impl Session {
             deadline: None,
             duration_log: None,
             statistics_key: None,
-            ahead: VecDeque::new(),
+            pipelined: VecDeque::new(),
         }
     }
 
@@ -381,7 +381,10 @@ impl Session {
     /// Whether it holds advisory or catalog locks. If so, [`Self::reason_to_end`] also applies while idle.
     pub fn has_locks(&self) -> bool {
         self.shared.advisory.holds_any()
-            || self.transaction.as_ref().is_some_and(|tx| tx.own_catalog)
+            || self
+                .transaction
+                .as_ref()
+                .is_some_and(|tx| tx.has_changed_catalog)
     }
 
     /// Backs off exponentially, with jitter, before the next attempt.
@@ -484,7 +487,7 @@ impl Session {
             return Err(read_only("SELECT FOR UPDATE"));
         }
         if writes {
-            self.shared.catalog.hold(&runner.txn);
+            self.shared.catalog.require_unchanged(&runner.txn);
         }
         if let Some(rows) = &dependencies {
             runner.txn.depend_on(rows);
@@ -498,11 +501,11 @@ impl Session {
         let mut outcome = bounds.run(Box::pin(exec::execute(&bound, context))).await?;
         if writes && alone {
             // A failure leaves no transaction, and the statement may be run again.
-            self.transaction().log = None;
+            self.transaction().replay_log = None;
             self.commit_work().await?;
         } else {
             self.transaction().statements += 1;
-            outcome = self.note_done(work, params, &runner.values, outcome);
+            outcome = self.record_for_replay(work, params, &runner.values, outcome);
         }
         Ok(match outcome {
             Outcome::Rows {
@@ -545,8 +548,8 @@ impl Session {
         let (txn, mut catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
-        let turn = ddl::lock_catalog(statement, &runner, &catalog);
-        if bounds.run(turn.boxed()).await? {
+        let locking = ddl::lock_catalog(statement, &runner, &catalog);
+        if bounds.run(locking.boxed()).await? {
             (_, catalog) = self.begin_work().await?;
         }
         let done = bounds
@@ -556,11 +559,11 @@ impl Session {
         tx.statements += 1;
         if let Some(catalog) = done.catalog {
             tx.catalog = Some(catalog);
-            tx.own_catalog = true;
+            tx.has_changed_catalog = true;
         }
         if alone {
             let tx = self.transaction();
-            (tx.statements, tx.log) = (0, None);
+            (tx.statements, tx.replay_log) = (0, None);
             self.commit_work().await?;
         }
         for notice in done.notices {

@@ -25,7 +25,7 @@ pub(crate) struct SavepointEntry {
     /// `None` if a conflict ended the KV transaction and replay has not reached this savepoint.
     point: Option<pontoon_kv::Savepoint>,
     catalog: Option<Arc<CatalogSnapshot>>,
-    own_catalog: bool,
+    has_changed_catalog: bool,
     settings: SavedSettings,
     /// Number of transaction-level advisory locks acquired before the savepoint.
     advisory: usize,
@@ -45,7 +45,7 @@ pub(crate) struct Transaction {
     /// Its catalog snapshot.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     /// It has changed the catalog.
-    pub(crate) own_catalog: bool,
+    pub(crate) has_changed_catalog: bool,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
     /// The timestamp of a historical read, used instead of the start timestamp.
@@ -57,7 +57,7 @@ pub(crate) struct Transaction {
     /// Statements that have run in it.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
-    pub(super) log: Option<ReplayLog>,
+    pub(super) replay_log: Option<ReplayLog>,
     /// Savepoints that were set in it.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -109,13 +109,13 @@ impl Transaction {
             return self.read_at(at);
         }
         // No replay: a new timestamp would not be the imported snapshot.
-        (self.snapshot, self.log) = (Some(at), None);
+        (self.snapshot, self.replay_log) = (Some(at), None);
         (self.txn, self.catalog) = (None, None);
     }
 
     /// Makes the transaction read-only as of `at`. Must precede the first statement.
     pub(super) fn read_at(&mut self, at: Timestamp) {
-        (self.as_of, self.read_only, self.log) = (Some(at), true, None);
+        (self.as_of, self.read_only, self.replay_log) = (Some(at), true, None);
         (self.txn, self.catalog) = (None, None);
     }
 }
@@ -133,14 +133,14 @@ impl Session {
                 block: false,
                 failed: false,
                 catalog: None,
-                own_catalog: false,
+                has_changed_catalog: false,
                 isolation: values.isolation,
                 read_only: values.read_only,
                 as_of: None,
                 snapshot: None,
                 time: now_micros(),
                 statements: 0,
-                log: (!values.read_only).then(ReplayLog::default),
+                replay_log: (!values.read_only).then(ReplayLog::default),
                 savepoints_set: 0,
                 savepoints: Vec::new(),
                 settings: settings.save(),
@@ -196,7 +196,7 @@ impl Session {
         // The snapshot may have advanced past changes to tables that the transaction has not used yet.
         let moves = tx.isolation != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
-            Some(catalog) if !fresh && (tx.own_catalog || !moves) => Arc::clone(catalog),
+            Some(catalog) if !fresh && (tx.has_changed_catalog || !moves) => Arc::clone(catalog),
             _ => shared.load_catalog(&txn).await?,
         };
         let catalog = shared.temporary.merge(catalog, &txn).await?;
@@ -214,7 +214,7 @@ impl Session {
         self.shared.deferred.forget_events();
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
-            tx.own_catalog = false;
+            tx.has_changed_catalog = false;
             for entry in &mut tx.savepoints {
                 entry.point = None;
             }
@@ -249,7 +249,7 @@ impl Session {
                 self.shared.temporary.keep(txn, tx.catalog.as_deref());
             }
             self.shared.end_transaction();
-            if tx.own_catalog {
+            if tx.has_changed_catalog {
                 self.shared.engine.wake_removal();
             }
         }
@@ -284,11 +284,11 @@ impl Session {
 
     /// Handles an error: rolls back an implicit transaction, or marks a block as failed.
     pub(crate) fn abort(&mut self) {
-        self.ahead.clear();
+        self.pipelined.clear();
         let Some(tx) = &mut self.transaction else {
             return;
         };
-        tx.log = None;
+        tx.replay_log = None;
         if tx.block {
             tx.failed = true;
             if !tx.savepoints.is_empty() {
@@ -325,7 +325,7 @@ impl Session {
             tx.isolation = level(isolation);
         }
         match modes.read_only {
-            Some(true) => (tx.read_only, tx.log) = (true, None),
+            Some(true) => (tx.read_only, tx.replay_log) = (true, None),
             Some(false) if tx.as_of.is_some() => {
                 return Err(SqlError::new(
                     SqlState::READ_ONLY_SQL_TRANSACTION,
@@ -340,7 +340,7 @@ impl Session {
             Some(false) => {
                 tx.read_only = false;
                 if !begun {
-                    tx.log = Some(ReplayLog::default());
+                    tx.replay_log = Some(ReplayLog::default());
                 }
             }
             None => {}
@@ -464,7 +464,7 @@ impl Session {
         let deferred = self.shared.deferred.mark();
         let tx = self.transaction();
         tx.savepoints_set += 1;
-        if let Some(log) = &mut tx.log {
+        if let Some(log) = &mut tx.replay_log {
             log.add_savepoint(tx.savepoints_set);
         }
         tx.savepoints.push(SavepointEntry {
@@ -472,7 +472,7 @@ impl Session {
             number: tx.savepoints_set,
             point: Some(txn.savepoint()),
             catalog: tx.catalog.clone(),
-            own_catalog: tx.own_catalog,
+            has_changed_catalog: tx.has_changed_catalog,
             settings,
             advisory,
             deferred,
@@ -542,13 +542,13 @@ impl Session {
         {
             txn.rollback_to(point)?;
             tx.catalog.clone_from(&entry.catalog);
-            tx.own_catalog = entry.own_catalog;
+            tx.has_changed_catalog = entry.has_changed_catalog;
             shared.settings.lock().restore(&entry.settings);
             shared.deferred.return_to(&entry.deferred);
         }
         tx.savepoints.truncate(position + 1);
         // The log does not track rolled-back statements, so replay is disabled.
-        (tx.failed, tx.log) = (false, None);
+        (tx.failed, tx.replay_log) = (false, None);
         if let Some(number) = tx.savepoints.last().map(|entry| entry.number) {
             self.cursors
                 .retain(|_, cursor| !cursor.is_declared_after(number));

@@ -60,7 +60,7 @@ impl Generator<'_> {
             .iter()
             .map(|&argument| self.value(argument, depth).tree)
             .collect();
-        Expression::form(ty, form, arguments).with_bits(RESULT_BITS)
+        Expression::form(ty, form, arguments).with_magnitude_bits(RESULT_BITS)
     }
 
     /// Generates the expressions that the table of operations cannot describe: bounded arithmetic, predicates,
@@ -76,27 +76,28 @@ impl Generator<'_> {
     fn arithmetic(&mut self, ty: Type, depth: usize) -> Expression {
         let left = self.value(ty, depth);
         let right = self.value(ty, depth);
-        let (a, b) = (left.bits, right.bits);
-        let (form, bits) = match self.random.below(10) {
+        let (a, b) = (left.magnitude_bits, right.magnitude_bits);
+        let (form, magnitude_bits) = match self.random.below(10) {
             0..3 => ("({} + {})", a.max(b) + 1),
             3..5 => ("({} - {})", a.max(b) + 1),
             5..7 => ("({} * {})", a + b),
-            7 => ("({} & {})", ty.bits() + 1),
+            7 => ("({} & {})", ty.magnitude_bits() + 1),
             8 => ("greatest({}, {})", a.max(b)),
             _ => ("least({}, {})", a.max(b)),
         };
-        if bits <= ty.bits() {
-            return Expression::form(ty, form, vec![left.tree, right.tree]).with_bits(bits);
+        if magnitude_bits <= ty.magnitude_bits() {
+            return Expression::form(ty, form, vec![left.tree, right.tree])
+                .with_magnitude_bits(magnitude_bits);
         }
         match self.random.below(4) {
             0 => Expression::form(ty, "({} | {})", vec![left.tree, right.tree]),
             1 => {
                 let form = format!("({{}} % 10)::{}", ty.sql());
-                Expression::form(ty, &form, vec![left.tree]).with_bits(4)
+                Expression::form(ty, &form, vec![left.tree]).with_magnitude_bits(4)
             }
             2 => {
                 let form = format!("({{}} / 3)::{}", ty.sql());
-                Expression::form(ty, &form, vec![left.tree]).with_bits(a)
+                Expression::form(ty, &form, vec![left.tree]).with_magnitude_bits(a)
             }
             _ => left,
         }
@@ -157,12 +158,12 @@ impl Generator<'_> {
     }
 
     fn case(&mut self, ty: Type, depth: usize) -> Expression {
-        let mut bits = 0;
+        let mut magnitude_bits = 0;
         let mut branches = Vec::new();
         for _ in 0..1 + self.random.below(2) {
             let condition = self.value(Type::Bool, depth).tree;
             let result = self.value(ty, depth);
-            bits = bits.max(result.bits);
+            magnitude_bits = magnitude_bits.max(result.magnitude_bits);
             branches.push(Tree::form(
                 Role::Plain,
                 " WHEN {} THEN {}",
@@ -170,20 +171,20 @@ impl Generator<'_> {
             ));
         }
         let otherwise = self.value(ty, depth);
-        bits = bits.max(otherwise.bits);
+        magnitude_bits = magnitude_bits.max(otherwise.magnitude_bits);
         let otherwise = Tree::optional(" ELSE {}", vec![otherwise.tree]);
         Expression::form(
             ty,
             "CASE{}{} END",
             vec![Tree::list("", 1, branches), otherwise],
         )
-        .with_bits(bits)
+        .with_magnitude_bits(magnitude_bits)
     }
 
     fn choice(&mut self, ty: Type, depth: usize) -> Expression {
         let left = self.value(ty, depth);
         let right = self.value(ty, depth);
-        let bits = left.bits.max(right.bits);
+        let magnitude_bits = left.magnitude_bits.max(right.magnitude_bits);
         let forms = [
             "coalesce({}, {})",
             "nullif({}, {})",
@@ -194,7 +195,7 @@ impl Generator<'_> {
             true => self.random.one_of(forms),
             false => forms[0],
         };
-        Expression::form(ty, form, vec![left.tree, right.tree]).with_bits(bits)
+        Expression::form(ty, form, vec![left.tree, right.tree]).with_magnitude_bits(magnitude_bits)
     }
 
     fn scalar_subquery(&mut self, ty: Type, depth: usize) -> Expression {

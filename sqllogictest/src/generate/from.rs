@@ -308,7 +308,7 @@ impl Generator<'_> {
         );
         let expression = Expression {
             is_column: true,
-            ..Expression::new(ty, tree).with_bits(8)
+            ..Expression::new(ty, tree).with_magnitude_bits(8)
         };
         Relation {
             tree: Tree::form(

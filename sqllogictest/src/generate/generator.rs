@@ -110,7 +110,8 @@ impl<'a> Generator<'a> {
         } else {
             0
         };
-        leaf.clone().with_bits(leaf.bits.max(least))
+        leaf.clone()
+            .with_magnitude_bits(leaf.magnitude_bits.max(least))
     }
 
     fn innermost(&mut self, ty: Type) -> Expression {
@@ -141,8 +142,8 @@ impl<'a> Generator<'a> {
             Type::Bool => if text == "t" { "true" } else { "false" }.to_owned(),
             _ => literal(ty, text),
         };
-        let bits = if short { 7 } else { ty.bits() + 1 };
+        let magnitude_bits = if short { 7 } else { ty.magnitude_bits() + 1 };
         let tree = Tree::form(Role::Value(ty), "{}", vec![Tree::text(sql)]);
-        Expression::new(ty, tree).with_bits(bits)
+        Expression::new(ty, tree).with_magnitude_bits(magnitude_bits)
     }
 }

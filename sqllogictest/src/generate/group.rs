@@ -165,7 +165,8 @@ impl Generator<'_> {
         };
         self.floor = floor;
         parts.push(filter);
-        Expression::form(ty, &format!("{form}{{}}"), parts).with_bits(aggregate_bits(form, ty))
+        Expression::form(ty, &format!("{form}{{}}"), parts)
+            .with_magnitude_bits(aggregate_bits(form, ty))
     }
 
     /// GROUP BY and HAVING; expressions then find the groups' columns.
@@ -296,7 +297,7 @@ impl Generator<'_> {
         let order = Tree::text(format!("ORDER BY {first}{}", key.sql()));
         let frame = Tree::optional("{}", vec![Tree::text(frame)]);
         Expression::form(ty, "{} OVER ({}{}{})", vec![call, partition, order, frame])
-            .with_bits(aggregate_bits(form, ty))
+            .with_magnitude_bits(aggregate_bits(form, ty))
     }
 
     /// A function that equal rows share, or an aggregate over a frame of equal rows.
@@ -310,7 +311,7 @@ impl Generator<'_> {
                 &format!("{call} OVER ({{}}{{}})"),
                 vec![partition, Tree::text(order)],
             )
-            .with_bits(aggregate_bits(call, ty));
+            .with_magnitude_bits(aggregate_bits(call, ty));
         }
         let (form, ty, arguments) = self
             .random
@@ -327,7 +328,7 @@ impl Generator<'_> {
         let call = Tree::form(Role::Plain, form, arguments);
         let order = self.range();
         Expression::form(ty, "{} OVER ({}{})", vec![call, partition, order])
-            .with_bits(aggregate_bits(form, ty))
+            .with_magnitude_bits(aggregate_bits(form, ty))
     }
 
     fn partition(&mut self) -> Tree {
@@ -379,7 +380,7 @@ fn aggregate_bits(form: &str, ty: Type) -> u32 {
     let is_any_value = form.starts_with("min") || form.starts_with("bit_");
     match ty {
         Int8 if !is_any_value => SUM_BITS,
-        _ => ty.bits() + 1,
+        _ => ty.magnitude_bits() + 1,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Both servers, with the same tables and the same statement.
+//! Runs Pontoon and PostgreSQL side by side, with the same tables and statements.
 
 use super::difference::{Verdict, compare};
 use super::session::{Answer, Calls, Request, Session};

@@ -15,7 +15,7 @@ pub(super) struct Shape {
     /// Each column has a distinct name.
     pub(super) is_named: bool,
     /// Only the first row for each value of the first column; the caller orders by all columns.
-    pub(super) is_first: bool,
+    pub(super) is_distinct_on: bool,
 }
 
 impl Shape {
@@ -56,13 +56,13 @@ impl Generator<'_> {
         let mut shape = shape.clone();
         let is_set = depth > 0 && self.random.chance(14);
         let is_limited = self.random.chance(25);
-        shape.is_first = !is_set && self.random.chance(5);
-        shape.is_canonical |= is_set || is_limited || shape.is_first;
+        shape.is_distinct_on = !is_set && self.random.chance(5);
+        shape.is_canonical |= is_set || is_limited || shape.is_distinct_on;
         let mut query = match is_set {
             true => self.set_operation(&shape, depth - 1),
             false => self.select(&shape, depth),
         };
-        if shape.is_first {
+        if shape.is_distinct_on {
             let order = self.order();
             query.tree = Tree::form(Role::Query, "{}{}", vec![query.tree, order]);
             return query;
@@ -210,12 +210,15 @@ impl Generator<'_> {
             types: Some(types),
             is_canonical: true,
             is_named: shape.is_named,
-            is_first: false,
+            is_distinct_on: false,
         };
         let mut left = self.query(&arm, depth);
         let right = self.query(&arm, depth);
         for (field, other) in left.fields.iter_mut().zip(&right.fields) {
-            field.expression.bits = field.expression.bits.max(other.expression.bits);
+            field.expression.magnitude_bits = field
+                .expression
+                .magnitude_bits
+                .max(other.expression.magnitude_bits);
         }
         let operation = self.random.one_of([
             "UNION",
@@ -304,7 +307,7 @@ impl Generator<'_> {
         });
         self.scopes.pop();
         let distinct = match shape.is_canonical && self.random.chance(20) {
-            _ if shape.is_first => Tree::text("DISTINCT ON (1) "),
+            _ if shape.is_distinct_on => Tree::text("DISTINCT ON (1) "),
             true => Tree::optional("DISTINCT ", Vec::new()),
             false => Tree::empty(),
         };

@@ -41,14 +41,14 @@ impl Column {
     pub(super) fn expression(&self, reference: String) -> Expression {
         let is_uniform =
             self.declared.contains('(') || matches!(self.ty, Type::Float4 | Type::Float8);
-        let bits = match self.name {
+        let magnitude_bits = match self.name {
             "k" => KEY_BITS,
-            _ => self.ty.bits() + 1,
+            _ => self.ty.magnitude_bits() + 1,
         };
         Expression {
             is_canonical: !self.ty.has_multiple_forms() || is_uniform,
             is_column: true,
-            ..Expression::new(self.ty, Tree::text(reference)).with_bits(bits)
+            ..Expression::new(self.ty, Tree::text(reference)).with_magnitude_bits(magnitude_bits)
         }
     }
 

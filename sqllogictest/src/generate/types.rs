@@ -307,7 +307,7 @@ impl Type {
     }
 
     /// The bits that an integer of this type has beside its sign.
-    pub(super) fn bits(self) -> u32 {
+    pub(super) fn magnitude_bits(self) -> u32 {
         match self {
             Self::Int2 => 15,
             Self::Int4 => 31,
@@ -344,7 +344,7 @@ pub(super) struct Expression {
     pub(super) ty: Type,
     /// An integer's magnitude is at most two to this power: sums that could overflow are not
     /// written, since whether they are computed depends on the plan.
-    pub(super) bits: u32,
+    pub(super) magnitude_bits: u32,
     /// Equal values are written alike, although the type is loose.
     pub(super) is_canonical: bool,
     /// May be named by a subquery.
@@ -356,7 +356,7 @@ impl Expression {
         Self {
             tree,
             ty,
-            bits: ty.bits() + 1,
+            magnitude_bits: ty.magnitude_bits() + 1,
             is_canonical: !ty.has_multiple_forms(),
             is_column: false,
         }
@@ -367,8 +367,11 @@ impl Expression {
         Self::new(ty, Tree::form(Role::Value(ty), form, children))
     }
 
-    pub(super) fn with_bits(self, bits: u32) -> Self {
-        Self { bits, ..self }
+    pub(super) fn with_magnitude_bits(self, magnitude_bits: u32) -> Self {
+        Self {
+            magnitude_bits,
+            ..self
+        }
     }
 
     /// The same value in the one form that all its equals have. The wrapper does not shrink: without

@@ -1,4 +1,4 @@
-//! Statements that change tables, each followed by a look at the whole table.
+//! Statements that change tables, each followed by a read of the whole table.
 //!
 //! The column `k` of a table may be its key. New keys are taken from a range that no earlier
 //! statement used, unless a statement conflicts on purpose. Where PostgreSQL could meet one of two
@@ -390,7 +390,7 @@ fn fields(table: &Table, name: &str) -> Vec<Field> {
             expression: Expression {
                 // Writes put other values into the column than its table began with.
                 is_canonical: !column.ty.has_multiple_forms(),
-                bits: column.ty.bits() + 1,
+                magnitude_bits: column.ty.magnitude_bits() + 1,
                 ..expression
             },
             is_hidden: false,

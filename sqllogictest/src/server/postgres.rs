@@ -1,4 +1,4 @@
-//! A throw-away PostgreSQL cluster: initdb, postgres, gone.
+//! A temporary PostgreSQL cluster, which is removed on drop.
 //!
 //! PostgreSQL refuses to run as root, so as root the account `postgres` runs it. fsync is off:
 //! this cluster is a judge of answers, never of speed.

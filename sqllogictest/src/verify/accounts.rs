@@ -74,9 +74,9 @@ impl Checker for Accounts {
         });
     }
 
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let last = sum(client, "true")?;
-        if judged < Level::RepeatableRead {
+        if level < Level::RepeatableRead {
             return Ok(Vec::new());
         }
         let seen = locked(&self.wrong).clone().into_iter().chain([last]);

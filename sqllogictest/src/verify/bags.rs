@@ -62,7 +62,7 @@ impl Checker for Bags {
         locked(&self.outcomes).insert(thing as i64, txn_outcome);
     }
 
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let all = "SELECT id FROM things UNION ALL \
                    SELECT unnest(string_to_array(things, ','))::bigint FROM bags";
         let found = numbers(&client.query(all)?);
@@ -73,7 +73,7 @@ impl Checker for Bags {
         }
         for (thing, txn_outcome) in &*locked(&self.outcomes) {
             match (txn_outcome, there.contains(thing)) {
-                (TxnOutcome::Committed, false) if judged >= Level::RepeatableRead => {
+                (TxnOutcome::Committed, false) if level >= Level::RepeatableRead => {
                     wrong.push(format!("{thing} was acknowledged and is not there"));
                 }
                 (TxnOutcome::Aborted, true) => {

@@ -107,8 +107,8 @@ impl Checker for Chains {
         }
     }
 
-    fn verdict(&self, _: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let wrong = locked(&self.wrong).clone().into_iter();
-        Ok(wrong.filter(|_| judged >= Level::RepeatableRead).collect())
+        Ok(wrong.filter(|_| level >= Level::RepeatableRead).collect())
     }
 }

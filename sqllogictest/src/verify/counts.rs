@@ -1,4 +1,4 @@
-//! Numbers of which each is one more than the highest so far: none is twice, and they grow with time.
+//! Checks numbers that are allocated as `max + 1`: they are unique, and increase in real-time order.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,19 +50,19 @@ impl Checker for Counts {
         }
     }
 
-    fn verdict(&self, _: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
-        Ok(judge(&mut locked(&self.numbers), judged))
+    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+        Ok(find_anomalies(&mut locked(&self.numbers), level))
     }
 }
 
-fn judge(numbers: &mut [(Ended, i64)], judged: Level) -> Vec<String> {
+fn find_anomalies(numbers: &mut [(Ended, i64)], level: Level) -> Vec<String> {
     let mut wrong = Vec::new();
     numbers.sort_unstable_by_key(|(_, n)| *n);
     for pair in numbers.windows(2) {
         if let [(first, a), (second, b)] = pair {
-            if a == b && judged >= Level::Serializable {
+            if a == b && level >= Level::Serializable {
                 wrong.push(format!("{a} was taken twice"));
-            } else if second.ended < first.began && judged == Level::Strict {
+            } else if second.ended < first.began && level == Level::Strict {
                 wrong.push(format!("{b} was taken before {a} was asked for"));
             }
         }
@@ -87,7 +87,7 @@ mod tests {
                 n,
             )
         };
-        let found = |mut all: Vec<_>| judge(&mut all, Level::Strict).len();
+        let found = |mut all: Vec<_>| find_anomalies(&mut all, Level::Strict).len();
         assert_eq!(
             found(vec![taken(0, 5, 2), taken(1, 2, 1), taken(6, 7, 3)]),
             0

@@ -1,4 +1,4 @@
-//! Two rows that two clients write: no two readers may each miss the one that the other has seen.
+//! Checks for long forks: two readers never see two independent writes in opposite orders.
 
 #![expect(clippy::indexing_slicing, reason = "a permutation of two indexes")]
 
@@ -81,10 +81,10 @@ impl Checker for Forks {
         }
     }
 
-    fn verdict(&self, _: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let seen = locked(&self.seen);
         let forked = seen.iter().filter(|(_, seen)| seen[0] && seen[1]);
-        let forked = forked.filter(|_| judged >= Level::RepeatableRead);
+        let forked = forked.filter(|_| level >= Level::RepeatableRead);
         Ok(forked
             .map(|(n, _)| {
                 format!(

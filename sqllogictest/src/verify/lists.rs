@@ -111,7 +111,7 @@ impl Checker for Lists {
         locked(&self.history).push(Txn { ended, ops });
     }
 
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let count = self.values.load(Ordering::Relaxed) / VALUES * LISTS + LISTS;
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();
@@ -121,7 +121,7 @@ impl Checker for Lists {
             ended: u64::MAX,
         };
         history.push(Txn { ended, ops });
-        Ok(judge(&history, judged))
+        Ok(find_anomalies(&history, level))
     }
 }
 
@@ -202,7 +202,7 @@ impl<'a> ValueIndex<'a> {
     }
 
     /// Finds anomalies within single lists.
-    fn check_lists(&mut self, judged: Level) {
+    fn check_lists(&mut self, level: Level) {
         for (txn, k, list) in self.reads() {
             let order = self.orders.get(&k).map_or(&[][..], Vec::as_slice);
             if !order.starts_with(list) {
@@ -255,7 +255,7 @@ impl<'a> ValueIndex<'a> {
                 self.wrong.insert(lost);
             }
         }
-        if judged >= Level::RepeatableRead {
+        if level >= Level::RepeatableRead {
             self.check_snapshots();
         }
     }
@@ -327,8 +327,8 @@ impl<'a> ValueIndex<'a> {
 }
 
 /// Whether a cycle of that name must not be.
-fn is_forbidden(name: &str, judged: Level) -> bool {
-    judged
+fn is_forbidden(name: &str, level: Level) -> bool {
+    level
         >= match name.split(' ').next() {
             Some("G0" | "G1c") => Level::ReadCommitted,
             Some("G-single") => Level::RepeatableRead,
@@ -337,11 +337,11 @@ fn is_forbidden(name: &str, judged: Level) -> bool {
         }
 }
 
-fn judge(history: &[Txn], judged: Level) -> Vec<String> {
+fn find_anomalies(history: &[Txn], level: Level) -> Vec<String> {
     let mut known = ValueIndex::of(history);
-    known.check_lists(judged);
+    known.check_lists(level);
     let mut graph = known.graph();
-    if judged == Level::Strict {
+    if level == Level::Strict {
         let committed =
             |(_, record): &(usize, &Txn)| record.ended.txn_outcome == TxnOutcome::Committed;
         let times = history.iter().enumerate().filter(committed);
@@ -349,7 +349,7 @@ fn judge(history: &[Txn], judged: Level) -> Vec<String> {
         graph.add_times(&times.collect::<Vec<_>>());
     }
     let cycles = graph.cycles().into_iter();
-    let forbidden = cycles.filter(|cycle| is_forbidden(cycle.name, judged));
+    let forbidden = cycles.filter(|cycle| is_forbidden(cycle.name, level));
     let cycles: Vec<String> = forbidden.map(|cycle| known.describe(&cycle)).collect();
     known.wrong.into_iter().chain(cycles).collect()
 }
@@ -359,7 +359,7 @@ mod tests {
     use super::*;
 
     /// A transaction per line: when, how it ended, and what it did, as in `0-5 ok 1+7 1=7,8 2=`.
-    fn judged(history: &str, level: Level) -> Vec<String> {
+    fn level(history: &str, level: Level) -> Vec<String> {
         let txn = |line: &str| {
             let mut words = line.split_whitespace();
             let (began, ended) = words.next().unwrap().split_once('-').unwrap();
@@ -392,14 +392,14 @@ mod tests {
             .lines()
             .map(str::trim)
             .filter(|line| !line.is_empty());
-        judge(&lines.map(txn).collect::<Vec<_>>(), level)
+        find_anomalies(&lines.map(txn).collect::<Vec<_>>(), level)
     }
 
     /// Passes below `level`, and is found at it by a text that has `what` in it.
     fn found_from(level: Level, what: &str, history: &str) {
         use Level::{ReadCommitted, RepeatableRead, Serializable, Strict};
         for at in [ReadCommitted, RepeatableRead, Serializable, Strict] {
-            let found = judged(history, at);
+            let found = level(history, at);
             if at < level {
                 assert_eq!(found, [""; 0], "{at:?}");
             } else {
@@ -415,7 +415,7 @@ mod tests {
                     3-7 unknown 2+9
                     4-5 failed 1+4
                     10-11 ok 1=1,3 2=2,9";
-        assert_eq!(judged(fine, Level::Strict), [""; 0]);
+        assert_eq!(level(fine, Level::Strict), [""; 0]);
     }
 
     #[test]

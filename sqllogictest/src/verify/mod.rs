@@ -153,7 +153,7 @@ trait Checker: Sync {
     /// Runs one operation of one client.
     fn step(&self, worker: &mut Worker<'_>);
     /// Returns the anomalies, after all clients have stopped.
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError>;
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError>;
 }
 
 fn checkers() -> Vec<Box<dyn Checker>> {

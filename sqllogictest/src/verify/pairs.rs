@@ -1,4 +1,4 @@
-//! Pairs of which one must stay: each transaction sees that both are on duty, and sends one of them home.
+//! Checks for write skew: a transaction takes one of two rows off duty only if both are on, so one stays on.
 
 use std::sync::Mutex;
 
@@ -59,7 +59,7 @@ impl Checker for Pairs {
         }
     }
 
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let mut empty = locked(&self.empty).clone();
         for pair in 1..=PAIRS {
             let count = format!("SELECT count(*) FROM pairs WHERE pair = {pair} AND on_duty");
@@ -67,7 +67,7 @@ impl Checker for Pairs {
                 empty.push(pair);
             }
         }
-        if judged < Level::Serializable {
+        if level < Level::Serializable {
             return Ok(Vec::new());
         }
         let empty = empty.iter();

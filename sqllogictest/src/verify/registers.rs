@@ -75,15 +75,15 @@ impl Checker for Registers {
         }
     }
 
-    fn verdict(&self, _: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
-        Ok(judge(&mut locked(&self.uses), judged))
+    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+        Ok(find_anomalies(&mut locked(&self.uses), level))
     }
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "there are few registers")]
-fn judge(uses: &mut [RegisterAccess], judged: Level) -> Vec<String> {
+fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
     let mut wrong = Vec::new();
-    if judged < Level::RepeatableRead {
+    if level < Level::RepeatableRead {
         return wrong;
     }
     for register in 1..=REGISTERS {
@@ -102,7 +102,7 @@ fn judge(uses: &mut [RegisterAccess], judged: Level) -> Vec<String> {
             ));
         }
     }
-    if judged < Level::Strict {
+    if level < Level::Strict {
         return wrong;
     }
     // In the order in which they began, beside those that were over by then.
@@ -148,7 +148,7 @@ mod tests {
             writes: *writes,
             version: *version,
         };
-        judge(
+        find_anomalies(
             &mut uses.iter().map(access).collect::<Vec<_>>(),
             Level::Strict,
         )

@@ -74,9 +74,9 @@ impl Checker for Schemas {
         }
     }
 
-    fn verdict(&self, client: &mut Client, judged: Level) -> Result<Vec<String>, WireError> {
+    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let mut wrong = locked(&self.wrong).clone();
-        wrong.retain(|_| judged >= Level::RepeatableRead);
+        wrong.retain(|_| level >= Level::RepeatableRead);
         client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
         let [by_index, without] = CHECK_QUERIES.map(|look| number(client, look));
         let (by_index, without) = (by_index?, without?);

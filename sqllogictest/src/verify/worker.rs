@@ -1,4 +1,4 @@
-//! [`Worker`]: a client of a checker, with its connection, its clock and its luck.
+//! [`Worker`]: a client of a checker, with its connection, its clock and its random numbers.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;

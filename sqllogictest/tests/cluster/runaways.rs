@@ -1,4 +1,4 @@
-//! A part of a query on another node lives as long as its statement, and no longer.
+//! A plan fragment on another node ends with its statement.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -22,7 +22,7 @@ use crate::interrupt::{Bounds, CancelHandle};
 use crate::threads::LongThreads;
 
 use super::produce::{Piece, Progress, produce};
-use super::sessions::{BackendsOf, LocalSessions, SessionsOf, StatisticsOf};
+use super::sessions::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
 
@@ -53,11 +53,11 @@ pub(super) enum PeerRequest {
     /// Starts the producer and returns whether its partial aggregate is small.
     Few(FragmentId),
     /// Counts or terminates the sessions of a database.
-    Sessions(SessionsOf),
+    Sessions(SessionsRequest),
     /// Lists session activity, or signals a session.
-    Backends(BackendsOf),
+    Backends(BackendsRequest),
     /// Fetches or resets statement statistics.
-    Statistics(StatisticsOf),
+    Statistics(StatisticsRequest),
 }
 
 /// Cluster-wide id of a running fragment.

@@ -13,21 +13,21 @@ use crate::types::statistics::{StatementFilter, StatementStatistics};
 /// The receiving node's sessions. Implemented by the session layer.
 pub(crate) trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
-    fn count(&self, asked: SessionsOf) -> usize;
+    fn count(&self, asked: SessionsRequest) -> usize;
     /// Lists the matching client sessions, and signals them if requested.
-    fn backends(&self, asked: BackendsOf) -> Vec<Backend>;
+    fn backends(&self, asked: BackendsRequest) -> Vec<Backend>;
     /// The statistics of the node's statements; none after a reset.
-    fn statistics(&self, asked: StatisticsOf) -> Vec<StatementStatistics>;
+    fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics>;
 }
 
 /// Asks for the statistics of a node's statements.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StatisticsOf {
+pub(crate) struct StatisticsRequest {
     /// Resets the matching statistics instead.
     pub(crate) reset: Option<StatementFilter>,
 }
 
-impl StatisticsOf {
+impl StatisticsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(
         self,
@@ -44,13 +44,13 @@ impl StatisticsOf {
 
 /// Asks for the sessions of a node.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct BackendsOf {
+pub(crate) struct BackendsRequest {
     /// Restricts the request to this pid.
     pub(crate) pid: Option<i32>,
     pub(crate) signal: Option<Signal>,
 }
 
-impl BackendsOf {
+impl BackendsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
         let peer_request = encode(&PeerRequest::Backends(self)).ok()?;
@@ -63,13 +63,13 @@ impl BackendsOf {
 
 /// Asks how many sessions of a node use a database.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct SessionsOf {
+pub(crate) struct SessionsRequest {
     pub(crate) database: Oid,
     /// Also terminates them.
     pub(crate) terminates: bool,
 }
 
-impl SessionsOf {
+impl SessionsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
         let peer_request = encode(&PeerRequest::Sessions(self)).ok()?;

@@ -1,4 +1,4 @@
-//! Futures that may nest as deep as a statement does.
+//! Grows the stack for futures that nest as deep as a statement does.
 
 use std::future::Future;
 use std::pin::Pin;

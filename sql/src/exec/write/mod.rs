@@ -1,4 +1,4 @@
-//! Writes: turns a statement's source rows into [`change::CatalogChange`]s and applies them in batches of thousands
+//! Writes: turns a statement's source rows into [`change::RowChange`]s and applies them in batches of thousands
 //! ([`pieces`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
 //! statement that must be retried leaves no writes behind.
 

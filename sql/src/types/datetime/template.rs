@@ -28,7 +28,7 @@ pub(super) enum Key {
     /// `HH24`
     Hour,
     /// `HH12`, `HH`
-    HalfHour,
+    Hour12,
     /// `IDDD`
     IsoDayOfYear,
     /// `ID`
@@ -99,8 +99,8 @@ const KEYWORDS: &[(&str, Key)] = &[
     ("FF6", Key::Fraction(6)),
     ("FX", Key::Exact),
     ("HH24", Key::Hour),
-    ("HH12", Key::HalfHour),
-    ("HH", Key::HalfHour),
+    ("HH12", Key::Hour12),
+    ("HH", Key::Hour12),
     ("IDDD", Key::IsoDayOfYear),
     ("ID", Key::IsoWeekday),
     ("IW", Key::IsoWeek),

@@ -152,7 +152,7 @@ impl Fields {
                 let short = digits < 4 && used < 4;
                 (&mut self.year, if short { near_2020(value) } else { value })
             }
-            Key::HalfHour => {
+            Key::Hour12 => {
                 self.is_12_hour = true;
                 (&mut self.hour, value)
             }

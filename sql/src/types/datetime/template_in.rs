@@ -262,7 +262,7 @@ impl Reader<'_> {
             Key::GroupedYear => self.grouped_year(word, fields)?,
             key => {
                 let width = match key {
-                    Key::HalfHour | Key::Hour => 2,
+                    Key::Hour12 | Key::Hour => 2,
                     Key::Fraction(digits) => usize::from(digits),
                     Key::Microseconds => 6,
                     Key::Milliseconds | Key::IsoDayOfYear => 3,

@@ -94,7 +94,7 @@ impl Parts {
         let iso = || iso_week(self.days);
         Some(match key {
             Key::Hour => Number(self.hour, 2),
-            Key::HalfHour => Number(
+            Key::Hour12 => Number(
                 if self.hour % 12 == 0 {
                     12
                 } else {

@@ -1,4 +1,4 @@
-//! Disks of a cluster that its own rows fill, and the ways out.
+//! Disks that the cluster's own rows fill, and the recovery from that.
 
 use std::thread;
 use std::time::{Duration, Instant};
