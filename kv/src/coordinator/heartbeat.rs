@@ -47,7 +47,10 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (strong.runtime.clone(), strong.router.every(INTERVAL));
+        let (runtime, every) = (
+            strong.runtime.clone(),
+            strong.router.task_interval(INTERVAL),
+        );
         drop(strong);
         runtime.sleep(every).await;
     }

@@ -45,7 +45,10 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (strong.runtime.clone(), strong.router.every(INTERVAL));
+        let (runtime, every) = (
+            strong.runtime.clone(),
+            strong.router.task_interval(INTERVAL),
+        );
         drop(strong);
         runtime.sleep(every).await;
     }
@@ -211,7 +214,9 @@ impl Coordinator {
             if self.runtime.monotonic() - now >= OVERVIEW_TIMEOUT {
                 return Err(Refusal::NotLeader(None));
             }
-            self.runtime.sleep(self.router.every(INTERVAL) / 10).await;
+            self.runtime
+                .sleep(self.router.task_interval(INTERVAL) / 10)
+                .await;
         }
         let mut planner_input = self.planner_input(now);
         let start = |range: &RangeReport| range.descriptor.span.start.clone();

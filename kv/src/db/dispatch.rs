@@ -102,7 +102,7 @@ impl Node {
             Call::Locks => Ok(Answer::Locks(self.gateway.local_locks())),
             Call::Inherit { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
-                replica.state().inherit(locks);
+                replica.state().inherit_locks(locks);
                 Ok(Answer::Done)
             }
             Call::Drain => {

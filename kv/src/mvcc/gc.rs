@@ -63,7 +63,9 @@ pub fn collect(
         };
         let header = Header::decode(&stored)?;
         // If the key has been overwritten as new, the mark counts as an ordinary old tombstone.
-        if header.mark && newest(engine, &key)?.is_some_and(|newest| newest.commit == commit) {
+        if header.is_gc_marker
+            && newest(engine, &key)?.is_some_and(|newest| newest.commit == commit)
+        {
             if commit <= safe_point {
                 progress.batch.remove(Space::Kv, key.clone());
                 progress.batch.remove(Space::History, history);

@@ -18,7 +18,7 @@ pub struct Header {
     /// The version says that the key was deleted.
     pub tombstone: bool,
     /// Not a version: says that the newest version is a tombstone of this timestamp.
-    pub mark: bool,
+    pub is_gc_marker: bool,
     /// When it became visible.
     pub commit: Timestamp,
     /// Start timestamp, and so the identity, of the transaction that wrote it.
@@ -70,7 +70,7 @@ impl Header {
         }
         Ok(Self {
             tombstone: flags & TOMBSTONE != 0,
-            mark: flags & MARK != 0,
+            is_gc_marker: flags & MARK != 0,
             commit: Timestamp(u64::from_be_bytes([c0, c1, c2, c3, c4, c5, c6, c7])),
             start: Timestamp(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])),
         })
@@ -82,7 +82,7 @@ impl Header {
     }
 
     pub(crate) fn put(self, to: &mut Vec<u8>) {
-        to.push(u8::from(self.tombstone) * TOMBSTONE + u8::from(self.mark) * MARK);
+        to.push(u8::from(self.tombstone) * TOMBSTONE + u8::from(self.is_gc_marker) * MARK);
         to.extend_from_slice(&self.commit.0.to_be_bytes());
         to.extend_from_slice(&self.start.0.to_be_bytes());
     }
@@ -109,7 +109,7 @@ impl Version {
 pub fn encode_version(to: &mut Vec<u8>, commit: Timestamp, start: Timestamp, value: Option<&[u8]>) {
     Header {
         tombstone: value.is_none(),
-        mark: false,
+        is_gc_marker: false,
         commit,
         start,
     }

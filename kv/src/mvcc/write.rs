@@ -107,7 +107,11 @@ pub fn stage(
     }
     if new.tombstone && has_history {
         let mut mark = Vec::with_capacity(crate::mvcc::HEADER_LEN);
-        Header { mark: true, ..new }.put(&mut mark);
+        Header {
+            is_gc_marker: true,
+            ..new
+        }
+        .put(&mut mark);
         batch.put(Space::History, history_key(&write.key, new.commit), mark);
     }
     batch.put(Space::Kv, write.key.clone(), write.stored.clone());

@@ -98,7 +98,7 @@ impl LocalReplicas {
         let mut others = held.by_range.values();
         let found = others.find(|replica| {
             let state = replica.state();
-            state.range != range && state.claims().common(span).is_some()
+            state.range != range && state.claimed_span().common(span).is_some()
         });
         found.map(|replica| replica.state().range)
     }
@@ -119,7 +119,7 @@ impl LocalReplicas {
             .into_iter()
             .filter(|replica| !replica.state().is_frozen());
         let mut spans: Vec<Span> = live
-            .map(|replica| replica.state().claims())
+            .map(|replica| replica.state().claimed_span())
             .filter(|span| span.start < span.end)
             .collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));

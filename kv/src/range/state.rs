@@ -263,7 +263,7 @@ impl RangeState {
     }
 
     /// The keys that it has or waits for.
-    pub(crate) fn claims(&self) -> Span {
+    pub(crate) fn claimed_span(&self) -> Span {
         let descriptor = self.descriptor.read();
         match &*self.awaited.lock() {
             Some(awaited) if descriptor.generation == 0 => awaited.span.clone(),
@@ -277,7 +277,7 @@ impl RangeState {
     }
 
     /// The bounds that an uninitialized replica expects.
-    pub(crate) fn awaited(&self) -> Option<Descriptor> {
+    pub(crate) fn expected_bounds(&self) -> Option<Descriptor> {
         self.awaited
             .lock()
             .clone()
@@ -298,7 +298,7 @@ impl RangeState {
     }
 
     /// Keeps locks for when this replica leads.
-    pub(crate) fn inherit(&self, locks: MovedLocks) {
+    pub(crate) fn inherit_locks(&self, locks: MovedLocks) {
         *self.inherited.lock() = locks;
     }
 

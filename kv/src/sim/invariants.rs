@@ -29,7 +29,7 @@ fn check_versions(engine: &dyn Engine, span: &Span) -> Result<(), Violation> {
         )?;
         let newest = mvcc::newest(engine, &key)?;
         ensure(
-            header.mark || newest.is_some_and(|newest| newest.commit > commit),
+            header.is_gc_marker || newest.is_some_and(|newest| newest.commit > commit),
             "a version in history has a newer one",
         )?;
     }

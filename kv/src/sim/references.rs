@@ -128,7 +128,10 @@ impl Referrer {
         txn.put(key(CHILD_TABLE, &child), "child".into())?;
         let parents = [row];
         loop {
-            match txn.refer(&self.relationship, &parents, WAIT).await? {
+            match txn
+                .reference_parents(&self.relationship, &parents, WAIT)
+                .await?
+            {
                 ParentLookup::Outdated => txn.advance().await?,
                 ParentLookup::Missing(missing) if missing.is_empty() => break,
                 ParentLookup::Missing(_) => return Ok(()),

@@ -125,7 +125,7 @@ pub struct DiskStats {
     /// Commits are refused.
     pub refuses: bool,
     /// Commits are rejected, or a rejected one would still barely fit.
-    pub is_short: bool,
+    pub is_low_on_space: bool,
     /// The reserve is used up too.
     pub is_exhausted: bool,
 }
@@ -403,7 +403,7 @@ impl DiskBudget {
             refuses,
             is_exhausted: (is_short && self.overrun.load(Ordering::Relaxed))
                 || self.used_up_for.load(Ordering::Relaxed) >= USED_UP_SAMPLES,
-            is_short,
+            is_low_on_space: is_short,
         }
     }
 }
@@ -549,12 +549,12 @@ mod tests {
     fn room_is_short_until_a_refused_commit_fits_well() {
         let disk_budget = disk_budget();
         disk_budget.observe(sample(40 * MIB));
-        assert!(!disk_budget.stats().is_short);
+        assert!(!disk_budget.stats().is_low_on_space);
         assert!(disk_budget.admit(3 * MIB).is_err());
         disk_budget.observe(sample(59 * MIB));
-        assert!(disk_budget.stats().is_short && !disk_budget.stats().refuses);
+        assert!(disk_budget.stats().is_low_on_space && !disk_budget.stats().refuses);
         disk_budget.observe(sample(60 * MIB));
-        assert!(!disk_budget.stats().is_short);
+        assert!(!disk_budget.stats().is_low_on_space);
     }
 
     #[test]

@@ -57,7 +57,8 @@ impl Store {
         };
         // Returns `None` only when the runtime is shutting down.
         let _ = self.runtime.blocking(take_sample).await;
-        self.host.keep_logs_short(self.disk_budget.stats().is_short);
+        self.host
+            .keep_logs_short(self.disk_budget.stats().is_low_on_space);
         if self.disk_budget.is_low() {
             self.reclaim.request_trim();
         }

@@ -93,7 +93,8 @@ impl Store {
     /// commits never reaches its free-space floor, so its replicas would never move.
     fn is_full(&self) -> bool {
         let disk_budget = self.disk_budget.stats();
-        disk_budget.refuses || (disk_budget.is_short && self.router.view_cache.data_nodes() > 1)
+        disk_budget.refuses
+            || (disk_budget.is_low_on_space && self.router.view_cache.data_nodes() > 1)
     }
 
     fn full_disks(&self) -> FullDisks {

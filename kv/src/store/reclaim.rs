@@ -93,7 +93,9 @@ pub(super) async fn while_short(store: Weak<Store>) {
         let began = runtime.monotonic();
         // Another process that has used up the reserve would use the ballast's space too.
         let disk_budget = store.disk_budget.stats();
-        if disk_budget.is_short && !(disk_budget.is_exhausted && store.disk_budget.is_tight()) {
+        if disk_budget.is_low_on_space
+            && !(disk_budget.is_exhausted && store.disk_budget.is_tight())
+        {
             match store.with_space(store.free_expired()).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}

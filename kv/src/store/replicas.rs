@@ -325,7 +325,7 @@ impl Store {
     ///
     /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
     async fn claim_instead(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
-        let known = held.state().awaited();
+        let known = held.state().expected_bounds();
         let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
             return Ok(());
         };
@@ -435,7 +435,7 @@ impl Store {
         if let Some(stored) = stored {
             let span = Descriptor::decode(&stored)?.span;
             let engine = Arc::clone(&self.engine);
-            let remove_span = match self.disk_budget.stats().is_short {
+            let remove_span = match self.disk_budget.stats().is_low_on_space {
                 true => remove_with_files,
                 false => remove_rows,
             };

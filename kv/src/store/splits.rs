@@ -29,7 +29,7 @@ pub(super) async fn handle_events(store: Weak<Store>, mut events: UnboundedRecei
                 ReplicaEvent::Child(child, locks) => {
                     let opened = store.open_child(child.clone()).await;
                     if let Some(replica) = store.router.ranges.of(child.range) {
-                        replica.state().inherit(locks.clone());
+                        replica.state().inherit_locks(locks.clone());
                     }
                     opened.map(|()| store.lead_child(child))
                 }

@@ -84,7 +84,7 @@ impl PrivateBuffers {
     }
 
     /// The index to spill, if the buffers exceed their memory limit.
-    pub(super) fn surplus(&mut self) -> Option<(PrivateIndex, WriteView)> {
+    pub(super) fn index_to_spill(&mut self) -> Option<(PrivateIndex, WriteView)> {
         if self.0.values().map(WriteBuffer::bytes).sum::<usize>() <= MEMORY_BYTES_MAX {
             return None;
         }

@@ -104,7 +104,7 @@ impl Txn {
     ///
     /// # Errors
     /// Those of [`Self::lock`], but no conflict.
-    pub async fn refer(
+    pub async fn reference_parents(
         &self,
         relationship: &Relationship,
         parents: &[Key],

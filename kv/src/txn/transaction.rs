@@ -417,7 +417,7 @@ impl Txn {
             let bytes = state.writes.bytes();
             let pieces = bytes / PIECE_BYTES;
             let has_grown = std::mem::replace(&mut state.pieces, pieces) < pieces;
-            (bytes, has_grown, state.private.surplus())
+            (bytes, has_grown, state.private.index_to_spill())
         };
         if let Some((index, view)) = private {
             let run = self.write_run(&view).boxed().await?;

@@ -323,7 +323,7 @@ impl Binder<'_> {
             return Ok(type_of(one));
         }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
-        let name = super::json_row::renamed(&parts.name, &args);
+        let name = super::json_row::json_variant(&parts.name, &args);
         self.plain_call(
             name,
             args,

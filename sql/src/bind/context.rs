@@ -151,7 +151,7 @@ impl<'a> Binder<'a> {
                 BoundStatement::Delete(d) => &mut d.source,
             };
             super::size::check_depth(rel)?;
-            self.supply(rel);
+            self.add_reserved_columns(rel);
             if self.fold {
                 super::fold::statement(&mut bound);
             }
@@ -164,7 +164,7 @@ impl<'a> Binder<'a> {
         crate::parse::depth::with_stack(|| {
             let mut bound = self.top_query(query)?;
             super::size::check_depth(&bound.rel)?;
-            self.supply(&mut bound.rel);
+            self.add_reserved_columns(&mut bound.rel);
             if self.fold {
                 super::fold::rel(&mut bound.rel);
             }

@@ -9,7 +9,7 @@ use sqlparser::ast::{
 use super::coerce::Context;
 use super::context::Binder;
 use super::names::{Level, NamedColumn};
-use super::query::{BoundSubquery, exact};
+use super::query::{BoundSubquery, with_exact_columns};
 use super::tree::{Column, Expr, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
@@ -179,7 +179,7 @@ impl Binder<'_> {
             if let Some(e) = self.ctes.last_mut() {
                 e.columns = Some(columns);
                 e.query_columns.clone_from(&bound.columns);
-                e.query = Some(exact(bound.rel, &bound.columns));
+                e.query = Some(with_exact_columns(bound.rel, &bound.columns));
             }
             return Ok(());
         }
@@ -188,7 +188,7 @@ impl Binder<'_> {
         self.ctes.push(CteEntry {
             columns: Some(columns),
             query_columns: bound.columns.clone(),
-            query: Some(exact(bound.rel, &bound.columns)),
+            query: Some(with_exact_columns(bound.rel, &bound.columns)),
             ..entry
         });
         Ok(())
@@ -242,8 +242,8 @@ impl Binder<'_> {
             }
             self.coerce_output(&mut second, i, c.ty, 0)?;
         }
-        let (query, query_columns) = (exact(first.rel, &first.columns), first.columns);
-        let second = exact(second.rel, &second.columns);
+        let (query, query_columns) = (with_exact_columns(first.rel, &first.columns), first.columns);
+        let second = with_exact_columns(second.rel, &second.columns);
         let fresh: Vec<Column> = columns
             .iter()
             .map(|(n, t)| self.new_column(Arc::clone(n), *t))
@@ -321,10 +321,10 @@ impl Binder<'_> {
         &mut self,
         body: &SetExpr,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        let mut bound = self.body(body, &super::query::Tail::default(), parent, false)?;
-        if settle {
+        let mut bound = self.body(body, &super::query::QueryTail::default(), parent, false)?;
+        if resolves_unknown {
             for i in 0..bound.columns.len() {
                 if bound
                     .columns

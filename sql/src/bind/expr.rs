@@ -7,7 +7,7 @@ use sqlparser::ast::{
 use super::coerce::{Context, array_of, category, comparable, element_of};
 use super::context::Binder;
 use super::names::Level;
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
@@ -205,7 +205,7 @@ impl Binder<'_> {
                 if let (Some(a), Some(b)) = (row_items(left), row_items(right)) {
                     return self.row_compare(&name, a, b, at, level);
                 }
-                if let (Some(a), Ast::Subquery(q)) = (row_items(left), bare(right))
+                if let (Some(a), Ast::Subquery(q)) = (row_items(left), strip_parens(right))
                     && a.len() > 1
                 {
                     return self.row_subquery(a, &name, q, at, level);
@@ -762,7 +762,7 @@ pub(super) fn refuse_vector(ty: Oid, at: usize) -> Result<(), SqlError> {
 
 /// The fields of a row constructor.
 pub(crate) fn row_items(e: &Ast) -> Option<&[Ast]> {
-    match bare(e) {
+    match strip_parens(e) {
         Ast::Tuple(items)
         | Ast::Struct {
             values: items,

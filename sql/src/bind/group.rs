@@ -7,7 +7,7 @@ use sqlparser::ast::Expr as Ast;
 use super::coerce::comparable;
 use super::context::Binder;
 use super::names::{Clause, CollectedCalls, Level};
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
 use super::query::output_position;
 use super::same::same;
@@ -125,7 +125,7 @@ impl Binder<'_> {
                     })
                     .collect()
             };
-        match bare(e) {
+        match strip_parens(e) {
             Ast::Rollup(parts) => {
                 let parts = lists(self, parts)?;
                 let mut sets = Vec::new();
@@ -191,7 +191,7 @@ impl Binder<'_> {
         level: &Level<'_>,
         out: &mut Grouping,
     ) -> Result<Vec<usize>, SqlError> {
-        if let Ast::Tuple(list) = bare(e) {
+        if let Ast::Tuple(list) = strip_parens(e) {
             let mut keys = Vec::new();
             for e in list {
                 keys.extend(self.group_keys(e, items, level, out)?);
@@ -263,7 +263,7 @@ impl Binder<'_> {
         {
             return listed((i, item));
         }
-        if let Ast::Identifier(name) = bare(e) {
+        if let Ast::Identifier(name) = strip_parens(e) {
             // An input column takes precedence over an output name.
             let own = level.ns.columns.iter().any(|c| *c.name == name.value);
             if !own {

@@ -69,7 +69,7 @@ impl Binder<'_> {
 }
 
 /// The function to call when the row has become JSON already.
-pub(crate) fn renamed<'a>(name: &'a str, args: &[Expr]) -> &'a str {
+pub(crate) fn json_variant<'a>(name: &'a str, args: &[Expr]) -> &'a str {
     match args {
         [one] if name == "row_to_json" && one.ty().oid == Oid::JSON => "to_json",
         _ => name,

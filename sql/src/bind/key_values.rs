@@ -55,7 +55,7 @@ impl Binder<'_> {
                 input: Box::new(bound.rel),
                 exprs,
             };
-            self.supply(&mut rel);
+            self.add_reserved_columns(&mut rel);
             super::fold::rel(&mut rel);
             Ok(BoundQuery {
                 rel,

@@ -10,7 +10,7 @@ use sqlparser::ast::{Ident, LockClause, LockType, NonBlock};
 
 use super::context::Binder;
 use super::names::{Level, NamedTable};
-use super::query::Tail;
+use super::query::QueryTail;
 use super::tree::{Column, Expr, RowLock};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
@@ -25,7 +25,7 @@ pub(crate) struct LockedItems(Vec<Option<String>>);
 
 impl LockedItems {
     /// The items that these clauses lock.
-    pub(crate) fn of(tail: &Tail<'_>) -> Self {
+    pub(crate) fn of(tail: &QueryTail<'_>) -> Self {
         let named = tail
             .locks
             .iter()
@@ -80,7 +80,7 @@ impl Binder<'_> {
     /// to the select list `exprs`.
     pub(crate) fn row_locks(
         &mut self,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         level: &Level<'_>,
         exprs: &mut Vec<(Expr, Column)>,
     ) -> Result<(Vec<RowLock>, Vec<TableKey>), SqlError> {

@@ -47,7 +47,7 @@ pub(crate) fn of(e: &Expr) -> usize {
 }
 
 /// Strips the outer parentheses.
-pub(crate) fn bare(mut e: &Expr) -> &Expr {
+pub(crate) fn strip_parens(mut e: &Expr) -> &Expr {
     while let Expr::Nested(inner) = e {
         e = inner;
     }

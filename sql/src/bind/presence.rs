@@ -88,7 +88,7 @@ impl Presences {
     }
 
     /// Removes unused marker columns.
-    pub(crate) fn supply(&self, rel: &mut Rel) {
+    pub(crate) fn add_reserved_columns(&self, rel: &mut Rel) {
         if self.0.is_empty() {
             return;
         }
@@ -100,7 +100,7 @@ impl Presences {
                 let mut input = std::mem::replace(&mut **input, Rel::Unit);
                 if reserved.used.load(Ordering::Relaxed) {
                     // The input may have gained columns since the reservation.
-                    self.supply(&mut input);
+                    self.add_reserved_columns(&mut input);
                     *rel = with_constant(input, column.clone());
                     return false;
                 }
@@ -146,8 +146,8 @@ impl super::context::Binder<'_> {
     }
 
     /// Adds the reserved `tableoid` and marker columns that the statement references.
-    pub(crate) fn supply(&mut self, rel: &mut Rel) {
-        self.table_oids.supply(rel);
-        self.presences.supply(rel);
+    pub(crate) fn add_reserved_columns(&mut self, rel: &mut Rel) {
+        self.table_oids.add_reserved_columns(rel);
+        self.presences.add_reserved_columns(rel);
     }
 }

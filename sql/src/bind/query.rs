@@ -11,7 +11,7 @@ use super::coerce::Context;
 use super::context::Binder;
 use super::lock::{TableKey, not_lockable};
 use super::names::{Clause, Level, Namespace};
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
 use super::tree::{BoundQuery, Column, Expr, OutputColumn, Rel, SetOp, SortKey};
 use crate::error::{SqlError, SqlState};
@@ -26,13 +26,13 @@ pub(crate) struct BoundSubquery {
     pub(crate) columns: Vec<Column>,
     /// The source table column of each output column.
     pub(crate) origins: Vec<Option<(Oid, i16)>>,
-    /// With [`Tail::is_locked`]: the keys of its tables, among the other columns of `rel`.
+    /// With [`QueryTail::is_locked`]: the keys of its tables, among the other columns of `rel`.
     pub(crate) keys: Vec<TableKey>,
 }
 
 /// The clauses after the body of a query.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Tail<'q> {
+pub(crate) struct QueryTail<'q> {
     pub(crate) order: &'q [OrderByExpr],
     pub(crate) limit: Option<&'q Ast>,
     pub(crate) offset: Option<&'q Ast>,
@@ -44,7 +44,7 @@ pub(crate) struct Tail<'q> {
     pub(crate) one: bool,
 }
 
-impl<'q> Tail<'q> {
+impl<'q> QueryTail<'q> {
     /// Merges the clauses inside and after a parenthesized query; each may occur only once.
     fn joined(self, outer: &Self) -> Result<Self, SqlError> {
         let several = |what: &str, at: Option<&Ast>| {
@@ -94,7 +94,7 @@ impl<'q> Tail<'q> {
 }
 
 /// The relation with exactly these columns in this order.
-pub(crate) fn exact(rel: Rel, columns: &[Column]) -> Rel {
+pub(crate) fn with_exact_columns(rel: Rel, columns: &[Column]) -> Rel {
     let out = rel.output();
     if out.len() == columns.len() && out.iter().zip(columns).all(|(a, b)| a.id == b.id) {
         return rel;
@@ -119,7 +119,7 @@ pub(crate) struct Counts {
 /// Applies LIMIT and OFFSET.
 pub(crate) fn limit(
     rel: Rel,
-    tail: &Tail<'_>,
+    tail: &QueryTail<'_>,
     keys: Vec<SortKey>,
     counts: Counts,
 ) -> Result<Rel, SqlError> {
@@ -147,7 +147,7 @@ pub(crate) fn limit(
 }
 
 /// Extracts the trailing clauses of a query and rejects unsupported ones.
-fn tail(q: &Query) -> Result<Tail<'_>, SqlError> {
+fn tail(q: &Query) -> Result<QueryTail<'_>, SqlError> {
     let Query {
         with: _,
         body: _,
@@ -167,9 +167,9 @@ fn tail(q: &Query) -> Result<Tail<'_>, SqlError> {
     {
         return Err(SqlError::unsupported("this clause of a query"));
     }
-    let mut out = Tail {
+    let mut out = QueryTail {
         locks,
-        ..Tail::default()
+        ..QueryTail::default()
     };
     match order_by {
         None => {}
@@ -235,18 +235,18 @@ impl Binder<'_> {
         &mut self,
         q: &Query,
         level: &Level<'_>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        self.query_bound(q, Some(level), settle)
+        self.query_bound(q, Some(level), resolves_unknown)
     }
 
     pub(crate) fn query_bound(
         &mut self,
         q: &Query,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        self.whole_query(q, tail(q)?, parent, settle)
+        self.whole_query(q, tail(q)?, parent, resolves_unknown)
     }
 
     /// Binds the subquery or view of the FROM item `name`.
@@ -256,7 +256,7 @@ impl Binder<'_> {
         name: &str,
         parent: Option<&Level<'_>>,
     ) -> Result<BoundSubquery, SqlError> {
-        let tail = Tail {
+        let tail = QueryTail {
             is_locked: self.locked.contains(name),
             ..tail(q)?
         };
@@ -266,9 +266,9 @@ impl Binder<'_> {
     fn whole_query(
         &mut self,
         q: &Query,
-        tail: Tail<'_>,
+        tail: QueryTail<'_>,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         with_stack(|| {
             if let (Some(_), SetExpr::Query(inner)) = (&q.with, &*q.body)
@@ -279,7 +279,7 @@ impl Binder<'_> {
                     "multiple WITH clauses not allowed",
                 ));
             }
-            self.query_with(q, &tail, parent, settle)
+            self.query_with(q, &tail, parent, resolves_unknown)
         })
     }
 
@@ -287,13 +287,13 @@ impl Binder<'_> {
     fn query_with(
         &mut self,
         q: &Query,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         with_stack(|| {
             let count = self.enter_with(q.with.as_ref(), parent)?;
-            let bound = self.body(&q.body, tail, parent, settle);
+            let bound = self.body(&q.body, tail, parent, resolves_unknown);
             let mut bound = match bound {
                 Ok(b) => b,
                 Err(e) => {
@@ -311,15 +311,15 @@ impl Binder<'_> {
     pub(crate) fn body(
         &mut self,
         body: &SetExpr,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         let bound = match body {
-            SetExpr::Select(s) => return self.select(s, tail, parent, settle),
+            SetExpr::Select(s) => return self.select(s, tail, parent, resolves_unknown),
             SetExpr::Query(inner) => {
                 let tail = self::tail(inner)?.joined(tail)?;
-                return self.query_with(inner, &tail, parent, settle);
+                return self.query_with(inner, &tail, parent, resolves_unknown);
             }
             SetExpr::SetOperation {
                 op,
@@ -327,7 +327,7 @@ impl Binder<'_> {
                 left,
                 right,
             } => self.set_operation(*op, *set_quantifier, left, right, parent)?,
-            SetExpr::Values(v) => self.values(v, parent, settle)?,
+            SetExpr::Values(v) => self.values(v, parent, resolves_unknown)?,
             SetExpr::Insert(_)
             | SetExpr::Update(_)
             | SetExpr::Delete(_)
@@ -341,7 +341,7 @@ impl Binder<'_> {
     fn finish(
         &mut self,
         mut bound: BoundSubquery,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         parent: Option<&Level<'_>>,
     ) -> Result<BoundSubquery, SqlError> {
         if !tail.locks.is_empty() || (tail.is_locked && !matches!(bound.rel, Rel::Values { .. })) {
@@ -358,7 +358,7 @@ impl Binder<'_> {
             let index = match output_position(expr, bound.columns.len(), "ORDER BY")? {
                 Some(i) => i,
                 None => {
-                    let name = match bare(expr) {
+                    let name = match strip_parens(expr) {
                         Ast::Identifier(i) => Some(i.value.as_str()),
                         _ => None,
                     };
@@ -426,7 +426,7 @@ impl Binder<'_> {
     /// Binds LIMIT and OFFSET, if any. `own` is the level of the SELECT they apply to.
     pub(crate) fn counts(
         &mut self,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         own: Option<&Level<'_>>,
         parent: Option<&Level<'_>>,
     ) -> Result<Counts, SqlError> {
@@ -540,8 +540,8 @@ impl Binder<'_> {
         let rel = Rel::SetOp {
             op,
             all,
-            left: Box::new(exact(left.rel, &left.columns)),
-            right: Box::new(exact(right.rel, &right.columns)),
+            left: Box::new(with_exact_columns(left.rel, &left.columns)),
+            right: Box::new(with_exact_columns(right.rel, &right.columns)),
             columns: columns.clone(),
         };
         let origins = vec![None; columns.len()];
@@ -557,7 +557,7 @@ impl Binder<'_> {
         &mut self,
         v: &Values,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         let Values {
             explicit_row: _,
@@ -588,7 +588,7 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(width);
         for (i, (exprs, place)) in by_column.into_iter().zip(places).enumerate() {
             let all_unknown = exprs.iter().all(|e| e.ty().oid == Oid::UNKNOWN);
-            let (exprs, ty) = if all_unknown && !settle {
+            let (exprs, ty) = if all_unknown && !resolves_unknown {
                 (exprs, PgType::new(Oid::UNKNOWN))
             } else {
                 self.unify(exprs, "VALUES", place)?
@@ -617,7 +617,7 @@ pub(crate) fn output_position(
     columns: usize,
     clause: &str,
 ) -> Result<Option<usize>, SqlError> {
-    let (v, negative) = match bare(e) {
+    let (v, negative) = match strip_parens(e) {
         Ast::Value(v) => (v, false),
         // PostgreSQL's grammar folds a negated number into a constant.
         Ast::Prefixed { prefix, value } if prefix.value == "-" => match &**value {

@@ -13,9 +13,9 @@ use super::context::Binder;
 use super::lock::{LockedItems, not_lockable};
 use super::names::{Clause, Level};
 use super::output_name;
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
-use super::query::{BoundSubquery, Counts, Tail, limit, output_position};
+use super::query::{BoundSubquery, Counts, QueryTail, limit, output_position};
 use super::same::same;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::is_volatile;
@@ -151,9 +151,9 @@ impl Binder<'_> {
     pub(crate) fn select(
         &mut self,
         s: &Select,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         parent: Option<&Level<'_>>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
         check_clauses(s)?;
         let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
@@ -164,7 +164,7 @@ impl Binder<'_> {
         level.windows = &s.named_window;
         let level = level;
         // The clauses are bound in the order in which PostgreSQL reports errors.
-        let mut items = self.targets(&s.projection, &level, settle)?;
+        let mut items = self.targets(&s.projection, &level, resolves_unknown)?;
         if let Some(w) = &s.selection {
             let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
             let predicate = self.coerce_to_bool(bound, "WHERE", position_of(w))?;
@@ -257,17 +257,17 @@ impl Binder<'_> {
         &mut self,
         projection: &[SelectItem],
         level: &Level<'_>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<Vec<Item>, SqlError> {
         let mut out = Vec::with_capacity(projection.len());
         for p in projection {
             match p {
                 SelectItem::UnnamedExpr(e) => {
                     let name = output_name::of(e);
-                    out.push(self.target(e, &name, level, settle)?);
+                    out.push(self.target(e, &name, level, resolves_unknown)?);
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
-                    out.push(self.target(expr, &alias.value, level, settle)?);
+                    out.push(self.target(expr, &alias.value, level, resolves_unknown)?);
                 }
                 SelectItem::Wildcard(options) => {
                     let span = options.wildcard_token.0.span;
@@ -455,10 +455,10 @@ impl Binder<'_> {
         e: &Ast,
         name: &str,
         level: &Level<'_>,
-        settle: bool,
+        resolves_unknown: bool,
     ) -> Result<Item, SqlError> {
         let mut expr = self.expr(e, level)?;
-        if settle {
+        if resolves_unknown {
             expr = self.resolve_unknown(expr)?;
         }
         let origin = match &expr {
@@ -493,7 +493,7 @@ impl Binder<'_> {
         {
             return self.copy(&item.expr);
         }
-        if let Ast::Identifier(name) = bare(e) {
+        if let Ast::Identifier(name) = strip_parens(e) {
             let mut found: Option<&Item> = None;
             for item in items.iter().filter(|i| *i.name == name.value) {
                 match found {
@@ -577,7 +577,7 @@ impl Binder<'_> {
         order: Vec<(SortKey, usize)>,
         on: Vec<Expr>,
         is_distinct: bool,
-        tail: &Tail<'_>,
+        tail: &QueryTail<'_>,
         level: &Level<'_>,
         counts: Counts,
     ) -> Result<BoundSubquery, SqlError> {

@@ -54,7 +54,7 @@ fn refuse_column_reference(error: SqlError) -> SqlError {
 
 /// Whether an expression is a literal that takes its type from the context.
 fn is_untyped(e: &Ast) -> bool {
-    matches!(super::position::bare(e), Ast::Value(literal)
+    matches!(super::position::strip_parens(e), Ast::Value(literal)
         if !matches!(literal.value, Value::Number(..) | Value::Boolean(_)))
 }
 

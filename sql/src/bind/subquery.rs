@@ -6,7 +6,7 @@ use super::coerce::{Context, array_of, element_of};
 use super::context::Binder;
 use super::expr::{refuse_vector, row_items, unequal_rows};
 use super::names::Level;
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
 use super::query::BoundSubquery;
 use super::tree::{Expr, Rel, Subquery, SubqueryKind};
@@ -231,7 +231,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let (name, at) = operator_of(op)?;
-        if let Ast::Subquery(q) = bare(right) {
+        if let Ast::Subquery(q) = strip_parens(right) {
             let left = self.left_side(left, level)?;
             return self.compare_subquery(left, &name, q, all, at, level);
         }
@@ -317,7 +317,7 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         // A subquery in extra parentheses is still a subquery.
         if let [one] = list
-            && let Ast::Subquery(q) = bare(one)
+            && let Ast::Subquery(q) = strip_parens(one)
         {
             return self.in_subquery(e, q, negated, level);
         }

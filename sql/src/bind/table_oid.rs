@@ -80,7 +80,7 @@ impl TableOids {
     }
 
     /// Projects the referenced `tableoid` columns above their scans.
-    pub(crate) fn supply(&mut self, rel: &mut Rel) {
+    pub(crate) fn add_reserved_columns(&mut self, rel: &mut Rel) {
         self.0.retain(|r| r.used.load(Ordering::Relaxed));
         if self.0.is_empty() {
             return;

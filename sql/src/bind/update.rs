@@ -8,7 +8,7 @@ use super::coerce::Assignee;
 use super::context::Binder;
 use super::expr::row_items;
 use super::names::{Clause, Level, Namespace};
-use super::position::bare;
+use super::position::strip_parens;
 use super::position_of;
 use super::presence::Presence;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel};
@@ -39,7 +39,7 @@ impl Binder<'_> {
                         Ast::Nested(inner) if names.len() == 1 => std::slice::from_ref(&**inner),
                         e => row_items(e).unwrap_or_default(),
                     };
-                    if let Ast::Subquery(q) = bare(e) {
+                    if let Ast::Subquery(q) = strip_parens(e) {
                         for (value, name) in
                             self.assign_row(t, names, q, level)?.into_iter().zip(names)
                         {

@@ -9,7 +9,7 @@ use super::coerce::{Assignee, Context};
 use super::context::Binder;
 use super::from::Relation;
 use super::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
-use super::position::bare;
+use super::position::strip_parens;
 use super::table_oid::TableOid;
 use super::tree::{Column, Expr, OutputColumn, Returning};
 use super::walk::children_mut;
@@ -20,7 +20,7 @@ use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType};
 
 pub(super) fn is_default(e: &Ast) -> bool {
-    matches!(bare(e), Ast::Identifier(i) if i.quote_style.is_none() && i.value == "default")
+    matches!(strip_parens(e), Ast::Identifier(i) if i.quote_style.is_none() && i.value == "default")
 }
 
 pub(super) fn column_position(t: &TableDesc, name: &Ident) -> Result<usize, SqlError> {

@@ -270,7 +270,7 @@ impl Ddl {
         if is_volatile(&bound) {
             return Ok(false);
         }
-        let cx = self.runner.eval(&self.change.published());
+        let cx = self.runner.eval(&self.change.snapshot_so_far());
         let value = eval::eval(&bound, &eval::NoRow, &*cx, &[])?;
         column.missing = (!value.is_null()).then(|| reference::value_text(&value, column.ty, &*cx));
         Ok(true)

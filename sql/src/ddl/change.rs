@@ -186,7 +186,7 @@ impl CatalogChange {
     /// Returns the changed catalog; `None` if no permanent object changed.
     pub(crate) fn finish(mut self) -> Option<Arc<CatalogSnapshot>> {
         self.txn.validate_reads(false);
-        self.dirty.then(|| self.published())
+        self.dirty.then(|| self.snapshot_so_far())
     }
 
     /// The catalog as changed so far.
@@ -195,7 +195,7 @@ impl CatalogChange {
     }
 
     /// Returns the catalog as changed so far under a unique version, for running statements on it.
-    pub(crate) fn published(&mut self) -> Arc<CatalogSnapshot> {
+    pub(crate) fn snapshot_so_far(&mut self) -> Arc<CatalogSnapshot> {
         self.snapshot.version = NEXT_UNCOMMITTED_VERSION.fetch_add(1, Ordering::Relaxed);
         Arc::new(self.snapshot.clone())
     }

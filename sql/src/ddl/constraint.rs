@@ -371,7 +371,7 @@ impl Ddl {
         mut new: TableDesc,
         index: IndexDesc,
     ) -> Result<(), SqlError> {
-        let catalog = self.change.published();
+        let catalog = self.change.snapshot_so_far();
         let context = self.runner.context(&catalog, Arc::from([]));
         exec::backfill_index(old, &index, &context).await?;
         new.indexes.push(Arc::new(index));
@@ -462,7 +462,9 @@ impl Ddl {
                 "DEFERRABLE for an index that a foreign key uses",
             ));
         }
-        let context = self.runner.context(&self.change.published(), Arc::from([]));
+        let context = self
+            .runner
+            .context(&self.change.snapshot_so_far(), Arc::from([]));
         exec::backfill_index(table, new, &context).await?;
         self.change.drop_index_storage(table.storage, old)
     }

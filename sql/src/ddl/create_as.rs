@@ -116,7 +116,7 @@ impl Ddl {
 
     async fn query_source(&mut self) -> Result<QuerySource, SqlError> {
         let past = self.runner.in_the_past().await?;
-        Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.published())))
+        Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.snapshot_so_far())))
     }
 
     /// Inserts the rows of a query into a new storage; returns their number.
@@ -130,7 +130,9 @@ impl Ddl {
         self.runner.txn.validate_reads(false);
         let query = Statement::Query(query);
         let (mut rows, shown) = reader.stream_statement(catalog, &query).await?;
-        let context = self.runner.context(&self.change.published(), Arc::from([]));
+        let context = self
+            .runner
+            .context(&self.change.snapshot_so_far(), Arc::from([]));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
             count += exec::insert_in_batches(table, rows_of(batch, &shown), &context).await?;

@@ -160,14 +160,14 @@ impl Ddl {
         let mut i = 0;
         while let Some(relation) = queue.get(i).cloned() {
             i += 1;
-            let on = format!("{} {}", relation.word(), self.shown(&relation));
+            let on = format!("{} {}", relation.word(), self.display_name(&relation));
             if let Relation::Sequence(sequence) = &relation {
                 for table in self.catalog().tables.values() {
                     for (_, column) in table.live_columns() {
                         if !gone.contains(&table.oid)
                             && uses_sequence(column, sequence, self.catalog())
                         {
-                            let shown = self.shown(&Relation::Table(Arc::clone(table)));
+                            let shown = self.display_name(&Relation::Table(Arc::clone(table)));
                             lines.push((
                                 format!(
                                     "default value for column {} of table {shown}",
@@ -190,7 +190,10 @@ impl Ddl {
             for view in self.dependent_views(relation.oid()) {
                 if gone.insert(view.oid) {
                     let view = Relation::View(view);
-                    lines.push((format!("{} {}", view.word(), self.shown(&view)), on.clone()));
+                    lines.push((
+                        format!("{} {}", view.word(), self.display_name(&view)),
+                        on.clone(),
+                    ));
                     views.push(view.oid());
                     queue.push(view);
                 }
@@ -229,7 +232,7 @@ impl Ddl {
         if !lines.is_empty() && !cascade {
             let dropped: Vec<_> = roots
                 .iter()
-                .map(|root| format!("{} {}", root.word(), self.shown(root)))
+                .map(|root| format!("{} {}", root.word(), self.display_name(root)))
                 .collect();
             return Err(refuse_drop(&dropped, lines));
         }
@@ -245,7 +248,7 @@ impl Ddl {
 
     /// Describes a constraint for dependency messages.
     pub(crate) fn constraint_text(&self, table: &Arc<TableDesc>, name: &str) -> String {
-        let table = self.shown(&Relation::Table(Arc::clone(table)));
+        let table = self.display_name(&Relation::Table(Arc::clone(table)));
         format!("constraint {name} on table {table}")
     }
 
@@ -348,7 +351,7 @@ impl Ddl {
             .collect();
         let mut what: Vec<String> = roots
             .iter()
-            .map(|r| format!("{} {}", r.word(), self.shown(r)))
+            .map(|r| format!("{} {}", r.word(), self.display_name(r)))
             .collect();
         let (lines, views) = self.dependents(&roots);
         what.extend(lines.into_iter().map(|(line, _)| line));
@@ -453,7 +456,7 @@ impl Ddl {
         own.extend(
             inside
                 .iter()
-                .map(|r| format!("{} {}", r.word(), self.shown(r))),
+                .map(|r| format!("{} {}", r.word(), self.display_name(r))),
         );
         if !own.is_empty() && !cascade {
             let dropped = format!("schema {shown}");

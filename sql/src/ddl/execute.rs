@@ -157,7 +157,7 @@ impl Ddl {
     }
 
     /// A relation's name for messages, schema-qualified unless the search path finds it.
-    pub(crate) fn shown(&self, relation: &Relation) -> String {
+    pub(crate) fn display_name(&self, relation: &Relation) -> String {
         let found = names::find(self.catalog(), self.search_path(), None, relation.name());
         if found.is_some_and(|r| r.oid() == relation.oid()) {
             return relation.name().to_owned();
@@ -172,7 +172,7 @@ impl Ddl {
 
     /// Whether an internal query against the modified catalog returns a row.
     pub(crate) async fn any_row(&mut self, sql: &str) -> Result<bool, SqlError> {
-        let catalog = self.change.published();
+        let catalog = self.change.snapshot_so_far();
         Ok(!self.runner.query(&catalog, sql).await?.is_empty())
     }
 }

@@ -118,7 +118,7 @@ impl Ddl {
         table: &str,
         columns: &[Column],
     ) -> Result<(Expr, String), SqlError> {
-        let catalog = self.change.published();
+        let catalog = self.change.snapshot_so_far();
         let eval = self.runner.eval(&catalog);
         let cx = BindContext {
             catalog: &catalog,
@@ -210,7 +210,7 @@ impl Ddl {
         table: &TableDesc,
     ) -> Result<Vec<usize>, SqlError> {
         let columns = table_columns(&table.columns);
-        let catalog = self.change.published();
+        let catalog = self.change.snapshot_so_far();
         let eval = self.runner.eval(&catalog);
         let cx = BindContext {
             catalog: &catalog,

@@ -223,7 +223,9 @@ impl Ddl {
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let known = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
-            let mut cx = self.runner.context(&self.change.published(), Arc::from([]));
+            let mut cx = self
+                .runner
+                .context(&self.change.snapshot_so_far(), Arc::from([]));
             if known.as_ref().is_some_and(|known| known.not_valid) {
                 // VALIDATE CONSTRAINT: concurrent writers check their own rows already.
                 cx.txn = cx.txn.unvalidated();

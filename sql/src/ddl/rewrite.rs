@@ -20,7 +20,7 @@ impl Ddl {
         mut new: TableDesc,
         changed: &[(usize, String)],
     ) -> Result<(), SqlError> {
-        let before = self.change.published();
+        let before = self.change.snapshot_so_far();
         let exprs: Vec<String> = new
             .live_columns()
             .map(
@@ -41,7 +41,7 @@ impl Ddl {
         );
         let (mut source, columns) = self.runner.stream(&before, &sql).await?;
         let new = self.change.put_table(new)?;
-        let after = self.change.published();
+        let after = self.change.snapshot_so_far();
         let context = self.runner.context(&after, Arc::from([]));
         let live = new.live_columns().enumerate();
         let limited: Vec<(usize, PgType)> = live

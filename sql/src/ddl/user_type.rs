@@ -228,7 +228,7 @@ impl Ddl {
         {
             for (part, ty) in uses(table, types) {
                 let relation = Relation::View(Arc::clone(table));
-                let shown = self.shown(&relation);
+                let shown = self.display_name(&relation);
                 let what = match part {
                     TypeUse::View => format!("{} {shown}", relation.word()),
                     TypeUse::Column(name) => format!("column {name} of table {shown}"),

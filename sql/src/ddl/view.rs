@@ -23,7 +23,7 @@ impl Ddl {
         let mut depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
         let (schema, schema_name, name) = self.view_creation_target(&create.name, &depends)?;
         let replaced = self.replaced_view(create, schema, &name)?;
-        let catalog = self.change.published();
+        let catalog = self.change.snapshot_so_far();
         let query = Statement::Query(create.query.clone());
         let bound = self.runner.bind(&catalog, &query, &[])?.statement;
         let output = output_of(&bound).unwrap_or_else(|| Arc::from([]));

@@ -36,7 +36,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
         let mut done = Ok(());
-        if engine.db.disk_stats().is_short {
+        if engine.db.disk_stats().is_low_on_space {
             done = engine.discard_dropped().await;
         }
         if has_work {
@@ -65,14 +65,14 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
 }
 
 /// A catalog row that marks dropped storage as awaiting removal, or records the state of its history.
-struct Mark {
+struct RemovalMarker {
     key: Key,
     value: Value,
     storage: u32,
     index: Option<u32>,
 }
 
-impl Mark {
+impl RemovalMarker {
     async fn all(txn: &Txn, span: Span) -> Result<Vec<Self>, SqlError> {
         let mut marks = Vec::new();
         let mut scan = txn.scan(span, ScanOptions::default());
@@ -103,7 +103,7 @@ impl Engine {
     /// Deletes the keys of all storage marked as dropped, in bounded transactions. Returns whether it
     /// finished: it stops at storage that this or another node should discard instead.
     async fn remove_dropped(&self) -> Result<bool, SqlError> {
-        let marks = Mark::all(&self.begin_reading().await?, rows::dropped_span()).await?;
+        let marks = RemovalMarker::all(&self.begin_reading().await?, rows::dropped_span()).await?;
         for mark in marks {
             if *mark.value == [rows::DROPPED_SEQUENCE] {
                 self.sequences.forget(mark.storage);
@@ -127,7 +127,7 @@ impl Engine {
     }
 
     /// Deletes one batch of rows from dropped storage; returns whether more may remain.
-    async fn remove_some(&self, mark: &Mark) -> Result<bool, SqlError> {
+    async fn remove_some(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
         // Invariant: a transaction that begins after the keys were discarded never accesses them.
         if txn.get(&mark.key).await?.is_none() {
@@ -157,7 +157,7 @@ impl Engine {
     }
 
     /// Replaces `mark` with a history mark, unless another node has changed it.
-    async fn replace_mark(&self, mark: &Mark, by: &'static [u8]) -> Result<(), SqlError> {
+    async fn replace_mark(&self, mark: &RemovalMarker, by: &'static [u8]) -> Result<(), SqlError> {
         // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
         self.db.unpin_splits_if(&mark.span(), is_at_a_row).await?;
@@ -182,17 +182,17 @@ impl Engine {
     /// The keys of all dropped tables and indexes that may still have rows or history.
     pub(crate) async fn dropped_spans(&self) -> Result<Vec<Span>, SqlError> {
         let txn = self.begin_reading().await?;
-        let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
+        let mut marks = RemovalMarker::all(&txn, rows::dropped_span()).await?;
         marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
-        marks.extend(Mark::all(&txn, rows::history_span()).await?);
+        marks.extend(RemovalMarker::all(&txn, rows::history_span()).await?);
         let whole = marks.iter().filter(|mark| mark.index.is_none());
         let tables: BTreeSet<u32> = whole.map(|mark| mark.storage).collect();
         marks.retain(|mark| mark.index.is_none() || !tables.contains(&mark.storage));
-        Ok(marks.iter().map(Mark::span).collect())
+        Ok(marks.iter().map(RemovalMarker::span).collect())
     }
 
-    async fn is_worth_discarding(&self, mark: &Mark) -> Result<bool, SqlError> {
-        Ok(self.db.disk_stats().is_short
+    async fn is_worth_discarding(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
+        Ok(self.db.disk_stats().is_low_on_space
             && self
                 .db
                 .holds_bytes(&mark.span(), DISCARDED_BYTES_MIN)
@@ -202,9 +202,9 @@ impl Engine {
     /// Takes the next step in discarding dropped storage that occupies much space on this node.
     async fn discard_dropped(&self) -> Result<(), SqlError> {
         let txn = self.begin_reading().await?;
-        let mut marks = Mark::all(&txn, rows::dropped_span()).await?;
+        let mut marks = RemovalMarker::all(&txn, rows::dropped_span()).await?;
         marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
-        let mut histories = Mark::all(&txn, rows::history_span()).await?;
+        let mut histories = RemovalMarker::all(&txn, rows::history_span()).await?;
         drop(txn);
         histories.retain(|mark| mark.value == rows::HISTORY_KEPT);
         let mut is_any = false;
@@ -230,10 +230,10 @@ impl Engine {
     }
 
     /// The history marks with their commit timestamps.
-    async fn histories(&self) -> Result<Vec<(Mark, Timestamp)>, SqlError> {
+    async fn histories(&self) -> Result<Vec<(RemovalMarker, Timestamp)>, SqlError> {
         let txn = self.begin_reading().await?;
         let mut histories = Vec::new();
-        for mark in Mark::all(&txn, rows::history_span()).await? {
+        for mark in RemovalMarker::all(&txn, rows::history_span()).await? {
             let at = txn.written_at(&mark.key).await?;
             histories.extend(at.map(|at| (mark, at)));
         }

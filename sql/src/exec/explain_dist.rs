@@ -24,16 +24,16 @@ pub(super) struct DistReport {
     /// The statement was executed.
     analyzed: bool,
     operators: Vec<DistOperator>,
-    asked: Vec<RequestStats>,
+    request_stats: Vec<RequestStats>,
     /// Why the statement is not distributed.
     local_reason: Option<&'static str>,
 }
 
 /// A distributed scan or aggregate.
 struct DistOperator {
-    what: String,
+    title: String,
     me: NodeId,
-    here: Vec<u64>,
+    local_ranges: Vec<u64>,
     read_here: u64,
     parts: Vec<DistFragment>,
 }
@@ -53,13 +53,13 @@ impl DistReport {
     ) -> Self {
         Self {
             me: cx.runtime.sql_peers().map(|sql_peers| sql_peers.me),
-            analyzed: !fragment_stats.planned,
+            analyzed: !fragment_stats.is_dry_run,
             operators: fragment_stats
                 .distributions()
                 .iter()
                 .map(DistOperator::of)
                 .collect(),
-            asked: cx.txn.take_request_stats(),
+            request_stats: cx.txn.take_request_stats(),
             local_reason,
         }
     }
@@ -79,17 +79,17 @@ pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
 }
 
 impl DistOperator {
-    fn of(spread: &Arc<DistributionReport>) -> Self {
-        let parts = spread.parts().into_iter().map(|part| DistFragment {
+    fn of(operator: &Arc<DistributionReport>) -> Self {
+        let parts = operator.parts().into_iter().map(|part| DistFragment {
             node: part.node,
             ranges: part.ranges.clone(),
             measured: part.measured(),
         });
         Self {
-            what: spread.what.clone(),
-            me: spread.me,
-            here: spread.local_ranges.clone(),
-            read_here: spread.read_here(),
+            title: operator.title.clone(),
+            me: operator.me,
+            local_ranges: operator.local_ranges.clone(),
+            read_here: operator.read_here(),
             parts: parts.collect(),
         }
     }
@@ -98,15 +98,19 @@ impl DistOperator {
 /// Formats the DIST section.
 pub(super) fn lines(report: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
-    for spread in &report.operators {
-        lines.push(format!("  {}", spread.what));
-        let shown = spread.parts.iter().take(LINES_MAX);
+    for operator in &report.operators {
+        lines.push(format!("  {}", operator.title));
+        let shown = operator.parts.iter().take(LINES_MAX);
         lines.extend(shown.map(|part| format!("    {}", part_line(part, report.analyzed))));
-        lines.extend(omitted_line(spread.parts.len(), "parts"));
-        if !spread.here.is_empty() || (report.analyzed && spread.read_here > 0) {
-            let mut line = format!("    {} (this node): {}", spread.me, ranges(&spread.here));
+        lines.extend(omitted_line(operator.parts.len(), "parts"));
+        if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
+            let mut line = format!(
+                "    {} (this node): {}",
+                operator.me,
+                ranges(&operator.local_ranges)
+            );
             if report.analyzed {
-                let _ = write!(line, "; {} read", rows(spread.read_here));
+                let _ = write!(line, "; {} read", rows(operator.read_here));
             }
             lines.push(line);
         }
@@ -179,37 +183,47 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
 
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
 fn request_lines(report: &DistReport) -> Vec<String> {
-    let own = |asked: &RequestStats| {
+    let own = |request_stats: &RequestStats| {
         let mut operators = report.operators.iter();
-        operators
-            .any(|spread| asked.leader == Some(spread.me) && spread.here.contains(&asked.range))
+        operators.any(|operator| {
+            request_stats.leader == Some(operator.me)
+                && operator.local_ranges.contains(&request_stats.range)
+        })
     };
-    let asked: Vec<&RequestStats> = report.asked.iter().filter(|asked| !own(asked)).collect();
-    if asked.is_empty() {
+    let request_stats: Vec<&RequestStats> = report
+        .request_stats
+        .iter()
+        .filter(|request_stats| !own(request_stats))
+        .collect();
+    if request_stats.is_empty() {
         return Vec::new();
     }
     let mut lines = vec!["  Asked by this node without parts".to_owned()];
-    for asked in asked.iter().take(LINES_MAX) {
-        let leader = match asked.leader {
+    for request_stats in request_stats.iter().take(LINES_MAX) {
+        let leader = match request_stats.leader {
             Some(leader) if report.me.is_none_or(|me| me == leader) => "this node".to_owned(),
             Some(leader) => leader.to_string(),
             None => "a node that is not known".to_owned(),
         };
-        let requests = count(asked.requests, "request");
-        let mut line = format!("    range {} on {leader}: {requests}", asked.range);
-        if asked.rows_received > 0 {
-            let bytes = count(asked.bytes_received, "byte");
-            let _ = write!(line, "; {} and {bytes} came", rows(asked.rows_received));
+        let requests = count(request_stats.requests, "request");
+        let mut line = format!("    range {} on {leader}: {requests}", request_stats.range);
+        if request_stats.rows_received > 0 {
+            let bytes = count(request_stats.bytes_received, "byte");
+            let _ = write!(
+                line,
+                "; {} and {bytes} came",
+                rows(request_stats.rows_received)
+            );
         }
         lines.push(line);
     }
-    lines.extend(omitted_line(asked.len(), "ranges"));
+    lines.extend(omitted_line(request_stats.len(), "ranges"));
     lines
 }
 
-fn omitted_line(all: usize, what: &str) -> Option<String> {
+fn omitted_line(all: usize, noun: &str) -> Option<String> {
     let left = all.checked_sub(LINES_MAX).filter(|left| *left > 0)?;
-    Some(format!("    and {left} more {what}"))
+    Some(format!("    and {left} more {noun}"))
 }
 
 /// How many ranges, and which.
@@ -231,8 +245,8 @@ fn rows(rows: u64) -> String {
     count(rows, "row")
 }
 
-fn count(n: u64, what: &str) -> String {
-    format!("{n} {what}{}", if n == 1 { "" } else { "s" })
+fn count(n: u64, noun: &str) -> String {
+    format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
 fn ms(time: Duration) -> String {
@@ -275,10 +289,10 @@ mod tests {
             ..Measured::default()
         };
         let many: Vec<u64> = (20..31).collect();
-        let spread = DistOperator {
-            what: "Scan of t".to_owned(),
+        let operator = DistOperator {
+            title: "Scan of t".to_owned(),
             me: NodeId(1),
-            here: vec![7],
+            local_ranges: vec![7],
             read_here: 12,
             parts: vec![
                 part(2, &[4, 5], measured),
@@ -287,7 +301,7 @@ mod tests {
                 part(3, &[9], Measured::default()),
             ],
         };
-        let asked = |range, leader: u64, rows| RequestStats {
+        let request_stats = |range, leader: u64, rows| RequestStats {
             range,
             leader: Some(NodeId(leader)),
             requests: 1 + rows,
@@ -297,8 +311,12 @@ mod tests {
         DistReport {
             me: Some(NodeId(1)),
             analyzed,
-            operators: vec![spread],
-            asked: vec![asked(2, 1, 0), asked(3, 2, 3), asked(7, 1, 0)],
+            operators: vec![operator],
+            request_stats: vec![
+                request_stats(2, 1, 0),
+                request_stats(3, 2, 3),
+                request_stats(7, 1, 0),
+            ],
             local_reason: None,
         }
     }
@@ -340,7 +358,7 @@ mod tests {
     fn a_plan_without_fragments_is_reported() {
         let mut report = report(true);
         report.operators.clear();
-        report.asked.truncate(1);
+        report.request_stats.truncate(1);
         report.me = None;
         report.local_reason = Some("there is no other node");
         let expected = [
@@ -351,7 +369,7 @@ mod tests {
         ];
         assert_eq!(lines(&report), expected);
         report.operators.clear();
-        report.asked = vec![RequestStats::default(); LINES_MAX + 2];
+        report.request_stats = vec![RequestStats::default(); LINES_MAX + 2];
         assert_eq!(
             lines(&report).last().map(String::as_str),
             Some("    and 2 more ranges")

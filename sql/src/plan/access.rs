@@ -52,14 +52,14 @@ fn share_keys(a: Oid, b: Oid) -> bool {
 }
 
 /// Strips casts that do not change the sort key.
-pub fn strip(expr: &Expr) -> &Expr {
+pub fn strip_casts(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast {
             arg,
             kind: CastKind::Binary,
             ty,
             ..
-        } if share_keys(ty.oid, arg.ty().oid) => strip(arg),
+        } if share_keys(ty.oid, arg.ty().oid) => strip_casts(arg),
         other => other,
     }
 }
@@ -68,7 +68,7 @@ fn recognise(
     condition: &Expr,
     local: &BTreeMap<ColId, usize>,
 ) -> Option<(usize, ColumnConstraint)> {
-    let column = |e: &Expr| match strip(e) {
+    let column = |e: &Expr| match strip_casts(e) {
         Expr::Column(id, ty) => local.get(id).map(|p| (*p, ty.oid)),
         _ => None,
     };
@@ -99,7 +99,7 @@ fn recognise(
                 };
                 (p, oid, left, flipped)
             };
-            let value = strip(value);
+            let value = strip_casts(value);
             if !constant(value) || !comparable(oid, value.ty().oid) {
                 return None;
             }

@@ -18,7 +18,7 @@ use crate::types::registry::Function;
 
 use super::access::{self, UNKNOWN_ROWS};
 use super::free;
-use super::join::{equality, group, join};
+use super::join::{equality, inner_joins, join};
 use super::node::{JoinKey, JoinType, Op, Plan, TableScan};
 use super::{empty, prune, semi};
 
@@ -49,7 +49,10 @@ pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &Sizes<'_>) 
     for condition in conditions {
         let semi =
             (joins.len() < SEMI_JOINS_MAX).then(|| semi::semi_join(&condition, &input.columns));
-        match semi.flatten().and_then(|s| hashed(s, &input, sizes)) {
+        match semi
+            .flatten()
+            .and_then(|s| hashed_semi_join(s, &input, sizes))
+        {
             Some(join) => joins.push(join),
             None => kept.push(condition),
         }
@@ -80,7 +83,7 @@ pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &Sizes<'_>) 
 type HashedSemi = (JoinType, Plan, Vec<JoinKey>, Vec<Expr>);
 
 /// The parts of a semi join if it has a key to hash.
-fn hashed(join: semi::SemiJoin, input: &Plan, sizes: &Sizes<'_>) -> Option<HashedSemi> {
+fn hashed_semi_join(join: semi::SemiJoin, input: &Plan, sizes: &Sizes<'_>) -> Option<HashedSemi> {
     let left = ids(&input.columns);
     let right_ids = ids(&join.right.output());
     let (mut keys, mut residual) = (Vec::new(), Vec::new());
@@ -152,14 +155,20 @@ pub(super) fn extract(from: &mut Vec<Expr>, mut f: impl FnMut(&Expr) -> bool) ->
 }
 
 /// An operator with the conditions that stay above it.
-fn over(op: Op, columns: Vec<Column>, rows: f64, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn with_conditions(
+    op: Op,
+    columns: Vec<Column>,
+    rows: f64,
+    conditions: Vec<Expr>,
+    sizes: &Sizes<'_>,
+) -> Plan {
     filter(Plan { op, columns, rows }, conditions, sizes)
 }
 
 /// Builds `rel` with `conditions` applied; they name columns of `rel` or of enclosing rows.
 pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     interrupt::checkpoint();
-    with_stack(|| built(rel, conditions, sizes))
+    with_stack(|| build_operator(rel, conditions, sizes))
 }
 
 /// An empty plan if a condition is constant false or NULL. The input is then never evaluated, so it cannot
@@ -177,12 +186,12 @@ pub(super) fn empty_if_false(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
 }
 
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
-fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     if let Some(plan) = empty_if_false(rel, &conditions) {
         return plan;
     }
     match rel {
-        Rel::Unit => over(Op::Unit, Vec::new(), 1.0, conditions, sizes),
+        Rel::Unit => with_conditions(Op::Unit, Vec::new(), 1.0, conditions, sizes),
         Rel::Scan { table, columns } => {
             table.check_populated().unwrap_or_else(interrupt::unwind);
             table_scan(table, columns, conditions, sizes)
@@ -193,12 +202,12 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 positions: columns.iter().map(|(p, _)| *p).collect(),
             };
             let columns = columns.iter().map(|(_, c)| c.clone()).collect();
-            over(op, columns, 200.0, conditions, sizes)
+            with_conditions(op, columns, 200.0, conditions, sizes)
         }
         Rel::Values { rows, columns } => {
             let guess = rows.len() as f64;
             let op = Op::Values(rows.clone());
-            over(op, columns.clone(), guess, conditions, sizes)
+            with_conditions(op, columns.clone(), guess, conditions, sizes)
         }
         Rel::FunctionScan {
             function,
@@ -212,16 +221,16 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 ordinality: ordinality.is_some(),
             };
             let columns = columns.iter().chain(ordinality).cloned().collect();
-            over(op, columns, 100.0, conditions, sizes)
+            with_conditions(op, columns, 100.0, conditions, sizes)
         }
         Rel::Project { input, exprs } => project(input, exprs, conditions, sizes),
         Rel::ProjectSet { input, sets } => project_set(input, sets, conditions, sizes),
-        Rel::Filter { .. } => group(rel, conditions, sizes),
+        Rel::Filter { .. } => inner_joins(rel, conditions, sizes),
         Rel::Join {
             kind: JoinKind::Inner,
             lateral: false,
             ..
-        } => group(rel, conditions, sizes),
+        } => inner_joins(rel, conditions, sizes),
         Rel::Join {
             kind,
             left,
@@ -238,7 +247,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 input: Box::new(input),
                 calls: calls.iter().map(|(c, _)| c.clone()).collect(),
             };
-            over(op, columns, rows, conditions, sizes)
+            with_conditions(op, columns, rows, conditions, sizes)
         }
         Rel::Distinct { input, on } => distinct(input, on, conditions, sizes),
         Rel::Sort { input, keys } => sort(build(input, conditions, sizes), keys),
@@ -259,7 +268,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 offset: offset.clone(),
                 with_ties: with_ties.clone(),
             };
-            over(op, columns, rows, conditions, sizes)
+            with_conditions(op, columns, rows, conditions, sizes)
         }
         Rel::Lock { input, locks } => lock(input, locks, conditions, sizes),
         Rel::SetOp {
@@ -277,7 +286,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 left: Box::new(left),
                 right: Box::new(right),
             };
-            over(op, columns.clone(), rows, conditions, sizes)
+            with_conditions(op, columns.clone(), rows, conditions, sizes)
         }
         Rel::With { .. } => with(rel, conditions, sizes),
         Rel::CteRef { cte, columns } => {
@@ -285,7 +294,7 @@ fn built(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
                 cte: *cte,
                 positions: (0..columns.len()).collect(),
             };
-            over(op, columns.clone(), UNKNOWN_ROWS, conditions, sizes)
+            with_conditions(op, columns.clone(), UNKNOWN_ROWS, conditions, sizes)
         }
     }
 }
@@ -313,7 +322,7 @@ fn table_scan(
         reverse: false,
     };
     let columns = columns.iter().map(|(_, c)| c.clone()).collect();
-    over(Op::Scan(Box::new(scan)), columns, rows, above, sizes)
+    with_conditions(Op::Scan(Box::new(scan)), columns, rows, above, sizes)
 }
 
 /// Plans set-returning functions, pushing down conditions that do not reference their columns.
@@ -335,7 +344,7 @@ fn project_set(
         input: Box::new(input),
         sets: sets.iter().map(|(f, a, _)| (*f, a.clone())).collect(),
     };
-    over(op, columns, rows, conditions, sizes)
+    with_conditions(op, columns, rows, conditions, sizes)
 }
 
 /// Plans an aggregate, pushing down conditions that reference only grouping keys.
@@ -388,7 +397,7 @@ fn aggregate(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
         grouping: grouping.iter().map(|(g, _)| g.clone()).collect(),
         calls: calls.iter().map(|(c, _)| c.clone()).collect(),
     };
-    over(op, rel.output(), rows, conditions, sizes)
+    with_conditions(op, rel.output(), rows, conditions, sizes)
 }
 
 /// Distinct rows; with DISTINCT ON all conditions stay above, since they would change which row
@@ -405,7 +414,7 @@ fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &Sizes<'
         input: Box::new(input),
         on: on.to_vec(),
     };
-    over(op, columns, rows, conditions, sizes)
+    with_conditions(op, columns, rows, conditions, sizes)
 }
 
 /// Row locks. As in PostgreSQL, rows that a condition of the query around it rejects are not locked,
@@ -415,7 +424,7 @@ fn lock(input: &Rel, locks: &[RowLock], mut conditions: Vec<Expr>, sizes: &Sizes
     let below = extract(&mut conditions, |c| !is_limited && !free::is_volatile(c));
     let input = Box::new(build(input, below, sizes));
     let (columns, rows, locks) = (input.columns.clone(), input.rows, locks.to_vec());
-    over(Op::Lock { input, locks }, columns, rows, conditions, sizes)
+    with_conditions(Op::Lock { input, locks }, columns, rows, conditions, sizes)
 }
 
 fn sort(input: Plan, keys: &[SortKey]) -> Plan {

@@ -13,7 +13,7 @@ use crate::interrupt;
 use crate::types::registry::Comparison;
 
 /// A group of inner joins and filters.
-pub(super) fn group(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     let mut leaves = Vec::new();
     flatten(rel, &mut leaves, &mut conditions);
     if let Some(plan) = empty_if_false(rel, &conditions) {
@@ -239,7 +239,7 @@ pub(super) fn equality(
         return None;
     };
     let [a, b] = args.as_slice() else { return None };
-    let (a, b) = (access::strip(a), access::strip(b));
+    let (a, b) = (access::strip_casts(a), access::strip_casts(b));
     if a.has_subquery() || b.has_subquery() || !access::comparable(a.ty().oid, b.ty().oid) {
         return None;
     }

@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
 use crate::result::{Format, Outcome, StatementDescription, WireValue};
 use crate::scheduling;
-use crate::session::prefetch::Next;
+use crate::session::prefetch::PipelinedStatement;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
@@ -27,7 +27,7 @@ pub(crate) struct Portal {
 
 impl Portal {
     /// The portal's statement and parameters.
-    pub(super) fn next(&self) -> Next {
+    pub(super) fn next(&self) -> PipelinedStatement {
         (Arc::clone(&self.prepared), Arc::clone(&self.params))
     }
 
@@ -295,7 +295,7 @@ impl Session {
         }
         let prepared = Arc::clone(&portal.prepared);
         let params = Arc::clone(&portal.params);
-        self.pass(&prepared);
+        self.advance_pipeline(&prepared);
         self.has_open_readers = self.has_open_portals(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
         self.show_active(&parsed.text, self.statement_time);

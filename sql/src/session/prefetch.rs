@@ -16,7 +16,7 @@ use crate::result::WireValue;
 use crate::types::Datum;
 
 /// A pipelined statement and its parameters.
-pub(super) type Next = (Arc<Prepared>, Arc<[Datum]>);
+pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);
 
 impl Session {
     /// Whether [`Self::queue_prefetch`] may be of use now.
@@ -48,7 +48,7 @@ impl Session {
     }
 
     /// Advances the queue past `prepared`, or clears it on a mismatch.
-    pub(super) fn pass(&mut self, prepared: &Arc<Prepared>) {
+    pub(super) fn advance_pipeline(&mut self, prepared: &Arc<Prepared>) {
         match self.pipelined.pop_front() {
             Some((next, _)) if Arc::ptr_eq(&next, prepared) => {}
             _ => self.pipelined.clear(),

@@ -35,7 +35,7 @@ use crate::parse::statement::{SchemaChange, StatementClass};
 use crate::parse::{self, Parsed, Statement};
 use crate::result::{Outcome, SideMessage, TransactionStatus};
 use crate::scheduling;
-use crate::session::prefetch::Next;
+use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
 use crate::settings::values::Values;
 use crate::types::registry::EvalContext;
@@ -101,7 +101,7 @@ pub struct Session {
     /// The fingerprint and the text under which it counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Pipelined statements, starting with the next to run; empty if no others follow that one.
-    pub(super) pipelined: VecDeque<Next>,
+    pub(super) pipelined: VecDeque<PipelinedStatement>,
     _registration: Registration,
 }
 

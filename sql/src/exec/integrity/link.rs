@@ -240,7 +240,7 @@ impl<'a> Link<'a> {
     }
 
     /// The error for a child without a parent.
-    pub(super) fn orphan(&self, values: &[Datum]) -> SqlError {
+    pub(super) fn orphan_error(&self, values: &[Datum]) -> SqlError {
         let (child, name) = (&self.child.name, &self.desc.name);
         let key = values_text(
             self.child,

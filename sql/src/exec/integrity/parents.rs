@@ -40,7 +40,10 @@ async fn look_up<'e>(
     parents.sort_unstable();
     parents.dedup();
     let wait = lock_wait(link.cx.eval.as_ref());
-    let referred = link.cx.txn.refer(&link.relationship, &parents, wait);
+    let referred = link
+        .cx
+        .txn
+        .reference_parents(&link.relationship, &parents, wait);
     let ParentLookup::Missing(missing) = referred.await? else {
         return Ok(None);
     };
@@ -88,7 +91,7 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     if let Some(parent) = link.key_of_child(&values)? {
         txn.get(&parent).await?;
     }
-    Err(link.orphan(&values))
+    Err(link.orphan_error(&values))
 }
 
 /// The values of a suspected orphan that still exists. The transaction may have deleted, changed or moved the
@@ -158,7 +161,7 @@ pub(crate) async fn validate_rows(
         }
         let orphans = look_up(&link, &children).await?.ok_or_else(conflict)?;
         if let Some(orphan) = orphans.first() {
-            return Err(link.orphan(&orphan.values));
+            return Err(link.orphan_error(&orphan.values));
         }
     }
     Ok(())

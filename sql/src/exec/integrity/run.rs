@@ -35,7 +35,7 @@ pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
 
 /// Runs the pending checks that are no longer deferred, or all of them if the transaction `commits`.
 pub(crate) async fn check_deferred(commits: bool, cx: &ExecContext) -> Result<(), SqlError> {
-    handle(cx.deferred.due(commits).into(), false, cx)
+    handle(cx.deferred.take_due(commits).into(), false, cx)
         .boxed()
         .await
 }

@@ -10,7 +10,7 @@ use super::events::Event;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
-use crate::exec::write::{duplicate, lock_wait};
+use crate::exec::write::{duplicate_key_error, lock_wait};
 use crate::table::key;
 
 /// Keys that are locked and guarded together.
@@ -42,7 +42,12 @@ pub(super) async fn check(
                 entries += found.len();
             }
             if entries > 1 {
-                return Err(duplicate(table, index, &event.values, cx.eval.as_ref()));
+                return Err(duplicate_key_error(
+                    table,
+                    index,
+                    &event.values,
+                    cx.eval.as_ref(),
+                ));
             }
         }
     }

@@ -134,7 +134,7 @@ impl DistributedScan {
         if cx
             .fragment_stats
             .as_ref()
-            .is_none_or(|fragment_stats| !fragment_stats.planned)
+            .is_none_or(|fragment_stats| !fragment_stats.is_dry_run)
         {
             for span in led.spans {
                 cx.txn.note_scan(span, read_at)?;

@@ -11,7 +11,7 @@ use pontoon_kv::NodeId;
 #[derive(Debug, Default)]
 pub struct FragmentStats {
     /// Fragments are only assigned to nodes, not run.
-    pub planned: bool,
+    pub is_dry_run: bool,
     spreads: Mutex<Vec<Arc<DistributionReport>>>,
 }
 
@@ -19,7 +19,7 @@ pub struct FragmentStats {
 #[derive(Debug)]
 pub struct DistributionReport {
     /// "Scan of t", "Aggregate over t".
-    pub what: String,
+    pub title: String,
     /// This node.
     pub me: NodeId,
     /// The ranges that this node reads itself.
@@ -65,7 +65,7 @@ impl FragmentStats {
     /// Creates empty statistics. With `planned`, fragments are only assigned, not run.
     pub fn new(planned: bool) -> Arc<Self> {
         Arc::new(Self {
-            planned,
+            is_dry_run: planned,
             ..Self::default()
         })
     }
@@ -79,7 +79,7 @@ impl FragmentStats {
         read: &Arc<AtomicUsize>,
     ) -> Arc<DistributionReport> {
         let spread = Arc::new(DistributionReport {
-            what,
+            title: what,
             me,
             local_ranges: here,
             read: Arc::clone(read),

@@ -164,7 +164,7 @@ impl Executor {
                 let slots = Slots::default();
                 let mut out = Vec::with_capacity(rows.len());
                 for exprs in rows {
-                    out.push(self.computed(exprs, &slots, &[], outer).await?);
+                    out.push(self.eval_all(exprs, &slots, &[], outer).await?);
                 }
                 Ok(out)
             }
@@ -173,7 +173,7 @@ impl Executor {
                 args,
                 ordinality,
             } => {
-                let args = self.computed(args, &Slots::default(), &[], outer).await?;
+                let args = self.eval_all(args, &Slots::default(), &[], outer).await?;
                 let mut rows = self.call_set(function, &args).await?;
                 if *ordinality {
                     let _reservation = memory_limit::take(rows.len() * size_of::<Datum>())?;
@@ -330,7 +330,7 @@ impl Executor {
     }
 
     /// The values of expressions on one row.
-    pub(super) async fn computed(
+    pub(super) async fn eval_all(
         &self,
         exprs: &[Expr],
         slots: &Slots,
@@ -377,7 +377,7 @@ impl Executor {
             self.checkpoint(n)?;
             let mut parts = Vec::with_capacity(sets.len());
             for (function, args) in sets {
-                let args = self.computed(args, &slots, &row, outer).await?;
+                let args = self.eval_all(args, &slots, &row, outer).await?;
                 parts.push(self.call_set(function, &args).await?);
             }
             let longest = parts.iter().map(Vec::len).max().unwrap_or(0);

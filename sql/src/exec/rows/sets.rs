@@ -59,7 +59,7 @@ impl Executor {
         let Some(expr) = expr else { return Ok(None) };
         let slots = Slots::default();
         let values = self
-            .computed(std::slice::from_ref(expr), &slots, &[], outer)
+            .eval_all(std::slice::from_ref(expr), &slots, &[], outer)
             .await?;
         match values.first().and_then(Datum::as_i64) {
             None => Ok(None),

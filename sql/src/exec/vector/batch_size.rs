@@ -45,7 +45,7 @@ pub fn leading_rows<'a>(rows: impl IntoIterator<Item = &'a Vec<Datum>>, rows_max
 
 /// Builds an operator over `inputs` with `make`, limiting its batches to about [`BATCH_BYTES`]. It streams
 /// its last input and buffers the others.
-pub(super) fn limited<const N: usize>(
+pub(super) fn with_batch_limit<const N: usize>(
     runtime: &Arc<Runtime>,
     inputs: [Operator; N],
     make: impl Fn([Operator; N]) -> Result<Operator, SqlError> + Send + Sync + 'static,

@@ -50,7 +50,7 @@ impl KeyList {
     }
 
     /// Number of keys below `key`.
-    pub fn below(&self, key: &[u8]) -> usize {
+    pub fn count_below(&self, key: &[u8]) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -146,7 +146,7 @@ impl Chunk {
 
     /// The rows with keys in the span.
     pub fn rows_in(&self, span: &Span) -> std::ops::Range<usize> {
-        self.keys.below(&span.start)..self.keys.below(&span.end)
+        self.keys.count_below(&span.start)..self.keys.count_below(&span.end)
     }
 
     /// Rows `from..to`, which lie in one batch, of the columns at `positions`, without copying.
@@ -161,7 +161,7 @@ impl Chunk {
     pub fn changes(&self, keys: &[Key], present: impl Fn(usize) -> bool) -> Vec<ChunkChange> {
         let mut next_new = 0;
         let place = |(n, key): (usize, &Key)| {
-            let row = self.keys.below(key);
+            let row = self.keys.count_below(key);
             let replaces = row < self.len() && self.keys.at(row) == &key[..];
             let new = present(n).then_some(next_new);
             next_new += usize::from(new.is_some());

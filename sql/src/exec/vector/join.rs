@@ -18,13 +18,13 @@ use crate::exec::rows::Executor;
 use crate::plan::node::{JoinKey, JoinType, Op, Plan};
 use crate::types::Oid;
 
-use super::batch_size::limited;
+use super::batch_size::with_batch_limit;
 use super::bridge::{Input, detach};
 use super::compact::compacted;
 use super::evaluate::Evaluator;
 use super::expr::{Form, VectorExpr};
 use super::leaf::schema_of;
-use super::lower::{Lowered, by_rows, lower, only, plain_key, ready, unexpected};
+use super::lower::{Lowered, by_rows, lower, plain_key, ready, single_expr, unexpected};
 
 /// The equi-join key pairs.
 type On = Vec<(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)>;
@@ -78,7 +78,7 @@ pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowere
     };
     let kind = kind_of(*kind, builds_right);
     let make = move |[build, probe]: [_; 2]| exec(build, probe, on.clone(), filter.clone(), kind);
-    let exec = limited(&executor.cx.runtime, [build, probe], make)?;
+    let exec = with_batch_limit(&executor.cx.runtime, [build, probe], make)?;
     Ok(Lowered { exec, columns })
 }
 
@@ -171,7 +171,7 @@ fn filter(
     let indices = indexes_of(of_left, left)
         .chain(indexes_of(of_right, right))
         .collect();
-    let predicate = VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
+    let predicate = VectorExpr::physical(evaluator, single_expr(conditions)?, Form::Mask);
     Ok(JoinFilter::new(predicate, indices, schema_of(both)))
 }
 

@@ -34,7 +34,7 @@ use super::expr::{Form, VectorExpr};
 use super::filter::filter;
 use super::join::join;
 use super::leaf::schema_of;
-use super::pass::pass;
+use super::pass::interruptible;
 use super::scan::scan;
 use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
 use super::sort::{sort, sort_of};
@@ -64,7 +64,7 @@ pub fn lower<'a>(
             | Op::Distinct { .. }
             | Op::Sort { .. }
             | Op::Limit { .. }
-            | Op::SetOp { .. } => pass(&executor.cx, exec),
+            | Op::SetOp { .. } => interruptible(&executor.cx, exec),
             _ => exec,
         };
         Ok(Lowered { exec, columns })
@@ -286,7 +286,7 @@ async fn filtered(
     let all = Expr::And(conditions.to_vec());
     match ready(executor, vec![all], &below.columns).await? {
         Some((evaluator, conditions)) => {
-            let predicate = VectorExpr::physical(evaluator, only(conditions)?, Form::Mask);
+            let predicate = VectorExpr::physical(evaluator, single_expr(conditions)?, Form::Mask);
             Ok(Lowered {
                 exec: filter(below.exec, predicate),
                 columns: below.columns,
@@ -428,7 +428,7 @@ pub(super) fn plain_key(oid: Oid) -> bool {
 }
 
 /// The one expression of a list.
-pub(super) fn only(exprs: Vec<Arc<Expr>>) -> Result<Arc<Expr>, SqlError> {
+pub(super) fn single_expr(exprs: Vec<Arc<Expr>>) -> Result<Arc<Expr>, SqlError> {
     exprs.into_iter().next().ok_or_else(unexpected)
 }
 

@@ -18,7 +18,7 @@ use crate::scheduling;
 use super::leaf::OwnExec;
 
 /// Wraps `exec` with a yield and interrupt check per batch.
-pub fn pass(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = exec.schema();
     let (eval, own) = (Arc::clone(&cx.eval), Arc::clone(&schema));
     let start = move |inputs: Vec<SendableRecordBatchStream>| {

@@ -14,7 +14,7 @@ use crate::exec::error::from_datafusion;
 use crate::exec::rows::Executor;
 use crate::plan::node::Plan;
 
-use super::batch_size::limited;
+use super::batch_size::with_batch_limit;
 use super::compact::compacted;
 use super::expr::{Form, VectorExpr};
 use super::lower::{Lowered, bridge_one, lower, physical, plain_key, ready};
@@ -73,7 +73,7 @@ pub(super) async fn sort_of(
         Ok(Arc::new(sort.with_fetch(fetch)) as _)
     };
     Ok(Lowered {
-        exec: limited(&executor.cx.runtime, [below.exec], make)?,
+        exec: with_batch_limit(&executor.cx.runtime, [below.exec], make)?,
         columns: below.columns,
     })
 }

@@ -30,7 +30,7 @@ pub enum Exact {
 }
 
 /// sum or avg of integers or numeric, with a numeric result.
-pub fn exact(what: Exact) -> Arc<AggregateUDF> {
+pub fn exact_aggregate(what: Exact) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ExactAggregate {
         what,
         signature: Signature::any(1, Volatility::Immutable),

@@ -200,7 +200,7 @@ pub async fn apply(
             && !taken.insert(a.key.clone())
         {
             let values = values_at(row, &index.positions());
-            return Err(duplicate(table, index, &values, cx.eval.as_ref()));
+            return Err(duplicate_key_error(table, index, &values, cx.eval.as_ref()));
         }
     }
     for a in added {
@@ -260,7 +260,7 @@ pub(crate) fn values_text(
 }
 
 /// The error for a second row with these values in the columns of a unique index.
-pub(crate) fn duplicate(
+pub(crate) fn duplicate_key_error(
     table: &TableDesc,
     index: &IndexDesc,
     values: &[Datum],

@@ -12,7 +12,7 @@ mod storage;
 mod update;
 
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
-pub(crate) use change::{duplicate, values_at, values_text};
+pub(crate) use change::{duplicate_key_error, values_at, values_text};
 pub(crate) use constraint::{ByPosition, position_columns};
 pub use constraint::{bind_checks, check_row};
 pub use insert::{insert, insert_all};

@@ -1,6 +1,6 @@
 //! Refuses the templates of `to_char` and its family whose result depends on a locale other than `C`.
 
-use super::number_template::{Mark, Template};
+use super::number_template::{NumberPattern, Template};
 use crate::error::SqlError;
 use crate::types::datetime;
 use crate::types::registry::EvalContext;
@@ -40,7 +40,7 @@ pub(super) fn check_number(cx: &dyn EvalContext, template: &Template) -> Result<
     {
         return Err(refusal("pattern \"D\" or \"G\"", "lc_numeric", &locale));
     }
-    if template.marks.contains(&Mark::Currency)
+    if template.patterns.contains(&NumberPattern::Currency)
         && let Some(locale) = other_than(cx, "lc_monetary", &[PLAIN])
     {
         return Err(refusal("pattern \"L\"", "lc_monetary", &locale));

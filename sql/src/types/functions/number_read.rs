@@ -6,7 +6,7 @@ use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
 use crate::types::typmod;
 
-use super::number_template::{Mark, Template};
+use super::number_template::{NumberPattern, Template};
 
 /// Characters that only a digit pattern may consume.
 const DATA: &str = "0123456789.,+-";
@@ -28,7 +28,7 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         after: 0,
         point: false,
     };
-    for mark in &template.marks {
+    for mark in &template.patterns {
         if reader.peek().is_none() {
             break;
         }
@@ -98,21 +98,23 @@ impl Reader<'_> {
         }
     }
 
-    fn mark(&mut self, mark: Mark) {
+    fn mark(&mut self, mark: NumberPattern) {
         match mark {
-            Mark::Nine | Mark::Zero | Mark::Point => self.number(mark != Mark::Point),
-            Mark::Group => {
+            NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
+                self.number(mark != NumberPattern::Point)
+            }
+            NumberPattern::Group => {
                 if !self.template.fill {
                     self.skip_if(',');
                 }
             }
-            Mark::Currency => self.skip_other(1),
-            Mark::Minus => self.own_sign(&['-']),
-            Mark::Plus => self.own_sign(&['+']),
-            Mark::Either => self.own_sign(&['-', '+']),
-            Mark::Ordinal { .. } => self.skip_other(2),
-            Mark::Roman { .. } => {}
-            Mark::Literal(_) => self.skip(),
+            NumberPattern::Currency => self.skip_other(1),
+            NumberPattern::Minus => self.own_sign(&['-']),
+            NumberPattern::Plus => self.own_sign(&['+']),
+            NumberPattern::Either => self.own_sign(&['-', '+']),
+            NumberPattern::Ordinal { .. } => self.skip_other(2),
+            NumberPattern::Roman { .. } => {}
+            NumberPattern::Literal(_) => self.skip(),
         }
     }
 
@@ -164,7 +166,7 @@ impl Reader<'_> {
                 self.sign = sign;
                 self.skip();
             }
-            Some('<') if self.template.angle => {
+            Some('<') if self.template.has_angle_brackets => {
                 self.sign = '-';
                 self.skip();
             }

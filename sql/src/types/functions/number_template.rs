@@ -5,7 +5,7 @@ use crate::interrupt::InterruptCounter;
 
 /// A template pattern that occupies a position in the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Mark {
+pub(super) enum NumberPattern {
     /// `9`: a digit; a leading zero prints as a blank.
     Nine,
     /// `0`: a digit.
@@ -42,7 +42,7 @@ pub(super) enum Anchor {
 /// A parsed template: its patterns and the properties derived from them.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Template {
-    pub(super) marks: Vec<Mark>,
+    pub(super) patterns: Vec<NumberPattern>,
     /// Digits before and after the decimal point.
     pub(super) before: usize,
     pub(super) after: usize,
@@ -61,7 +61,7 @@ pub(super) struct Template {
     /// `FM`
     pub(super) fill: bool,
     /// `PR`
-    pub(super) angle: bool,
+    pub(super) has_angle_brackets: bool,
     /// `MI` or `SG`, `PL` or `SG`
     pub(super) minus: bool,
     pub(super) plus: bool,
@@ -112,10 +112,10 @@ impl Template {
             match c {
                 '"' => rest = out.quoted(rest),
                 '\\' if rest.starts_with('"') => {
-                    out.marks.push(Mark::Literal('"'));
+                    out.patterns.push(NumberPattern::Literal('"'));
                     rest = rest.get(1..).unwrap_or("");
                 }
-                c => out.marks.push(Mark::Literal(c)),
+                c => out.patterns.push(NumberPattern::Literal(c)),
             }
         }
         Ok(out)
@@ -127,8 +127,10 @@ impl Template {
         while let Some(c) = chars.next() {
             match c {
                 '"' => break,
-                '\\' => self.marks.extend(chars.next().map(Mark::Literal)),
-                c => self.marks.push(Mark::Literal(c)),
+                '\\' => self
+                    .patterns
+                    .extend(chars.next().map(NumberPattern::Literal)),
+                c => self.patterns.push(NumberPattern::Literal(c)),
             }
         }
         chars.as_str()
@@ -142,22 +144,22 @@ impl Template {
         let mark = match word {
             "9" | "0" => self.digit(word)?,
             "." | "D" => self.decimal_point()?,
-            "," | "G" => Mark::Group,
-            "L" => Mark::Currency,
+            "," | "G" => NumberPattern::Group,
+            "L" => NumberPattern::Currency,
             "MI" | "PL" | "SG" => self.own_sign(word)?,
-            "TH" => Mark::Ordinal { upper },
+            "TH" => NumberPattern::Ordinal { upper },
             "RN" => {
                 self.roman = true;
-                Mark::Roman { upper }
+                NumberPattern::Roman { upper }
             }
             _ => return self.modify(word),
         };
-        self.marks.push(mark);
+        self.patterns.push(mark);
         Ok(())
     }
 
-    fn digit(&mut self, word: &str) -> Result<Mark, SqlError> {
-        if self.angle {
+    fn digit(&mut self, word: &str) -> Result<NumberPattern, SqlError> {
+        if self.has_angle_brackets {
             return refuse(&format!("\"{word}\" must be ahead of \"PR\""));
         }
         if word == "9" {
@@ -169,7 +171,7 @@ impl Template {
                 &mut self.before
             };
             *counted += 1;
-            return Ok(Mark::Nine);
+            return Ok(NumberPattern::Nine);
         }
         if self.point {
             self.after += 1;
@@ -178,10 +180,10 @@ impl Template {
             self.before += 1;
         }
         self.zeros_to = self.before + self.after;
-        Ok(Mark::Zero)
+        Ok(NumberPattern::Zero)
     }
 
-    fn decimal_point(&mut self) -> Result<Mark, SqlError> {
+    fn decimal_point(&mut self) -> Result<NumberPattern, SqlError> {
         if self.point {
             return refuse("multiple decimal points");
         }
@@ -189,19 +191,19 @@ impl Template {
             return refuse("cannot use \"V\" and decimal point together");
         }
         self.point = true;
-        Ok(Mark::Point)
+        Ok(NumberPattern::Point)
     }
 
-    fn own_sign(&mut self, word: &str) -> Result<Mark, SqlError> {
+    fn own_sign(&mut self, word: &str) -> Result<NumberPattern, SqlError> {
         if self.sign.is_some() {
             return refuse(&format!("cannot use \"S\" and \"{word}\" together"));
         }
         self.minus |= word != "PL";
         self.plus |= word != "MI";
         Ok(match word {
-            "MI" => Mark::Minus,
-            "PL" => Mark::Plus,
-            _ => Mark::Either,
+            "MI" => NumberPattern::Minus,
+            "PL" => NumberPattern::Plus,
+            _ => NumberPattern::Either,
         })
     }
 
@@ -216,7 +218,7 @@ impl Template {
                 if self.sign.is_some() {
                     return refuse("cannot use \"S\" twice");
                 }
-                if self.plus || self.minus || self.angle {
+                if self.plus || self.minus || self.has_angle_brackets {
                     return refuse("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together");
                 }
                 self.sign_after = self.before;
@@ -230,7 +232,7 @@ impl Template {
                 if self.sign.is_some() || self.plus || self.minus {
                     return refuse("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together");
                 }
-                self.angle = true;
+                self.has_angle_brackets = true;
             }
             "V" => {
                 if self.point {
@@ -242,7 +244,8 @@ impl Template {
                 if self.scientific {
                     return refuse("cannot use \"EEEE\" twice");
                 }
-                let signed = self.sign.is_some() || self.angle || self.minus || self.plus;
+                let signed =
+                    self.sign.is_some() || self.has_angle_brackets || self.minus || self.plus;
                 if signed || self.blank || self.fill || self.roman || self.multiplied {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,

@@ -10,7 +10,7 @@ use crate::types::io::write_float8;
 use crate::types::numeric::Numeric;
 
 use super::cast::integral;
-use super::number_template::{Anchor, Mark, Template};
+use super::number_template::{Anchor, NumberPattern, Template};
 
 /// Guaranteed significant digits of float4 and float8.
 const FLOAT4_DIGITS: usize = 6;
@@ -117,7 +117,7 @@ fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     let pad = template.before.saturating_sub(length);
     let mut writer = Writer::new(template, text.as_bytes(), negative, pad);
     let mut steps = InterruptCounter::default();
-    for mark in &template.marks {
+    for mark in &template.patterns {
         steps.step()?;
         writer.mark(*mark)?;
     }
@@ -134,7 +134,7 @@ struct Writer<'a> {
     /// With FM: the last significant fractional digit, or the decimal point.
     last: Option<usize>,
     anchor: Option<Anchor>,
-    angle: bool,
+    has_angle_brackets: bool,
     /// The sign is already written or is suppressed.
     signed: bool,
     /// Number of patterns that make up the number.
@@ -169,7 +169,7 @@ impl<'a> Writer<'a> {
             pad,
             last: last_digit(template, digits, pad),
             anchor,
-            angle: template.angle && (negative || !template.fill),
+            has_angle_brackets: template.has_angle_brackets && (negative || !template.fill),
             signed,
             count: (template.before + template.after + usize::from(!signed && pad == 0))
                 .saturating_sub(1),
@@ -200,20 +200,20 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn mark(&mut self, mark: Mark) -> Result<(), SqlError> {
+    fn mark(&mut self, mark: NumberPattern) -> Result<(), SqlError> {
         match mark {
-            Mark::Nine | Mark::Zero | Mark::Point => {
+            NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
                 self.opening_sign();
-                self.digit(mark == Mark::Zero);
+                self.digit(mark == NumberPattern::Zero);
                 self.closing_sign();
                 self.place += 1;
             }
-            Mark::Group => self.either(self.inside, ','),
-            Mark::Currency => self.push(' '),
-            Mark::Minus => self.either(self.negative, '-'),
-            Mark::Plus => self.either(!self.negative, '+'),
-            Mark::Either => self.push(self.sign()),
-            Mark::Ordinal { upper } => {
+            NumberPattern::Group => self.either(self.inside, ','),
+            NumberPattern::Currency => self.push(' '),
+            NumberPattern::Minus => self.either(self.negative, '-'),
+            NumberPattern::Plus => self.either(!self.negative, '+'),
+            NumberPattern::Either => self.push(self.sign()),
+            NumberPattern::Ordinal { upper } => {
                 let overflow = self.digits.first() == Some(&b'#');
                 if !overflow && !self.negative && !self.template.point {
                     let text = std::str::from_utf8(self.digits).unwrap_or("");
@@ -221,8 +221,8 @@ impl<'a> Writer<'a> {
                     suffix.chars().for_each(|c| self.push(c));
                 }
             }
-            Mark::Roman { .. } => {}
-            Mark::Literal(c) => self.push(c),
+            NumberPattern::Roman { .. } => {}
+            NumberPattern::Literal(c) => self.push(c),
         }
         Ok(())
     }
@@ -252,7 +252,7 @@ impl<'a> Writer<'a> {
             return;
         }
         self.signed = true;
-        if self.angle {
+        if self.has_angle_brackets {
             self.push(if self.negative { '<' } else { ' ' });
         } else {
             self.either(self.negative, '-');
@@ -299,7 +299,7 @@ impl<'a> Writer<'a> {
         if self.place + 1 != end {
             return;
         }
-        if self.signed && self.angle {
+        if self.signed && self.has_angle_brackets {
             self.push(if self.negative { '>' } else { ' ' });
         } else if self.template.sign.is_some() && self.anchor == Some(Anchor::Back) {
             self.push(self.sign());
@@ -364,9 +364,9 @@ fn roman(value: i64) -> String {
 /// Writes a Roman numeral; digit and sign patterns print no digits or signs.
 fn write_roman(template: &Template, value: i64) -> String {
     let mut out = String::new();
-    for mark in &template.marks {
+    for mark in &template.patterns {
         match mark {
-            Mark::Roman { upper } => {
+            NumberPattern::Roman { upper } => {
                 let mut text = roman(value);
                 if !upper {
                     text.make_ascii_lowercase();
@@ -377,10 +377,12 @@ fn write_roman(template: &Template, value: i64) -> String {
                     out.push_str(&format!("{text:>ROMAN_WIDTH$}"));
                 }
             }
-            Mark::Literal(c) => out.push(*c),
-            Mark::Currency => out.push(' '),
-            Mark::Group | Mark::Minus | Mark::Plus if !template.fill => out.push(' '),
-            Mark::Either => break,
+            NumberPattern::Literal(c) => out.push(*c),
+            NumberPattern::Currency => out.push(' '),
+            NumberPattern::Group | NumberPattern::Minus | NumberPattern::Plus if !template.fill => {
+                out.push(' ')
+            }
+            NumberPattern::Either => break,
             _ => {}
         }
     }
