@@ -56,7 +56,7 @@ struct State {
     default_link: Link,
     links: BTreeMap<(NodeId, NodeId), Link>,
     /// When each bandwidth-limited link finishes transmitting its queue.
-    free: BTreeMap<(NodeId, NodeId), Instant>,
+    busy_until: BTreeMap<(NodeId, NodeId), Instant>,
     sent: u64,
 }
 
@@ -77,7 +77,7 @@ impl MemoryNetwork {
             hosts: BTreeMap::new(),
             default_link: Link::default(),
             links: BTreeMap::new(),
-            free: BTreeMap::new(),
+            busy_until: BTreeMap::new(),
             sent: 0,
         };
         Arc::new(Self {
@@ -189,7 +189,7 @@ impl State {
             return Duration::ZERO;
         }
         let now = runtime_now();
-        let free = self.free.entry(line).or_insert(now);
+        let free = self.busy_until.entry(line).or_insert(now);
         *free = (*free).max(now) + Duration::from_millis(time_ms);
         free.saturating_duration_since(now)
     }

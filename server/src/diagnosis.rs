@@ -92,7 +92,7 @@ impl Diagnosis {
             } else {
                 "have"
             };
-            let (nodes, since) = (self.silent_nodes(), clock(*since));
+            let (nodes, since) = (self.silent_nodes(), format_utc(*since));
             parts.push(format!("{nodes} {verb} not answered since {since}"));
             parts.push(self.consequence());
         }
@@ -201,7 +201,7 @@ fn listed(mut items: Vec<String>) -> String {
     }
 }
 
-fn clock(unix_time: i64) -> String {
+fn format_utc(unix_time: i64) -> String {
     let at = OffsetDateTime::from_unix_timestamp(unix_time).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (hour, minute, second) = at.to_hms();
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())

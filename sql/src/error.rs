@@ -269,7 +269,7 @@ impl SqlError {
     }
 
     /// Whether row values cause the error: a cardinality violation or data exception (classes 21 and 22).
-    pub fn is_of_data(&self) -> bool {
+    pub fn is_data_error(&self) -> bool {
         matches!(self.state.0, [b'2', b'1' | b'2', ..])
     }
 

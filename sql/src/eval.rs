@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt::{InterruptCounter, catch_interrupt};
 use crate::memory_limit;
 use crate::types::array::check_items;
-use crate::types::elements::{ElementSet, Elements, are_hash_compatible, is_worth_hashing};
+use crate::types::elements::{ElementSet, ElementSetCache, are_hash_compatible, is_worth_hashing};
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
 use crate::types::wire::with_blanks;
 use crate::types::{
@@ -90,7 +90,7 @@ pub fn cast(
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {
-            let _reservation = memory_limit::take(value.shallow_memory().saturating_mul(2))?;
+            let _reservation = memory_limit::reserve(value.shallow_memory().saturating_mul(2))?;
             let mut text = String::new();
             match &value {
                 Datum::Text(s) if !is_array(from.oid) && from.oid != Oid::BPCHAR => {
@@ -98,7 +98,7 @@ pub fn cast(
                 }
                 _ => catch_interrupt(|| io::output(&value, from, cx, &mut text))?,
             }
-            let _copy = memory_limit::take(text.len())?;
+            let _copy = memory_limit::reserve(text.len())?;
             memory_limit::track_allocation(text.len())?;
             io::input(&text, ty, cx)
         }
@@ -418,7 +418,7 @@ impl Interpreter<'_> {
         &self,
         ty: Oid,
         array: &Expr,
-        elements: &Elements,
+        elements: &ElementSetCache,
     ) -> Result<Option<Arc<ElementSet>>, SqlError> {
         let element = registry().type_info(array.ty().oid).map(|t| t.element);
         if !element.is_some_and(|element| are_hash_compatible(element, ty)) {

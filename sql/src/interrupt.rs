@@ -6,7 +6,7 @@
 //! its steps with [`InterruptCounter`], and propagates the error:
 //!
 //! ```ignore
-//! let mut steps = interrupt::Steps::default();
+//! let mut steps = interrupt::InterruptCounter::default();
 //! for item in items {
 //!     steps.step()?;
 //!     cheap(item);
@@ -18,7 +18,7 @@
 //! * [`InterruptCounter::step`] costs a nanosecond: it counts, and checks every few thousand steps.
 //! * [`sort_by`] is an interruptible sort.
 //! * [`catch_interrupt`] makes infallible code, such as value output, interruptible.
-//! * None of them takes a session: they use the thread-local that [`Bounds::watch`] or `Bounds::run` sets.
+//! * None of them takes a session: they use the thread-local that [`Bounds::sync_scope`] or `Bounds::run` sets.
 //!   Without it, as in unit tests, they always succeed.
 //!
 //! A check only returns an error; the caller must propagate it to stop the statement.
@@ -40,7 +40,7 @@ use crate::error::{SqlError, SqlState};
 /// Cheap steps between two checks.
 const STEPS: u32 = 4_096;
 /// Interval at which a CPU-bound statement checks for a client disconnect.
-const CLIENT_EVERY_MS: u64 = 100;
+const DISCONNECT_POLL_MS: u64 = 100;
 
 thread_local! {
     static CURRENT: RefCell<Option<Bounds>> = const { RefCell::new(None) };
@@ -179,17 +179,17 @@ pub fn catch_interrupt<T>(body: impl FnOnce() -> T) -> Result<T, SqlError> {
 }
 
 /// Callback that reports whether the client has disconnected; called on the statement's thread.
-pub type HungUp = Box<dyn Fn() -> bool + Send + Sync>;
+pub type DisconnectProbe = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Cancels a session's current statement; usable from any task.
 #[derive(Clone, Default)]
-pub struct CancelHandle(Arc<Flag>);
+pub struct CancelHandle(Arc<CancelState>);
 
 #[derive(Default)]
-struct Flag {
+struct CancelState {
     raised: AtomicBool,
     changed: Notify,
-    hung_up: OnceLock<HungUp>,
+    hung_up: OnceLock<DisconnectProbe>,
     /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
     next_check_ms: AtomicU64,
     /// See [`count_allocated`].
@@ -204,7 +204,7 @@ impl CancelHandle {
     }
 
     /// Registers the callback that CPU-bound statements poll to detect a disconnect; set once.
-    pub fn watch_client(&self, hung_up: HungUp) {
+    pub fn watch_client(&self, hung_up: DisconnectProbe) {
         // A session has one client.
         let _ = self.0.hung_up.set(hung_up);
     }
@@ -243,7 +243,7 @@ impl CancelHandle {
         }
         self.0
             .next_check_ms
-            .store(now.saturating_add(CLIENT_EVERY_MS), Atomic::Relaxed);
+            .store(now.saturating_add(DISCONNECT_POLL_MS), Atomic::Relaxed);
         if hung_up() {
             self.cancel();
         }
@@ -278,12 +278,12 @@ impl Bounds {
             return Err(timed_out());
         }
         self.cancel.check_client(now);
-        crate::scheduling::vacate_when_long(now);
+        crate::scheduling::hand_off_if_long(now);
         Ok(())
     }
 
     /// Runs `body` with these bounds installed for [`check`].
-    pub(crate) fn watch<T>(&self, body: impl FnOnce() -> T) -> T {
+    pub(crate) fn sync_scope<T>(&self, body: impl FnOnce() -> T) -> T {
         let _restore = Restore(CURRENT.replace(Some(self.clone())));
         body()
     }
@@ -291,7 +291,7 @@ impl Bounds {
     /// Installs these bounds during each poll of `work`.
     pub(crate) async fn watched<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
-        poll_fn(|cx| self.watch(|| work.as_mut().poll(cx))).await
+        poll_fn(|cx| self.sync_scope(|| work.as_mut().poll(cx))).await
     }
 }
 
@@ -349,7 +349,7 @@ mod tests {
         let timed_out = bounds(Some(Instant::now()));
         let alone = bounds(None);
         alone.cancel.watch_client(Box::new(|| true));
-        let ended = |bounds: &Bounds| bounds.watch(endless).message.clone();
+        let ended = |bounds: &Bounds| bounds.sync_scope(endless).message.clone();
         assert_eq!(ended(&cancelled), "canceling statement due to user request");
         let late = "canceling statement due to statement timeout";
         assert_eq!(ended(&timed_out), late);
@@ -361,13 +361,13 @@ mod tests {
     fn a_sort_ends_early_and_loses_nothing() {
         let statement = bounds(None);
         let mut items: Vec<u32> = (0..100_000).rev().collect();
-        let sorted = statement.watch(|| sort_by(&mut items, u32::cmp));
+        let sorted = statement.sync_scope(|| sort_by(&mut items, u32::cmp));
         assert!(sorted.is_ok() && items.is_sorted());
         items.reverse();
         statement.cancel.cancel();
         // Shuffle first: the sort finishes presorted runs at once.
         items.sort_by_key(|n| n.wrapping_mul(2_654_435_761));
-        let sorted = statement.watch(|| sort_by(&mut items, u32::cmp));
+        let sorted = statement.sync_scope(|| sort_by(&mut items, u32::cmp));
         assert_eq!(sorted.unwrap_err().state, SqlState::QUERY_CANCELED);
         items.sort_unstable();
         assert!(items.into_iter().eq(0..100_000));
@@ -381,17 +381,17 @@ mod tests {
             let mut steps = InterruptCounter::default();
             (0..100_000).inspect(|_| steps.checkpoint()).count()
         };
-        let ended = statement.watch(|| catch_interrupt(count));
+        let ended = statement.sync_scope(|| catch_interrupt(count));
         assert_eq!(ended.unwrap_err().state, SqlState::QUERY_CANCELED);
-        assert_eq!(statement.watch(count), 100_000, "nobody catches it");
+        assert_eq!(statement.sync_scope(count), 100_000, "nobody catches it");
     }
 
     #[test]
     fn a_statement_within_another_has_bounds_of_its_own() {
         let (outer, inner) = (bounds(None), bounds(None));
         inner.cancel.cancel();
-        outer.watch(|| {
-            assert!(inner.watch(check).is_err());
+        outer.sync_scope(|| {
+            assert!(inner.sync_scope(check).is_err());
             assert!(check().is_ok());
             outer.cancel.cancel();
             assert!(check().is_err());

@@ -2,12 +2,12 @@
 //!
 //! Memory with a separate limit (the column cache, DataFusion's operators) is not reserved here. Any other
 //! allocation that input can make larger than [`LARGE`] is checked first, so that the process stays below the
-//! limit that the node sets with [`limit`]:
+//! limit that the node sets with [`set_limit`]:
 //!
-//! * [`take`] reserves a known size until the value is built;
+//! * [`reserve`] reserves a known size until the value is built;
 //! * [`track_allocation`] accounts for values, keys and columns built for many rows;
-//! * [`push`], [`push_row`] and [`rows`] account for lists of small items;
-//! * [`GrowthCheck`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`Written`] value output.
+//! * [`push`], [`push_row`] and [`collect_rows`] account for lists of small items;
+//! * [`GrowthCheck`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`OutputCheck`] value output.
 //!
 //! Usage is the resident set size of the process. A statement that would exceed the limit waits briefly for
 //! others to finish, then fails with `53200`.
@@ -31,9 +31,9 @@ pub(crate) const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
 /// A shorter value is not counted: the limit on the number of rows bounds those.
 const COUNTED_MIN: usize = 256;
 /// Bytes written between two interrupt checks.
-const PIECE: usize = 1 << 20;
+const REPEAT_CHUNK_BYTES: usize = 1 << 20;
 /// Bytes reserved for the text form of a short value.
-const SHORT: usize = 128;
+const SHORT_VALUE_BYTES: usize = 128;
 /// How long a statement waits for memory.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
@@ -45,7 +45,7 @@ static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
 static TAKEN: Mutex<usize> = Mutex::new(0);
 
 /// Sets the process memory above which large allocations are refused. The default is unlimited.
-pub fn limit(bytes: usize) {
+pub fn set_limit(bytes: usize) {
     BYTES_MAX.store(bytes, Ordering::Relaxed);
 }
 
@@ -76,14 +76,14 @@ impl Drop for Reservation {
 /// # Errors
 /// `53200` if the memory is still unavailable after a short wait; those of [`interrupt::check`].
 #[inline]
-pub fn take(bytes: usize) -> Result<Reservation, SqlError> {
+pub fn reserve(bytes: usize) -> Result<Reservation, SqlError> {
     if bytes < LARGE {
         return Ok(Reservation(0));
     }
-    take_large(bytes)
+    reserve_large(bytes)
 }
 
-fn take_large(bytes: usize) -> Result<Reservation, SqlError> {
+fn reserve_large(bytes: usize) -> Result<Reservation, SqlError> {
     // Building a value of this size is slow.
     interrupt::check()?;
     let limit = BYTES_MAX.load(Ordering::Relaxed);
@@ -123,7 +123,7 @@ fn out_of_memory(bytes: usize, used: usize, limit: usize) -> SqlError {
 /// periodically, because many rows may each hold one.
 ///
 /// # Errors
-/// Those of [`take`].
+/// Those of [`reserve`].
 #[inline]
 pub(crate) fn track_allocation(bytes: usize) -> Result<(), SqlError> {
     if bytes < COUNTED_MIN {
@@ -135,17 +135,17 @@ pub(crate) fn track_allocation(bytes: usize) -> Result<(), SqlError> {
 /// [`track_allocation`] without the minimum size, for values that no row limit bounds: inputs retained by aggregates.
 pub(crate) fn track_retained(bytes: usize) -> Result<(), SqlError> {
     let before = interrupt::count_allocated(bytes);
-    counted(before, before + bytes)
+    check_growth(before, before + bytes)
 }
 
 /// Checks the memory limit when a byte count crosses a multiple of [`LARGE`].
 ///
 /// # Errors
-/// Those of [`take`].
+/// Those of [`reserve`].
 #[inline]
-pub(crate) fn counted(before: usize, now: usize) -> Result<(), SqlError> {
+pub(crate) fn check_growth(before: usize, now: usize) -> Result<(), SqlError> {
     if now / LARGE > before / LARGE {
-        take(LARGE)?;
+        reserve(LARGE)?;
     }
     Ok(())
 }
@@ -153,14 +153,14 @@ pub(crate) fn counted(before: usize, now: usize) -> Result<(), SqlError> {
 /// Appends an item to a list that input can make long. Each item owns about `owned` bytes.
 ///
 /// # Errors
-/// Those of [`take`].
+/// Those of [`reserve`].
 #[inline]
 pub(crate) fn push<T>(items: &mut Vec<T>, item: T, owned: usize) -> Result<(), SqlError> {
     let each = size_of::<T>() + owned;
-    counted(items.len() * each, (items.len() + 1) * each)?;
+    check_growth(items.len() * each, (items.len() + 1) * each)?;
     if items.len() == items.capacity() {
         // The allocator copies a list that grows.
-        let _reservation = take(size_of_val(items.as_slice()))?;
+        let _reservation = reserve(size_of_val(items.as_slice()))?;
         items.reserve(1);
     }
     items.push(item);
@@ -175,7 +175,7 @@ pub(crate) fn push_row<T>(rows: &mut Vec<Vec<T>>, row: Vec<T>) -> Result<(), Sql
 }
 
 /// Collects rows with [`push_row`], checking for interrupts.
-pub(crate) fn rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>, SqlError> {
+pub(crate) fn collect_rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<Vec<T>>, SqlError> {
     let mut out = Vec::with_capacity(rows.size_hint().0);
     let mut steps = interrupt::InterruptCounter::default();
     for row in rows {
@@ -193,27 +193,27 @@ impl GrowthCheck {
     /// Records the current size.
     ///
     /// # Errors
-    /// Those of [`take`].
+    /// Those of [`reserve`].
     #[inline]
     pub(crate) fn check_size(&mut self, bytes: usize) -> Result<(), SqlError> {
         if bytes < self.0.saturating_add(LARGE) {
             return Ok(());
         }
         self.0 = bytes;
-        take(LARGE).map(drop)
+        reserve(LARGE).map(drop)
     }
 }
 
 /// Interrupt and memory checks for writing a value's items to a string inside [`interrupt::catch_interrupt`].
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct OutputCheck {
     steps: interrupt::InterruptCounter,
     growth: GrowthCheck,
 }
 
-impl Written {
+impl OutputCheck {
     /// Starts at the current length of `text`.
-    pub(crate) fn to(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         Self {
             steps: interrupt::InterruptCounter::default(),
             growth: GrowthCheck(text.len()),
@@ -250,13 +250,13 @@ impl Buffer {
     /// Appends `part`.
     ///
     /// # Errors
-    /// `54000` if the string would exceed the maximum length; those of [`take`].
+    /// `54000` if the string would exceed the maximum length; those of [`reserve`].
     #[inline]
     pub(crate) fn push(&mut self, part: &str) -> Result<(), SqlError> {
         self.reserve(part.len())?;
         // Capacity is not resident until written, so other statements may have used that memory by now.
-        counted(self.text.len(), self.text.len() + part.len())?;
-        let _reservation = take(part.len())?;
+        check_growth(self.text.len(), self.text.len() + part.len())?;
+        let _reservation = reserve(part.len())?;
         self.text.push_str(part);
         Ok(())
     }
@@ -267,7 +267,7 @@ impl Buffer {
     /// Those of [`Buffer::push`] and [`interrupt::check`].
     pub(crate) fn repeat(&mut self, part: &str, mut times: usize) -> Result<(), SqlError> {
         self.reserve(part.len().saturating_mul(times))?;
-        let at_once = (PIECE / part.len().max(1)).clamp(1, times.max(1));
+        let at_once = (REPEAT_CHUNK_BYTES / part.len().max(1)).clamp(1, times.max(1));
         let piece = match at_once {
             1 => Cow::from(part),
             _ => Cow::from(part.repeat(at_once)),
@@ -286,22 +286,22 @@ impl Buffer {
     /// Those of [`Buffer::push`].
     pub(crate) fn write(&mut self, write: impl FnOnce(&mut String)) -> Result<(), SqlError> {
         // Most values are short; longer ones are checked below.
-        self.reserve(SHORT)?;
+        self.reserve(SHORT_VALUE_BYTES)?;
         let (length, capacity) = (self.text.len(), self.text.capacity());
         write(&mut self.text);
         if self.text.capacity() > capacity {
             self.check(0)?;
-            take(self.text.capacity())?;
+            reserve(self.text.capacity())?;
         }
-        counted(length, self.text.len())
+        check_growth(length, self.text.len())
     }
 
     /// Returns the string.
     ///
     /// # Errors
-    /// Those of [`take`], because the result is a copy.
+    /// Those of [`reserve`], because the result is a copy.
     pub(crate) fn finish(self) -> Result<Arc<str>, SqlError> {
-        let _reservation = take(self.text.len())?;
+        let _reservation = reserve(self.text.len())?;
         Ok(self.text.into())
     }
 
@@ -318,7 +318,7 @@ impl Buffer {
     fn grow(&mut self, more: usize) -> Result<(), SqlError> {
         let (needed, has) = (self.text.len() + more, self.text.capacity());
         let wanted = needed.max(has + has / 2).clamp(64, TEXT_BYTES_MAX);
-        let _reservation = take(wanted)?;
+        let _reservation = reserve(wanted)?;
         self.text.reserve_exact(wanted - self.text.len());
         Ok(())
     }

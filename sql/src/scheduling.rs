@@ -3,10 +3,10 @@
 //!
 //! The session thread serves a request without a cross-core handoff, which would dominate the cost of a short
 //! statement. But a long computation there blocks the thread's other sessions, and idle threads cannot steal
-//! them. Work that may be long therefore calls [`leave`] before it begins. Work that turns out to be long
+//! them. Work that may be long therefore calls [`move_to_pool`] before it begins. Work that turns out to be long
 //! calls [`pause_when_long`], which moves it to the pool or, if it is there already, yields so that the
 //! socket and timers are polled. Work that cannot yield, such as binding and planning, keeps its thread and
-//! hands the other sessions to a new one ([`vacate_when_long`]).
+//! hands the other sessions to a new one ([`hand_off_if_long`]).
 //!
 //! A session's executor polls it through [`poll`] and moves the future on request. Without such an executor,
 //! as in tests, nothing here waits.
@@ -21,7 +21,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 /// Time without a yield after which work counts as long.
 const LONG: Duration = Duration::from_millis(1);
 /// Time after which work on a session thread is assumed unable to yield. A handoff costs a fraction of it.
-const VACATES_AFTER: Duration = Duration::from_millis(20);
+const HANDOFF_AFTER: Duration = Duration::from_millis(20);
 /// Timeout for the replacement session thread to start.
 const TAKEOVER_MAX: Duration = Duration::from_millis(100);
 
@@ -39,16 +39,16 @@ struct State {
     /// `None` outside of any session.
     place: Option<Place>,
     /// The session has requested a move to the other place.
-    moves: bool,
+    move_requested: bool,
     /// When this poll last handed its Tokio worker to another thread.
-    vacated: Option<Instant>,
+    handed_off_at: Option<Instant>,
     began: Option<Instant>,
 }
 
 const INITIAL_STATE: State = State {
     place: None,
-    moves: false,
-    vacated: None,
+    move_requested: false,
+    handed_off_at: None,
     began: None,
 };
 
@@ -70,13 +70,13 @@ impl Drop for Restore {
 pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) {
     let state = State {
         place: Some(place),
-        moves: false,
-        vacated: None,
+        move_requested: false,
+        handed_off_at: None,
         began: Some(Instant::now()),
     };
     let _restore = Restore(STATE.replace(state));
     let polled = poll();
-    (polled, STATE.get().moves)
+    (polled, STATE.get().move_requested)
 }
 
 /// Runs blocking code with moves disabled: a blocking wait cannot change threads.
@@ -91,7 +91,7 @@ pub(crate) fn is_on_session_thread() -> bool {
 }
 
 /// Moves to the long-statement pool, ahead of work that may be long.
-pub async fn leave() {
+pub async fn move_to_pool() {
     move_off(Place::SessionThread).await;
 }
 
@@ -100,7 +100,7 @@ pub async fn pause_when_long() {
     let state = STATE.get();
     if state.began.is_some_and(|began| began.elapsed() >= LONG) {
         match state.place {
-            Some(Place::SessionThread) => leave().await,
+            Some(Place::SessionThread) => move_to_pool().await,
             _ => tokio::task::yield_now().await,
         }
     }
@@ -111,11 +111,11 @@ pub async fn pause_when_long() {
 /// Tokio offers the worker to another thread during `block_in_place`, and reclaims it afterwards unless that
 /// thread has taken it. Running a task proves the takeover, except when that thread offers the worker at the
 /// same moment and this one reclaims it. The offer is therefore repeated; without the worker it is a no-op.
-pub(crate) fn vacate_when_long(now: Instant) {
+pub(crate) fn hand_off_if_long(now: Instant) {
     let state = STATE.get();
-    let is_long = |began| now.saturating_duration_since(began) >= VACATES_AFTER;
+    let is_long = |began| now.saturating_duration_since(began) >= HANDOFF_AFTER;
     if state.place != Some(Place::SessionThread)
-        || !state.vacated.or(state.began).is_some_and(is_long)
+        || !state.handed_off_at.or(state.began).is_some_and(is_long)
     {
         return;
     }
@@ -132,7 +132,7 @@ pub(crate) fn vacate_when_long(now: Instant) {
         let _ = has_run.recv_timeout(TAKEOVER_MAX);
     });
     STATE.set(State {
-        vacated: Some(Instant::now()),
+        handed_off_at: Some(Instant::now()),
         ..state
     });
 }
@@ -149,7 +149,7 @@ async fn move_off(place: Place) {
             return Poll::Ready(());
         }
         STATE.set(State {
-            moves: true,
+            move_requested: true,
             ..state
         });
         // Combinators poll only futures that were woken.
@@ -176,9 +176,9 @@ mod tests {
         let mut session = pin!(async {
             pause_when_long().await;
             assert_eq!(here(), Some(Place::SessionThread));
-            leave().await;
+            move_to_pool().await;
             assert_eq!(here(), Some(Place::Pool));
-            leave().await;
+            move_to_pool().await;
             pinned(|| assert_eq!(here(), None));
             return_to_session_thread().await;
             assert_eq!(here(), Some(Place::SessionThread));
@@ -207,7 +207,7 @@ mod tests {
     fn outside_of_a_session_nothing_waits() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut nowhere = pin!(async {
-            leave().await;
+            move_to_pool().await;
             return_to_session_thread().await;
         });
         assert_eq!(nowhere.as_mut().poll(&mut cx), Poll::Ready(()));

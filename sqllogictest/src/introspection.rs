@@ -56,7 +56,7 @@ pub fn replay(
             continue;
         }
         let text = read(&folder.join(&file))?;
-        let mut client = Some(target.fresh()?);
+        let mut client = Some(target.connect_to_empty()?);
         let started = Instant::now();
         let mut result = FileResult {
             name: name.clone(),

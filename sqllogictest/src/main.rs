@@ -12,7 +12,7 @@ use clap::Parser;
 
 use pontoon_sqllogictest::cases::{rewrite, run_cases};
 use pontoon_sqllogictest::corpus::{Dialect, Exclusions, Suite, list_files};
-use pontoon_sqllogictest::generate::{Plan, generate};
+use pontoon_sqllogictest::generate::{GenerateOptions, generate};
 use pontoon_sqllogictest::introspection::replay;
 use pontoon_sqllogictest::server::Engine;
 use pontoon_sqllogictest::tally::{FileResult, Tally, shortened};
@@ -177,14 +177,14 @@ fn run_with(command: &str, target: &Target) -> Result<bool, Failed> {
 
 fn open(options: &Options) -> Result<Target, Failed> {
     let wait_max = Duration::from_secs(options.timeout_s);
-    Ok(match connected(options)? {
+    Ok(match connect_address(options)? {
         None => Target::start(options.engine, wait_max)?,
         Some(address) => Target::existing(options.engine, address),
     })
 }
 
 /// The server that `--connect` names.
-fn connected(options: &Options) -> Result<Option<Address>, Failed> {
+fn connect_address(options: &Options) -> Result<Option<Address>, Failed> {
     let Some(place) = &options.connect else {
         return Ok(None);
     };
@@ -198,11 +198,11 @@ fn connected(options: &Options) -> Result<Option<Address>, Failed> {
 
 /// Compares generated statements; prints the unsupported features, the most frequent first.
 fn generated(options: &Options) -> Result<bool, Failed> {
-    let findings = generate(&Plan {
+    let findings = generate(&GenerateOptions {
         seed: options.seed,
         statements: options.statements,
         left_out: options.leave_out.clone(),
-        pontoon: connected(options)?,
+        pontoon: connect_address(options)?,
     })?;
     let mut refused: Vec<(&String, &usize)> = findings.refused.iter().collect();
     refused.sort_by_key(|(message, count)| (std::cmp::Reverse(**count), message.as_str()));

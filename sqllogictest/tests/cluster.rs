@@ -379,7 +379,7 @@ fn nodes_that_have_moved_are_found_again() {
         for (number, node) in cluster.nodes.iter_mut().enumerate() {
             all.spawn(move || match number {
                 0 => node.start_again().unwrap(),
-                _ => node.start_elsewhere().unwrap(),
+                _ => node.start_on_new_ports().unwrap(),
             });
         }
     });
@@ -683,7 +683,7 @@ fn nodes_that_move_as_soon_as_they_have_joined_are_found_again() {
         };
         thread::scope(|all| {
             for node in moved {
-                all.spawn(move || node.start_elsewhere().unwrap());
+                all.spawn(move || node.start_on_new_ports().unwrap());
             }
         });
         for number in 0..3 {

@@ -6,7 +6,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use pontoon_sqllogictest::server::{Home, PontoonNode};
+use pontoon_sqllogictest::server::{NodeHost, PontoonNode};
 use pontoon_sqllogictest::wire::Client;
 
 /// The limit that shells and service managers give by default.
@@ -28,9 +28,9 @@ fn raise_own_limit() {
 fn node_with_few_files() -> (PontoonNode, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let limit = format!("--nofile={OPEN_FILES}:{OPEN_FILES}");
-    let home = Home {
+    let home = NodeHost {
         wrapper: vec!["prlimit".to_owned(), limit],
-        ..Home::local()
+        ..NodeHost::local()
     };
     let path = folder.path().join("data");
     let node = PontoonNode::start_at(home, &path, &["--insecure"]).unwrap();

@@ -51,7 +51,7 @@ impl CoordinatorHint {
             return Some(Recipient::Node(presumed));
         }
         let asked = |node: &NodeId| Some(*node) != leave_out;
-        let members = view_cache.system();
+        let members = view_cache.system_members();
         let members = members.iter().map(|member| member.place.node);
         let others = members.clone().filter(|node| Some(*node) != hint);
         let nodes = hint.into_iter().chain(others).filter(asked);

@@ -27,7 +27,7 @@ pub use message::{
 };
 pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
-pub use rule::{Constraint, NoConstraint, RETENTION_MIN_MS, Rule, Rules};
+pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 // Raft types that appear in reports and overviews.

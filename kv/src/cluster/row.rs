@@ -97,7 +97,7 @@ pub(crate) fn encode_row(value: &impl Serialize) -> Result<Bytes, Error> {
 }
 
 /// Decodes the output of [`encode_row`], and also returns the trailing bytes.
-pub(super) fn decode_row_of<T: DeserializeOwned>(from: &[u8]) -> Result<(T, &[u8]), Error> {
+pub(super) fn decode_row_prefix<T: DeserializeOwned>(from: &[u8]) -> Result<(T, &[u8]), Error> {
     match from.split_first() {
         Some((&FORMAT, rest)) => Ok(postcard::take_from_bytes(rest).map_err(|_| Malformed)?),
         _ => Err(Malformed.into()),
@@ -106,7 +106,7 @@ pub(super) fn decode_row_of<T: DeserializeOwned>(from: &[u8]) -> Result<(T, &[u8
 
 /// Decodes the output of [`encode_row`].
 pub(crate) fn decode_row<T: DeserializeOwned>(from: &[u8]) -> Result<T, Error> {
-    decode_row_of(from).map(|(value, _)| value)
+    decode_row_prefix(from).map(|(value, _)| value)
 }
 
 /// A node's disk capacity and usage.

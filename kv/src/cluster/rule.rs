@@ -1,5 +1,5 @@
 //! Placement rules: per-table overrides of the cluster-wide placement settings
-//! ([`PlacementConfig`](crate::placement::Wishes)).
+//! ([`PlacementConfig`](crate::placement::PlacementConfig)).
 //!
 //! Each rule is a row of the system range ([`keys::placement_rule_key`]), written by the
 //! transaction that changes the table and read by the coordinator with the other metadata in each
@@ -12,7 +12,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::row::decode_row_of;
+use crate::cluster::row::decode_row_prefix;
 use crate::cluster::{NodeRow, NodeState, NodeStatus, encode_row};
 use crate::error::Error;
 use crate::keys::{self, Malformed, Span};
@@ -23,7 +23,7 @@ pub struct Constraint(Vec<(String, String)>);
 
 /// An error from parsing a [`Constraint`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NoConstraint {
+pub enum ParseConstraintError {
     /// A tier is not of the form `key=value`.
     #[error("{0:?} is not of the form key=value, as in region=eu,zone=a")]
     Form(String),
@@ -33,20 +33,20 @@ pub enum NoConstraint {
 }
 
 impl FromStr for Constraint {
-    type Err = NoConstraint;
+    type Err = ParseConstraintError;
 
     /// Parses `region=eu,zone=a`.
-    fn from_str(text: &str) -> Result<Self, NoConstraint> {
+    fn from_str(text: &str) -> Result<Self, ParseConstraintError> {
         let mut all: Vec<(String, String)> = Vec::new();
         for part in text.split(',') {
             let pair = part.split_once('=');
             let pair = pair.map(|(key, value)| (key.trim(), value.trim()));
             let pair = pair.filter(|(key, value)| !key.is_empty() && !value.is_empty());
             let Some((key, value)) = pair.filter(|(_, value)| !value.contains('=')) else {
-                return Err(NoConstraint::Form(part.trim().to_owned()));
+                return Err(ParseConstraintError::Form(part.trim().to_owned()));
             };
             if all.iter().any(|(known, _)| known == key) {
-                return Err(NoConstraint::Twice(key.to_owned()));
+                return Err(ParseConstraintError::Twice(key.to_owned()));
             }
             all.push((key.to_owned(), value.to_owned()));
         }
@@ -126,7 +126,7 @@ impl Rule {
 
     /// Decodes the output of [`Self::encode`].
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, Error> {
-        let (rule, rest): (Self, _) = decode_row_of(stored)?;
+        let (rule, rest): (Self, _) = decode_row_prefix(stored)?;
         let retention_ms = match rest {
             [] => None,
             rest => Some(u64::from_be_bytes(rest.try_into().map_err(|_| Malformed)?)),
@@ -174,17 +174,17 @@ impl Rules {
         if let Some(own) = self.of(span).and_then(|rule| rule.retention_ms) {
             return own;
         }
-        let describes = span.contains(keys::CATALOG_VERSION);
+        let holds_catalog = span.contains(keys::CATALOG_VERSION);
         let touched = self
             .0
             .iter()
-            .filter(|(rule_span, _)| describes || rule_span.common(span).is_some());
+            .filter(|(rule_span, _)| holds_catalog || rule_span.common(span).is_some());
         let wanted = touched.filter_map(|(_, rule)| rule.retention_ms);
         wanted.fold(usual, u64::max)
     }
 
     /// Whether a rule that overlaps `span` sets a retention.
-    pub(crate) fn keeps_history(&self, span: &Span) -> bool {
+    pub(crate) fn sets_retention(&self, span: &Span) -> bool {
         let mut touched = self
             .0
             .iter()
@@ -193,13 +193,13 @@ impl Rules {
     }
 
     /// A rule boundary strictly inside `span`, at which the range should be split.
-    pub(crate) fn part(&self, span: &Span) -> Option<&Bytes> {
+    pub(crate) fn boundary_within(&self, span: &Span) -> Option<&Bytes> {
         let inner = |key: &&Bytes| span.start < **key && **key < span.end;
         self.bounds().find(inner)
     }
 
     /// Whether `key` is a rule boundary.
-    pub(crate) fn parts(&self, key: &Bytes) -> bool {
+    pub(crate) fn is_boundary(&self, key: &Bytes) -> bool {
         self.bounds().any(|bound| bound == key)
     }
 

@@ -77,7 +77,7 @@ impl ViewCache {
     }
 
     /// Records the address that a node reports for itself.
-    pub fn note(&self, node: NodeId, address: String) {
+    pub fn set_address(&self, node: NodeId, address: String) {
         self.addresses.write().insert(node, address);
     }
 
@@ -114,7 +114,7 @@ impl ViewCache {
     }
 
     /// The members of range 1.
-    pub fn system(&self) -> Vec<Peer> {
+    pub fn system_members(&self) -> Vec<Peer> {
         self.view.read().system.clone()
     }
 

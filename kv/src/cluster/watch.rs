@@ -1,7 +1,7 @@
 //! The topics, requests and events of cluster metadata watches.
 //!
 //! ```text
-//! Watching(topics, since) --> Watched(revision, changes) --> Watching(topics, revision) --> ...
+//! WatchRequest(topics, since) --> WatchResponse(revision, events) --> WatchRequest(topics, revision) --> ...
 //! ```
 //!
 //! A revision is a cluster timestamp: all commits at or below it have been delivered. A watcher

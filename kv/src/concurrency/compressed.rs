@@ -77,7 +77,7 @@ impl CompressedLocks {
     }
 
     /// Length of the prefix of `keys` that no transaction other than `txn` holds.
-    pub(super) fn free(&self, txn: Timestamp, keys: &[Bytes]) -> usize {
+    pub(super) fn free_prefix_len(&self, txn: Timestamp, keys: &[Bytes]) -> usize {
         let others = || self.0.iter().filter(|(other, _)| **other != txn);
         if others().next().is_none() {
             return keys.len();
@@ -129,7 +129,7 @@ impl CompressedLocks {
     }
 
     /// The batches that may contain rows at or above `key`.
-    pub(super) fn from(&self, key: &[u8]) -> Self {
+    pub(super) fn clone_from_key(&self, key: &[u8]) -> Self {
         let mut found = self.clone();
         for own in found.0.values_mut() {
             own.key_runs.retain(|key_run| &key_run.last[..] >= key);

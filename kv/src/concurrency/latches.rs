@@ -518,7 +518,7 @@ impl LatchGuard {
     }
 
     /// Records that the proposed request is about to be acknowledged to the client.
-    pub fn acknowledged(&self) {
+    pub fn mark_acknowledged(&self) {
         let mut table = self.latches.table.lock();
         if let Some(request) = table.requests.get_mut(&self.id) {
             request.acknowledged = true;

@@ -320,12 +320,12 @@ impl LockTable {
         let txn = owner.txn;
         let mut rows = self.rows.lock();
         let rows = &mut *rows;
-        let mut met = Vec::new();
+        let mut run_holders = Vec::new();
         if !rows.key_runs.is_empty() && !rows.rows.contains_key(key) {
             if rows.key_runs.held_by(txn, key) >= Some(strength) {
                 return Ok(LockOutcome::Held);
             }
-            met = rows.key_runs.decompress_row(key);
+            run_holders = rows.key_runs.decompress_row(key);
         }
         if remote_holder {
             rows.remote_holders
@@ -337,7 +337,7 @@ impl LockTable {
             self.count.fetch_add(1, Ordering::Relaxed);
             Row::default()
         });
-        for (holder, strength) in met {
+        for (holder, strength) in run_holders {
             row.hold(holder, strength);
         }
         let held = row.held_by(txn);
@@ -411,7 +411,7 @@ impl LockTable {
         let before = known.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
         let free = keys.get(..before).unwrap_or_default();
         let free = free
-            .get(..rows.key_runs.free(owner.txn, free))
+            .get(..rows.key_runs.free_prefix_len(owner.txn, free))
             .unwrap_or_default();
         if free.len() < RUN_MIN {
             return 0;
@@ -436,19 +436,19 @@ impl LockTable {
 
     /// All locks, for another leader.
     pub fn all(&self) -> MovedLocks {
-        self.moved(&[], false)
+        self.export_from(&[], false)
     }
 
     /// Takes out the locks on rows from `key` on, which are another range's now.
     pub fn split_off(&self, key: &[u8]) -> MovedLocks {
-        self.moved(key, true)
+        self.export_from(key, true)
     }
 
-    fn moved(&self, from: &[u8], take: bool) -> MovedLocks {
+    fn export_from(&self, from: &[u8], take: bool) -> MovedLocks {
         let mut rows = self.rows.lock();
         let mut moved = MovedLocks {
             rows: Vec::new(),
-            key_runs: rows.key_runs.from(from),
+            key_runs: rows.key_runs.clone_from_key(from),
         };
         let from = Bytes::copy_from_slice(from);
         for (key, row) in rows.rows.range::<Bytes, _>(&from..) {

@@ -113,7 +113,7 @@ impl Coordinator {
         let sent_at = self.runtime.monotonic();
         let own = self
             .router
-            .system()
+            .system_replica()
             .filter(|system| system.leadership().is_some());
         let response = match (own, &self.router.peers) {
             (Some(_), _) => self.receive_report(report),
@@ -155,15 +155,15 @@ impl Coordinator {
     /// each other's current address.
     pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
         let from = report.row.place.node;
-        let refused = match self.receive_report(report.clone()) {
+        let leader_hint = match self.receive_report(report.clone()) {
             Err(Refusal::NotLeader(Some(leader))) if leader.place.node != from => leader,
             response => return response.map(Answer::View),
         };
-        let elsewhere = Err(Refusal::NotLeader(Some(refused)));
+        let elsewhere = Err(Refusal::NotLeader(Some(leader_hint)));
         let Some(peers) = &self.router.peers else {
             return elsewhere;
         };
-        let recipient = Recipient::Node(refused.place.node);
+        let recipient = Recipient::Node(leader_hint.place.node);
         let called = peers.call(recipient, Call::Relayed(report));
         match self.runtime.timeout(RELAY_TIMEOUT, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),

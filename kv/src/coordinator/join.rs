@@ -61,7 +61,7 @@ impl Coordinator {
                 Ok(None) => {
                     let number = match number {
                         Some(number) => number,
-                        None => *number.insert(self.new_number(&known).await?),
+                        None => *number.insert(self.allocate_node_id(&known).await?),
                     };
                     let place = Place {
                         node: NodeId(number),
@@ -99,7 +99,7 @@ impl Coordinator {
     }
 
     /// Allocates a node id.
-    async fn new_number(&self, known: &[NodeRow]) -> Result<u64, Error> {
+    async fn allocate_node_id(&self, known: &[NodeRow]) -> Result<u64, Error> {
         let highest = known.iter().map(|row| row.place.node.0).max();
         let first = highest.unwrap_or_default().max(self.router.me.place.node.0) + 1;
         self.gateway.next_number(keys::next_node_key(), first).await
@@ -110,7 +110,10 @@ impl Coordinator {
         let node = row.place.node;
         let mut view = self.router.view_cache.view();
         if view.system.is_empty() {
-            let system = self.router.system().ok_or(Refusal::NotLeader(None))?;
+            let system = self
+                .router
+                .system_replica()
+                .ok_or(Refusal::NotLeader(None))?;
             view = self.view_of(&system);
         }
         // The new node needs at least one peer address, even if the view is still incomplete.

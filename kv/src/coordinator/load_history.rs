@@ -11,7 +11,7 @@ use crate::range::RequestSource;
 /// The time that a new leader needs to measure its range's request rate.
 const MEASURED_AFTER: Duration = Duration::from_secs(5);
 /// A new leader's main request source is trusted after this many requests, or after `FORGOTTEN_AFTER`.
-const KNOWN_AFTER: u64 = 300;
+const SOURCE_REQUESTS_MIN: u64 = 300;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The last complete measurement of each range's request rate and main request source. Without it,
@@ -25,12 +25,12 @@ struct LoadSample {
     leader: NodeId,
     since: Duration,
     requests: u64,
-    user: Option<RequestSource>,
+    top_source: Option<RequestSource>,
 }
 
 impl LoadHistory {
     /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
-    pub(super) fn note(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
+    pub(super) fn carry_over(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
         self.0.retain(|range, _| ranges.contains_key(range));
         for (number, range) in ranges {
             let leader = range.leader.place.node;
@@ -38,7 +38,7 @@ impl LoadHistory {
                 leader,
                 since: now,
                 requests: 0,
-                user: None,
+                top_source: None,
             });
             if known.leader != leader {
                 (known.leader, known.since) = (leader, now);
@@ -50,10 +50,10 @@ impl LoadHistory {
                 known.requests = range.requests;
             }
             let asked = range.top_source.map_or(0, |user| user.total_requests);
-            if asked < KNOWN_AFTER && passed < FORGOTTEN_AFTER {
-                range.top_source = known.user.or(range.top_source);
+            if asked < SOURCE_REQUESTS_MIN && passed < FORGOTTEN_AFTER {
+                range.top_source = known.top_source.or(range.top_source);
             } else {
-                known.user = range.top_source;
+                known.top_source = range.top_source;
             }
         }
     }
@@ -105,7 +105,7 @@ pub(super) mod tests {
         let mut used = LoadHistory::default();
         let mut seen = |seconds, leader, requests| {
             let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
-            used.note(&mut ranges, Duration::from_secs(seconds));
+            used.carry_over(&mut ranges, Duration::from_secs(seconds));
             (ranges[&7].requests, ranges[&7].top_source.unwrap().node.0)
         };
         assert_eq!(seen(10, 1, 3_000), (3_000, 1));

@@ -34,7 +34,7 @@ pub(super) struct OperatorRequests {
     /// Pending moves by range: source, target and request time.
     moves: BTreeMap<u64, (NodeId, NodeId, Duration)>,
     /// Pinned ranges, and when each was pinned.
-    held: BTreeMap<u64, Duration>,
+    pinned_ranges: BTreeMap<u64, Duration>,
 }
 
 impl OperatorRequests {
@@ -54,7 +54,10 @@ impl OperatorRequests {
         placement_config: &PlacementConfig,
         now: Duration,
     ) {
-        let Self { moves, held } = self;
+        let Self {
+            moves,
+            pinned_ranges: held,
+        } = self;
         moves.retain(|number, (from, to, since)| {
             let found = planner_input.ranges.iter();
             let mut found = found.filter(|range| range.descriptor.range == *number);
@@ -81,7 +84,7 @@ impl OperatorRequests {
             .iter()
             .map(|(range, (from, to, _))| (*range, (*from, *to)));
         planner_input.requested_moves = wanted.collect();
-        planner_input.held = held.keys().copied().collect();
+        planner_input.pinned_ranges = held.keys().copied().collect();
     }
 }
 
@@ -151,7 +154,7 @@ impl Coordinator {
                 let mut on_node = members.filter(|(_, place)| place.node == node);
                 let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
                 self.node_reports.operator_requests(|operator_requests| {
-                    operator_requests.held.insert(number, now)
+                    operator_requests.pinned_ranges.insert(number, now)
                 });
                 ChangeKind::Lead(*replica)
             }
@@ -159,8 +162,9 @@ impl Coordinator {
         };
         let done = self.change_for_operator(range, what, now).await;
         if done.is_err() {
-            self.node_reports
-                .operator_requests(|operator_requests| operator_requests.held.remove(&number));
+            self.node_reports.operator_requests(|operator_requests| {
+                operator_requests.pinned_ranges.remove(&number)
+            });
         }
         done
     }

@@ -52,9 +52,9 @@ struct ReportState {
     /// The first and the last of the consecutive failures to change a range.
     failures: BTreeMap<u64, (Duration, Duration)>,
     /// Orphaned replicas, which are not members of their range, and when each was first seen.
-    orphans: BTreeMap<OrphanId, Duration>,
+    orphans: BTreeMap<ReplicaLocation, Duration>,
     /// Members that are missing from their nodes, and since when.
-    missing: BTreeMap<OrphanId, Duration>,
+    missing: BTreeMap<ReplicaLocation, Duration>,
     /// Members that their nodes have removed permanently.
     lost: BTreeSet<(u64, ReplicaId)>,
     /// Each range's descriptor generation, and when it was first seen.
@@ -67,7 +67,7 @@ struct ReportState {
 
 impl NodeReports {
     /// Resets the state if `term` has changed.
-    pub(super) fn begin(&self, term: u64, now: Duration) {
+    pub(super) fn enter_term(&self, term: u64, now: Duration) {
         let mut inner = self.inner.lock();
         if inner.term != term {
             *inner = ReportState {
@@ -84,8 +84,8 @@ impl NodeReports {
         inner.changes += 1;
         let node = report.row.place.node;
         let known = inner.reports.get(&node);
-        let holds = known.is_some_and(|(known, _)| known.equals_except_usage(&report));
-        inner.report_changes += u64::from(!holds);
+        let is_unchanged = known.is_some_and(|(known, _)| known.equals_except_usage(&report));
+        inner.report_changes += u64::from(!is_unchanged);
         inner.reports.insert(node, (report, now));
     }
 
@@ -113,7 +113,7 @@ impl NodeReports {
     }
 
     /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
-    pub(super) fn take_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
+    pub(super) fn install_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
         let mut inner = self.inner.lock();
         inner.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
         inner.changes += 1;
@@ -178,7 +178,7 @@ impl NodeReports {
                     .or_insert_with(|| range.clone());
             }
         }
-        inner.load.note(&mut ranges, now);
+        inner.load.carry_over(&mut ranges, now);
         let known = &mut inner.bounds;
         known.retain(|range, _| ranges.contains_key(range));
         let mut steady = BTreeMap::new();
@@ -270,7 +270,7 @@ impl NodeReports {
         &self,
         planner_input: &placement::PlannerInput,
         now: Duration,
-    ) -> Vec<OrphanId> {
+    ) -> Vec<ReplicaLocation> {
         let members: BTreeMap<u64, BTreeSet<ReplicaId>> = planner_input
             .ranges
             .iter()
@@ -286,25 +286,27 @@ impl NodeReports {
         let recent = reports.filter(|(_, (_, at))| now.saturating_sub(*at) <= HEARTBEAT_TIMEOUT);
         let held = recent.flat_map(|(node, (report, _))| {
             let held = report.replicas.iter();
-            held.map(|(range, replica, placed)| ((*node, *range, *replica), *placed))
+            held.map(|(range, replica, is_initialized)| {
+                ((*node, *range, *replica), *is_initialized)
+            })
         });
-        let unknown = |(orphan, _): &(OrphanId, bool)| {
+        let unknown = |(orphan, _): &(ReplicaLocation, bool)| {
             let (_, range, replica) = orphan;
             let known = members.get(range);
             // A change in progress may be about to make it a member.
             known.is_some_and(|known| !known.contains(replica))
                 && !planner_input.changing.contains(range)
         };
-        let now_strays: BTreeMap<OrphanId, bool> = held.filter(unknown).collect();
+        let now_strays: BTreeMap<ReplicaLocation, bool> = held.filter(unknown).collect();
         inner
             .orphans
             .retain(|orphan, _| now_strays.contains_key(orphan));
         for orphan in now_strays.keys() {
             inner.orphans.entry(*orphan).or_insert(now);
         }
-        let old = |(orphan, placed): &(&OrphanId, &bool)| {
+        let old = |(orphan, is_initialized): &(&ReplicaLocation, &bool)| {
             let since = inner.orphans.get(*orphan).copied().unwrap_or(now);
-            let time_limit = if **placed {
+            let time_limit = if **is_initialized {
                 ORPHAN_GRACE
             } else {
                 EMPTY_ORPHAN_GRACE
@@ -348,7 +350,7 @@ impl NodeReports {
         for missed in missing.keys() {
             inner.missing.entry(*missed).or_insert(now);
         }
-        let old = |missed: &OrphanId| {
+        let old = |missed: &ReplicaLocation| {
             let since = inner.missing.get(missed);
             since.is_some_and(|since| now.saturating_sub(*since) >= MISSING_GRACE)
         };
@@ -358,7 +360,7 @@ impl NodeReports {
 }
 
 /// An orphaned or missing replica: node, range and replica id.
-pub(super) type OrphanId = (NodeId, u64, ReplicaId);
+pub(super) type ReplicaLocation = (NodeId, u64, ReplicaId);
 
 /// The heartbeat timeout, after which a node counts as down.
 pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4_000);
@@ -435,7 +437,7 @@ mod tests {
         let now = Duration::from_secs(1);
         for (old, new) in [(1, 2), (2, 1)] {
             let node_reports = NodeReports::default();
-            node_reports.begin(1, now);
+            node_reports.enter_term(1, now);
             for (leader, term) in [(old, 4), (new, 5)] {
                 let mut row = NodeRow::default();
                 row.place.node = NodeId(leader);

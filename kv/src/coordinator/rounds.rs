@@ -77,21 +77,21 @@ impl Coordinator {
     pub(crate) fn receive_report(&self, report: Report) -> Result<View, Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.node_reports.begin(leadership.term, now);
+        self.node_reports.enter_term(leadership.term, now);
         self.node_reports.note(report, now);
         Ok(self.view_of(&system))
     }
 
     /// One round of the coordinator.
     async fn run_round(&self, planned: &mut Option<Planned>) -> Result<(), Error> {
-        let Some(system) = self.router.system() else {
+        let Some(system) = self.router.system_replica() else {
             return Ok(());
         };
         let Some(leadership) = system.leadership() else {
             return Ok(());
         };
         let now = self.runtime.monotonic();
-        self.node_reports.begin(leadership.term, now);
+        self.node_reports.enter_term(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
         if !self.node_reports.has_report_of(self.router.me.place.node) {
             self.node_reports.note(self.store.report(), now);
@@ -105,7 +105,7 @@ impl Coordinator {
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
         }
-        let changed: Vec<NodeRow> = self.node_reports.take_rows(rows);
+        let changed: Vec<NodeRow> = self.node_reports.install_rows(rows);
         if !changed.is_empty() {
             self.write_rows(&changed).await?;
         }
@@ -207,7 +207,7 @@ impl Coordinator {
         };
         // Refresh the local report without waiting for a heartbeat.
         let now = self.runtime.monotonic();
-        self.node_reports.begin(leadership.term, now);
+        self.node_reports.enter_term(leadership.term, now);
         self.node_reports.note(self.store.report(), now);
         // A new coordinator must load the node rows first, or it would report an empty cluster.
         while !self.node_reports.knows_nodes() {
@@ -303,7 +303,7 @@ impl Coordinator {
     pub(crate) fn time_since_heartbeat(&self, node: NodeId) -> Result<Duration, Refusal> {
         let (_, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.node_reports.begin(leadership.term, now);
+        self.node_reports.enter_term(leadership.term, now);
         Ok(self.node_reports.time_since_report(node, now))
     }
 }

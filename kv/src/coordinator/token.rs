@@ -138,11 +138,11 @@ pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Resul
         return Ok(false);
     };
     let used: UsedToken = decode_row(&stored)?;
-    Ok(same(&used.token, token) && now_ms < used.until_ms)
+    Ok(constant_time_eq(&used.token, token) && now_ms < used.until_ms)
 }
 
 /// Compares in constant time.
-fn same(a: &TokenHash, b: &TokenHash) -> bool {
+fn constant_time_eq(a: &TokenHash, b: &TokenHash) -> bool {
     a.iter().zip(b).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
 }
 

@@ -34,7 +34,7 @@ impl Node {
             }
             Call::Announce => {
                 self.router.check_coordinator()?;
-                let announced = self.store.oracle.announced().await?;
+                let announced = self.store.oracle.next_announced().await?;
                 Ok(Answer::Now(Moment::without_announcements(announced)))
             }
             Call::Join(candidate) => self.coordinator.admit(candidate, None).await,

@@ -66,7 +66,7 @@ pub(crate) async fn start_in_memory(
         events: Arc::new(LogFailure),
         seed: 1,
         me,
-        bootstrap: Bootstrap::Found(vec![me]),
+        bootstrap: Bootstrap::Founder(vec![me]),
         row: NodeRow::default(),
         cluster: 0,
         view_cache: Arc::default(),
@@ -76,7 +76,7 @@ pub(crate) async fn start_in_memory(
     })
     .await?;
     for replica in node.router.replicas() {
-        replica.lead().await.map_err(into_error)?;
+        replica.await_leadership().await.map_err(into_error)?;
     }
     Ok(node)
 }
@@ -170,7 +170,7 @@ impl Db {
     }
 
     /// Whether other nodes may lead ranges; false for a standalone store.
-    pub fn has_others(&self) -> bool {
+    pub fn has_peers(&self) -> bool {
         self.node.router.peers.is_some()
     }
 

@@ -72,7 +72,7 @@ impl Node {
             engine: parts.engine,
         });
         let handler: Weak<Self> = Arc::downgrade(&node);
-        node.router.local.get_or_init(|| handler);
+        node.router.local_handler.get_or_init(|| handler);
         let mut tasks = node.store.start_tasks(events);
         tasks.extend([
             runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.gateway))),

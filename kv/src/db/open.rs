@@ -6,7 +6,7 @@
 //! D/raftlog/   the Raft log, synced by its own thread
 //! D/data/      the engine, synced periodically
 //! D/incoming/  snapshots that are being received
-//! D/ballast    space to release when the disk is full (crate::storage::Room)
+//! D/ballast    space to release when the disk is full (crate::storage::DiskBudget)
 //! ```
 //!
 //! Invariant: `raftlog` and `data` belong together: the engine holds the store id, and the log
@@ -70,7 +70,7 @@ pub struct ClusterOptions {
     /// Joins even if the store has a node id, because it no longer has valid credentials.
     pub rejoin: bool,
     /// Sends the join requests.
-    pub joining: Arc<dyn JoinClient>,
+    pub join_client: Arc<dyn JoinClient>,
     /// Carries the messages of Raft groups.
     pub transport: Arc<dyn Transport>,
     /// Carries all other requests between nodes.
@@ -144,7 +144,7 @@ impl Identity {
     /// Persists the identity; must precede its use in any message or bootstrap. The cluster view is
     /// written in the same batch: a node with an id soon holds replicas, and needs the view to find
     /// its peers after a restart.
-    fn keep(&self, engine: &dyn Engine, view_cache: Option<&ViewCache>) -> Result<(), Error> {
+    fn persist(&self, engine: &dyn Engine, view_cache: Option<&ViewCache>) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         if let Some(view_cache) = view_cache {
             batch.put(Space::Meta, meta::VIEW_CACHE, view_cache.encode()?);
@@ -275,7 +275,7 @@ fn has_applied(engine: &dyn Engine) -> Result<bool, Error> {
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
     while let Some((key, _)) = rows.next()? {
-        if matches!(meta::of_range(&key), Some((_, meta::APPLIED))) {
+        if matches!(meta::decode_range_key(&key), Some((_, meta::APPLIED))) {
             return Ok(true);
         }
     }
@@ -288,22 +288,22 @@ fn has_applied(engine: &dyn Engine) -> Result<bool, Error> {
 /// [`Error::NotAdmitted`] if the cluster rejects the node, or every address fails permanently.
 async fn join(
     runtime: &Runtime,
-    with: &ClusterOptions,
+    options: &ClusterOptions,
     identity: &mut Identity,
 ) -> Result<(), Error> {
-    let mut addresses: VecDeque<String> = with.join.iter().cloned().collect();
+    let mut addresses: VecDeque<String> = options.join.iter().cloned().collect();
     loop {
         let address = addresses.pop_front().unwrap_or_default();
         let candidate = JoinRequest {
             row: NodeRow {
                 birth: identity.birth,
                 place: identity.place,
-                ..with.row.clone()
+                ..options.row.clone()
             },
         };
-        let called = with.joining.ask(address.clone(), candidate);
+        let called = options.join_client.ask(address.clone(), candidate);
         let reason = match runtime.timeout(JOIN_TIMEOUT, called).await {
-            Some(Ok(joined)) => return identity.accept(joined, &with.view_cache),
+            Some(Ok(joined)) => return identity.accept(joined, &options.view_cache),
             Some(Err(NotJoined::RefusedHere(message))) if !addresses.is_empty() => {
                 tracing::warn!("an address is left out: {message}");
                 continue;
@@ -326,10 +326,10 @@ async fn join(
 /// Compares the node's row with that of its last start, and stores it for the next.
 fn renew_own_row(
     engine: &dyn Engine,
-    with: &mut ClusterOptions,
+    options: &mut ClusterOptions,
     place: Place,
 ) -> Result<(), Error> {
-    let mut rows = with
+    let mut rows = options
         .view_cache
         .view()
         .nodes
@@ -340,26 +340,26 @@ fn renew_own_row(
         None => rows.find(|row| row.place == place),
     };
     if let Some(last) = last {
-        compare_rows(with, &last);
+        compare_rows(options, &last);
     }
     let mut batch = WriteBatch::default();
-    batch.put(Space::Meta, meta::OWN_ROW, encode_row(&with.row)?);
+    batch.put(Space::Meta, meta::OWN_ROW, encode_row(&options.row)?);
     engine.write(batch)
 }
 
 /// Keeps the locality of the last start where none is given, and logs what has changed since then.
-fn compare_rows(with: &mut ClusterOptions, last: &NodeRow) {
-    if with.keeps_locality {
-        with.row.locality.clone_from(&last.locality);
+fn compare_rows(options: &mut ClusterOptions, last: &NodeRow) {
+    if options.keeps_locality {
+        options.row.locality.clone_from(&last.locality);
     }
-    if with.row.locality != last.locality {
-        let (from, to) = (last.locality_text(), with.row.locality_text());
+    if options.row.locality != last.locality {
+        let (from, to) = (last.locality_text(), options.row.locality_text());
         tracing::warn!(
             "the locality of this node changes from \"{from}\" to \"{to}\": replicas may move"
         );
     }
-    if with.row.roles != last.roles {
-        let (from, to) = (last.roles, with.row.roles);
+    if options.row.roles != last.roles {
+        let (from, to) = (last.roles, options.row.roles);
         tracing::warn!(
             "the roles of this node change from {from} to {to}: give --role {from} to keep them"
         );
@@ -367,10 +367,10 @@ fn compare_rows(with: &mut ClusterOptions, last: &NodeRow) {
 }
 
 /// Whether the node has the `data` role.
-fn with_data(cluster_options: &Option<ClusterOptions>) -> bool {
+fn has_data_role(cluster_options: &Option<ClusterOptions>) -> bool {
     cluster_options
         .as_ref()
-        .is_none_or(|with| with.row.roles.data)
+        .is_none_or(|options| options.row.roles.data)
 }
 
 /// Timeout for a join request.
@@ -388,7 +388,7 @@ pub(super) async fn open(
     let path = path.to_path_buf();
     let opened = runtime.blocking(move || open_store(&path, config)).await;
     // If a library panics on damaged data, its message is already on standard error.
-    let stopping = || Error::Storage {
+    let panicked = || Error::Storage {
         message: "reading the store ended unexpectedly; its files may be damaged: check the disk, \
                   then restore the directory or replace the store"
             .into(),
@@ -400,14 +400,14 @@ pub(super) async fn open(
         volume_bytes,
         config,
         identity,
-    } = opened.ok_or_else(stopping)??;
+    } = opened.ok_or_else(panicked)??;
     let identity = establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
     let place = identity.place;
     let log = {
         let engine = Arc::clone(&engine);
         let within = Arc::clone(&directory);
         let opened = move || open_log(&within, &*engine, place, config.log_segment_bytes);
-        runtime.blocking(opened).await.ok_or_else(stopping)??
+        runtime.blocking(opened).await.ok_or_else(panicked)??
     };
     let me = Peer {
         replica: ReplicaId(1),
@@ -417,7 +417,12 @@ pub(super) async fn open(
     let spool = Arc::new(open_spool(&directory, reserve)?);
     let scratch = Arc::new(open_scratch(&directory, reserve)?);
     let (transport, peers, view_cache, row): (Arc<dyn Transport>, _, _, _) = match cluster_options {
-        Some(with) => (with.transport, Some(with.peers), with.view_cache, with.row),
+        Some(options) => (
+            options.transport,
+            Some(options.peers),
+            options.view_cache,
+            options.row,
+        ),
         None => (
             Arc::new(NoTransport),
             None,
@@ -436,7 +441,7 @@ pub(super) async fn open(
         seed: entropy_seed(),
         me,
         bootstrap: if identity.founder {
-            Bootstrap::Found(vec![me])
+            Bootstrap::Founder(vec![me])
         } else {
             Bootstrap::Nothing
         },
@@ -462,7 +467,7 @@ async fn establish_identity(
 ) -> Result<Identity, Error> {
     let joins = cluster_options
         .as_ref()
-        .is_some_and(|with| !with.join.is_empty());
+        .is_some_and(|options| !options.join.is_empty());
     let mut identity = match identity {
         Some(identity) => identity,
         None if joins => Identity {
@@ -471,7 +476,7 @@ async fn establish_identity(
             birth: random_id(),
             founder: false,
         },
-        None if with_data(cluster_options) => {
+        None if has_data_role(cluster_options) => {
             tracing::info!(
                 "this node founds a new cluster: its data directory is empty, and --join is not given"
             );
@@ -485,21 +490,21 @@ async fn establish_identity(
             });
         }
     };
-    if let Some(with) = cluster_options {
+    if let Some(options) = cluster_options {
         if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
-            with.view_cache.restore(&stored)?;
+            options.view_cache.restore(&stored)?;
         }
-        renew_own_row(engine, with, identity.place)?;
+        renew_own_row(engine, options, identity.place)?;
     }
     // Persist `birth` before joining, so that a repeated request is recognized as the same node.
-    identity.keep(engine, None)?;
-    if let Some(with) = &cluster_options {
-        with.view_cache.note_seeds(with.join.clone());
-        if identity.place == Place::default() || with.rejoin {
-            join(runtime, with, &mut identity).await?;
-            identity.keep(engine, Some(&*with.view_cache))?;
+    identity.persist(engine, None)?;
+    if let Some(options) = &cluster_options {
+        options.view_cache.note_seeds(options.join.clone());
+        if identity.place == Place::default() || options.rejoin {
+            join(runtime, options, &mut identity).await?;
+            identity.persist(engine, Some(&*options.view_cache))?;
         }
-        (with.identify)(identity.cluster, identity.place.node);
+        (options.identify)(identity.cluster, identity.place.node);
     }
     Ok(identity)
 }

@@ -27,7 +27,7 @@ use crate::txn::Gateway;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
     /// It initializes them with these members. One node of a new cluster does this.
-    Found(Vec<Peer>),
+    Founder(Vec<Peer>),
     /// It is one of the members, and waits for the leader to contact it.
     Member,
     /// It takes no part in the bootstrap.
@@ -112,8 +112,8 @@ impl NodeParts {
             host,
             engine: Arc::clone(&self.engine),
             me: self.me,
-            found: match &self.bootstrap {
-                Bootstrap::Found(members) => Some(members.clone()),
+            bootstrap_members: match &self.bootstrap {
+                Bootstrap::Founder(members) => Some(members.clone()),
                 Bootstrap::Member | Bootstrap::Nothing => None,
             },
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
@@ -128,7 +128,7 @@ impl NodeParts {
     pub(super) fn initial_ranges(&self) -> Vec<Descriptor> {
         match &self.bootstrap {
             Bootstrap::Nothing => Vec::new(),
-            Bootstrap::Found(_) | Bootstrap::Member => self.config.initial_ranges(),
+            Bootstrap::Founder(_) | Bootstrap::Member => self.config.initial_ranges(),
         }
     }
 
@@ -153,7 +153,7 @@ impl NodeParts {
 
         Arc::new_cyclic(|myself| Router {
             myself: Weak::clone(myself),
-            local: OnceLock::new(),
+            local_handler: OnceLock::new(),
             config: self.config.clone(),
             runtime: runtime.clone(),
             me: self.me,

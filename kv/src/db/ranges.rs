@@ -28,15 +28,15 @@ impl Db {
         self.unpin_splits_if(span, |_| true).await
     }
 
-    /// Like [`Self::unpin_splits`], for the keys that match `ends`.
+    /// Like [`Self::unpin_splits`], for the keys that match `should_unpin`.
     pub async fn unpin_splits_if(
         &self,
         span: &Span,
-        ends: fn(&Bytes) -> bool,
+        should_unpin: fn(&Bytes) -> bool,
     ) -> Result<Vec<Bytes>, Error> {
         let txn = self.begin(TxnOptions::default()).await?;
         let mut wanted = pinned_splits(&txn, span).await?;
-        wanted.retain(ends);
+        wanted.retain(should_unpin);
         for key in &wanted {
             txn.delete(keys::pinned_split_key(key).into())?;
         }

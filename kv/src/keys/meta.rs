@@ -45,7 +45,7 @@ pub fn intent(key: &[u8]) -> Vec<u8> {
 }
 
 /// The user key of an intent.
-pub fn intent_key(meta: &Bytes) -> Bytes {
+pub fn user_key_of_intent(meta: &Bytes) -> Bytes {
     meta.slice(meta.len().min(1)..)
 }
 
@@ -152,7 +152,7 @@ pub fn installing(range_id: u64) -> Vec<u8> {
 }
 
 /// The highest replica id permanently removed from this store.
-pub fn closed(range_id: u64) -> Vec<u8> {
+pub fn removed_replica(range_id: u64) -> Vec<u8> {
     range(range_id, b'z')
 }
 
@@ -162,7 +162,7 @@ pub fn of_replica(range_id: u64) -> [Vec<u8>; 7] {
 }
 
 /// Parses a per-range key into range id and kind.
-pub fn of_range(meta: &[u8]) -> Option<(u64, u8)> {
+pub fn decode_range_key(meta: &[u8]) -> Option<(u64, u8)> {
     let (b'r', rest) = meta.split_first()? else {
         return None;
     };

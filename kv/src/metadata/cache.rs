@@ -46,7 +46,7 @@ impl MetadataCache {
     /// Applies the changes after `since` and returns the updated range addresses. Does nothing if a
     /// concurrent request has moved the copy to another revision. `metadata_writes` is the term and write
     /// count, sampled before a local read.
-    fn take_over(
+    fn apply_response(
         &mut self,
         since: Timestamp,
         watched: WatchResponse,
@@ -125,7 +125,7 @@ pub(crate) async fn follow(metadata: Weak<MetadataWatch>) {
 impl MetadataWatch {
     /// The node keys and split keys in the local copy.
     pub(crate) fn known_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
-        let known = self.known.lock();
+        let known = self.cache.lock();
         let splits = known.splits.iter().cloned();
         (known.nodes.keys().cloned().collect(), splits.collect())
     }
@@ -134,7 +134,7 @@ impl MetadataWatch {
 impl MetadataWatch {
     /// How long replaced versions of a range are kept, in milliseconds.
     pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
-        let known = self.known.lock();
+        let known = self.cache.lock();
         let rules = known.rules.iter();
         let rules = rules.filter(|(_, rule)| rule.retention_ms.is_some());
         let rules: Rules = rules.map(|(table, rule)| (*table, rule.clone())).collect();
@@ -146,24 +146,27 @@ impl MetadataWatch {
         let asked = self.next_request(WAIT_MS);
         let since = asked.since;
         let watched = self.watch(asked).await.map_err(into_error)?;
-        self.take_over(since, watched, None)
+        self.apply_response(since, watched, None)
     }
 
     fn next_request(&self, wait_ms: u32) -> WatchRequest {
         WatchRequest {
             topics: TOPICS.to_vec(),
-            since: self.known.lock().revision,
+            since: self.cache.lock().revision,
             wait_ms,
         }
     }
 
-    fn take_over(
+    fn apply_response(
         &self,
         since: Timestamp,
         watched: WatchResponse,
         metadata_writes: Option<(u64, u64)>,
     ) -> Result<(), Error> {
-        let addresses = self.known.lock().take_over(since, watched, metadata_writes);
+        let addresses = self
+            .cache
+            .lock()
+            .apply_response(since, watched, metadata_writes);
         for address in addresses? {
             self.router.learn_address(address);
         }
@@ -181,7 +184,7 @@ impl MetadataWatch {
             // Sample the counter before the read: see `watch_local`.
             let metadata_writes = Some((term, system.state().metadata_writes.count()));
             {
-                let known = self.known.lock();
+                let known = self.cache.lock();
                 if known.metadata_writes == metadata_writes {
                     let rows = known.nodes.values().cloned().collect();
                     let rules = known.rules.iter();
@@ -191,7 +194,7 @@ impl MetadataWatch {
             }
             let asked = self.next_request(0);
             let watched = self.watch_local(&asked).await.map_err(into_error)?;
-            self.take_over(asked.since, watched, metadata_writes)?;
+            self.apply_response(asked.since, watched, metadata_writes)?;
         }
     }
 }

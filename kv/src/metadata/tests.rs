@@ -184,7 +184,7 @@ async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
         (before.kind, before.events.len()),
         (WatchedKind::Changes, 4)
     );
-    let system = node.router.system().unwrap();
+    let system = node.router.system_replica().unwrap();
     while system.state().safe_point() <= before.revision {
         node.store.collect(&system, Timestamp::MAX).await.unwrap();
         tokio::task::yield_now().await;

@@ -13,7 +13,7 @@ pub struct MetadataWatch {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// This node's watched copy of the cluster metadata.
-    pub(crate) known: Mutex<MetadataCache>,
+    pub(crate) cache: Mutex<MetadataCache>,
 }
 
 impl MetadataWatch {
@@ -21,7 +21,7 @@ impl MetadataWatch {
         Arc::new(Self {
             runtime: router.runtime.clone(),
             router: Arc::clone(router),
-            known: Mutex::default(),
+            cache: Mutex::default(),
         })
     }
 }

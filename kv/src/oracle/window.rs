@@ -50,7 +50,7 @@ impl Window {
     /// Like [`Self::take`], for an announced commit. The timestamp must be replicated before use, so that
     /// later leaders report it too.
     pub fn announce(&self, term: u64, wall_ms: u64) -> Option<Timestamp> {
-        let _one = self.announcing.lock();
+        let _guard = self.announcing.lock();
         // Invariant: set before the timestamp is taken, so that callers with a larger one see it.
         let before = self.announced.swap(u64::MAX, Ordering::SeqCst);
         let taken = self.take_unannounced(term, wall_ms, 1);
@@ -94,7 +94,7 @@ impl Window {
     /// no commit announced by earlier leaders lies above `announced`.
     pub fn open(&self, term: u64, before: u64, announced: u64, bound: u64) {
         if self.term.load(Ordering::SeqCst) != term {
-            let _one = self.announcing.lock();
+            let _guard = self.announcing.lock();
             self.term.store(0, Ordering::SeqCst);
             self.last.fetch_max(before, Ordering::SeqCst);
             let announced = match self.planted.has(Fault::ForgetAnnounced) {

@@ -4,7 +4,7 @@
 //! the other.
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
-use crate::placement::plan::{Plan, Planned, shared};
+use crate::placement::plan::{Plan, Planned, common_tiers};
 use crate::range::SYSTEM_RANGE;
 
 /// The maximum number of rebalancing moves per round.
@@ -26,7 +26,7 @@ impl Plan<'_> {
                 break;
             }
             if let Some((what, why)) = next(self, range) {
-                self.note(&what, range);
+                self.count_step(&what, range);
                 planned.push((*range, what, why));
             }
         }
@@ -85,7 +85,10 @@ impl Plan<'_> {
             .filter_map(|place| self.node_states.get(&place.node))
             .collect();
         let near = |node: &NodeStatus| -> usize {
-            others.iter().map(|other| shared(node, other.status)).sum()
+            others
+                .iter()
+                .map(|other| common_tiers(node, other.status))
+                .sum()
         };
         near(new) <= near(old)
     }

@@ -16,7 +16,7 @@ use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::hypothetical::{keeps_members, member, moved, without};
 use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
-use crate::placement::plan::{Plan, PlannerInput, shared};
+use crate::placement::plan::{Plan, PlannerInput, common_tiers};
 
 const REASON: &str = "two small ranges are colocated for a merge";
 
@@ -27,12 +27,12 @@ pub(super) struct Colocation {
     /// Its neighbour.
     other: u64,
     /// The next replica move: source and target.
-    way: (NodeId, NodeId),
+    replica_move: (NodeId, NodeId),
 }
 
 impl Colocation {
     /// Whether `range` is one of the pair, which rebalancing skips.
-    pub(super) fn is_of(&self, range: &RangeReport) -> bool {
+    pub(super) fn involves(&self, range: &RangeReport) -> bool {
         [self.range, self.other].contains(&range.descriptor.range)
     }
 
@@ -47,7 +47,7 @@ impl Colocation {
         plan: &Plan<'_>,
         range: &RangeReport,
     ) -> Option<(ChangeKind, &'static str)> {
-        operator::next_step(plan, range, self.way).map(|what| (what, REASON))
+        operator::next_step(plan, range, self.replica_move).map(|what| (what, REASON))
     }
 
     /// The moving range, if neither range needs repair.
@@ -97,21 +97,25 @@ fn colocation_step(
     let alike = votes(left) == votes(right);
     if !alike
         || !all.iter().all(accepts_replicas)
-        || numbers.iter().any(|id| planner_input.held.contains(id))
+        || numbers
+            .iter()
+            .any(|id| planner_input.pinned_ranges.contains(id))
     {
         return None;
     }
-    let (moves, other) = direction(plan, (left, right))?;
-    let way = way(plan, moves, other)?;
+    let (moving, other) = direction(plan, (left, right))?;
+    let replica_move = next_move(plan, moving, other)?;
     let quiet = |range: &RangeReport| {
         range.settled && !planner_input.changing.contains(&range.descriptor.range)
     };
     // A range in mid-change cannot be judged; a later round checks it.
-    (!quiet(moves) || !quiet(other) || is_stable(plan, (moves, other), way)).then_some(Colocation {
-        range: moves.descriptor.range,
-        other: other.descriptor.range,
-        way,
-    })
+    (!quiet(moving) || !quiet(other) || is_stable(plan, (moving, other), replica_move)).then_some(
+        Colocation {
+            range: moving.descriptor.range,
+            other: other.descriptor.range,
+            replica_move,
+        },
+    )
 }
 
 /// How many voters a range has, or is about to have.
@@ -127,7 +131,7 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
         let (near, number) = (shared_tiers(plan, range), range.descriptor.range);
         (usize::MAX - near, range.bytes, number)
     };
-    let comes = |range: &RangeReport, other: &RangeReport| {
+    let is_moving_to = |range: &RangeReport, other: &RangeReport| {
         let learners = range.membership.learners();
         let node = |learner| range.membership.members.get(learner);
         let mut places = learners.iter().filter_map(node);
@@ -137,8 +141,8 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     match (is_complete(left), is_complete(right)) {
         (true, true) if key(left) <= key(right) => Some((left, right)),
         (true, true) => Some((right, left)),
-        (false, true) => comes(left, right).then_some((left, right)),
-        (true, false) => comes(right, left).then_some((right, left)),
+        (false, true) => is_moving_to(left, right).then_some((left, right)),
+        (true, false) => is_moving_to(right, left).then_some((right, left)),
         (false, false) => None,
     }
 }
@@ -152,7 +156,7 @@ fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
         .collect();
     let pairs = node_states.iter().enumerate().flat_map(|(n, one)| {
         let others = node_states.iter().skip(n + 1);
-        others.map(move |other| shared(one.status, other.status))
+        others.map(move |other| common_tiers(one.status, other.status))
     });
     pairs.sum()
 }
@@ -160,14 +164,18 @@ fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
 /// The next replica move. The source is the node with the most replicas; the target is the node of
 /// an existing learner, else one that matches the leader preference, else the one with the fewest
 /// replicas.
-fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(NodeId, NodeId)> {
-    let (here, there) = (nodes(moves), nodes(other));
+fn next_move(
+    plan: &Plan<'_>,
+    moving: &RangeReport,
+    other: &RangeReport,
+) -> Option<(NodeId, NodeId)> {
+    let (here, there) = (nodes(moving), nodes(other));
     let count = |node: &NodeId| {
         plan.node_states
             .get(node)
             .map_or(0, |node_state| node_state.replicas)
     };
-    let rule = plan.rule(moves);
+    let rule = plan.rule(moving);
     let prefers = |node: &NodeId| {
         let node_state = plan.node_states.get(node);
         node_state
@@ -175,10 +183,10 @@ fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(Nod
     };
     let from = here.difference(&there).copied();
     let from = from.max_by_key(|node| (count(node), *node))?;
-    let learners = moves.membership.learners();
+    let learners = moving.membership.learners();
     let comes = learners
         .iter()
-        .filter_map(|id| moves.membership.members.get(id));
+        .filter_map(|id| moving.membership.members.get(id));
     let to = comes.map(|place| place.node).next().or_else(|| {
         let to = there.difference(&here).copied();
         to.min_by_key(|node| (!prefers(node), count(node), *node))
@@ -187,8 +195,8 @@ fn way(plan: &Plan<'_>, moves: &RangeReport, other: &RangeReport) -> Option<(Nod
 }
 
 /// Whether both ranges need no repair, before and after the move.
-fn is_stable(plan: &Plan<'_>, (moves, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
-    let before = without(moves, member(moves, to));
+fn is_stable(plan: &Plan<'_>, (moving, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
+    let before = without(moving, member(moving, to));
     let Some(old) = member(&before, from) else {
         return false;
     };

@@ -83,7 +83,7 @@ fn they_are_brought_together_only_where_that_lasts() {
         assert_eq!(model.nodes_of_all(), [[1, 2, 3], [4, 5, 6]]);
     };
     let mut held = model();
-    held.planner_input.held.insert(3);
+    held.planner_input.pinned_ranges.insert(3);
     rests(held);
     let mut full = model();
     full.node(5).0.usage.disk_bytes = 100 << 30;
@@ -114,7 +114,7 @@ fn they_are_brought_together_only_where_that_lasts() {
 fn pinned_ranges_merge_in_place() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![2, 3, 1], MIB, 10)];
     let mut model = Model::small(4, &shapes);
-    model.planner_input.held.insert(2);
+    model.planner_input.pinned_ranges.insert(2);
     let steps = plan(&model.planner_input, &PlacementConfig::default());
     assert_eq!(steps[0].change.what, ChangeKind::Merge(3));
 }

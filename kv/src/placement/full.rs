@@ -42,12 +42,12 @@ pub(crate) struct FullDisks {
 
 impl FullDisks {
     /// The full voter, if any, that makes a range reject row writes.
-    pub(crate) fn obstacle(&self, configs: &[Vec<NodeId>]) -> Option<NodeId> {
+    pub(crate) fn blocking_voter(&self, configs: &[Vec<NodeId>]) -> Option<NodeId> {
         let voters = configs.iter().flatten().copied();
         let mut full = voters.filter(|node| self.is_full(*node));
         match self.has_majority(configs, |node| !self.is_full(node)) {
             true => {
-                full.find(|node| !self.is_exhausted(*node) && !self.is_replaced(*node, configs))
+                full.find(|node| !self.is_exhausted(*node) && !self.is_replaceable(*node, configs))
             }
             false => full.next(),
         }
@@ -61,7 +61,7 @@ impl FullDisks {
             return self.has_majority(configs, |other| !self.is_exhausted(other));
         }
         let votes = configs.iter().flatten().any(|voter| *voter == node);
-        self.is_full(node) && votes && self.obstacle(configs).is_none()
+        self.is_full(node) && votes && self.blocking_voter(configs).is_none()
     }
 
     fn is_full(&self, node: NodeId) -> bool {
@@ -90,7 +90,7 @@ impl FullDisks {
 
     /// Whether a node with ample free space can replace a full voter, or is doing so. Placement
     /// rules are not considered.
-    fn is_replaced(&self, full: NodeId, configs: &[Vec<NodeId>]) -> bool {
+    fn is_replaceable(&self, full: NodeId, configs: &[Vec<NodeId>]) -> bool {
         let left = self.status(full).map_or(0, |other| other.usage.free_bytes);
         let old = configs.first().map_or(&[][..], Vec::as_slice);
         self.view.nodes.iter().any(|status| {
@@ -138,7 +138,7 @@ mod tests {
         let configs = [(1..=3).map(NodeId).collect()];
         let paused = (1..=3).filter(|node| disks.pauses(NodeId(*node), &configs));
         (
-            disks.obstacle(&configs).map(|other| other.0),
+            disks.blocking_voter(&configs).map(|other| other.0),
             paused.collect(),
         )
     }

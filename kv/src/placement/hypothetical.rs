@@ -35,7 +35,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
 }
 
 /// A copy of the range with a new voter on `node`, which holds no replica, and that voter's id.
-pub(super) fn joined(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
+pub(super) fn with_voter(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
     let mut range = range.clone();
     range.membership.members.insert(NEW, place(node));
     range.behind.push((NEW, Some(0)));
@@ -47,7 +47,7 @@ pub(super) fn joined(range: &RangeReport, node: NodeId) -> (RangeReport, Replica
 
 /// A copy of the range with `old` replaced by a voter on `to`. If `old` led, another member leads.
 pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeReport {
-    let (after, new) = joined(&without(range, member(range, to)), to);
+    let (after, new) = with_voter(&without(range, member(range, to)), to);
     let mut after = without(&after, Some(old));
     if after.leader.replica == old {
         let others = after.membership.members.iter();

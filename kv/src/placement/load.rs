@@ -21,7 +21,7 @@ use pontoon_raft::{NodeId, ReplicaId};
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
 use crate::placement::follow_workload::is_led_at_source;
-use crate::placement::hypothetical::{joined, keeps_members, moved, voter};
+use crate::placement::hypothetical::{keeps_members, moved, voter, with_voter};
 use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
 use crate::range::SYSTEM_RANGE;
 
@@ -105,7 +105,7 @@ impl<'a> Plan<'a> {
             for (range, to) in both.into_iter().flatten() {
                 left.retain(|candidate| candidate.descriptor.range != range.descriptor.range);
                 let what = ChangeKind::Lead(to);
-                self.note(&what, range);
+                self.count_step(&what, range);
                 planned.push((range, what, REASON_LEAD));
             }
             moves += 1;
@@ -189,7 +189,7 @@ impl<'a> Plan<'a> {
         let node_states = self
             .node_states
             .values()
-            .filter(|node_state| node_state.leads);
+            .filter(|node_state| node_state.may_lead);
         let counts = || node_states.clone().map(|node_state| node_state.leaders);
         let least = counts()
             .min()
@@ -207,11 +207,11 @@ impl<'a> Plan<'a> {
         planner_input: &PlannerInput,
         stable: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let in_progress = in_progress(planner_input);
+        let in_progress = nodes_in_change(planner_input);
         let mut best = Vec::new();
         for range in stable
             .iter()
-            .filter(|range| is_copied(range) && !is_led_at_source(range))
+            .filter(|range| can_move_replicas(range) && !is_led_at_source(range))
         {
             let from = range.leader.place.node;
             let Some(leader) = self.node_states.get(&from) else {
@@ -258,13 +258,13 @@ impl<'a> Plan<'a> {
         node: NodeId,
         stable: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let Some(leaves) = self.leaves_for(range, node, stable) else {
+        let Some(leaves) = self.displaced_by_leader(range, node, stable) else {
             return Vec::new();
         };
-        let comes = (range, ChangeKind::Add(node), REASON_ADD);
-        let (here, there) = (self.count(node), self.count(leaves));
+        let add_step = (range, ChangeKind::Add(node), REASON_ADD);
+        let (here, there) = (self.replica_count(node), self.replica_count(leaves));
         if here < there {
-            return vec![comes];
+            return vec![add_step];
         }
         // The target has at least as many replicas as the source. Move another replica the opposite
         // way, unless counts would be too uneven while both moves run.
@@ -276,10 +276,10 @@ impl<'a> Plan<'a> {
         if fewest.is_none_or(|fewest| here > fewest) {
             return Vec::new();
         }
-        self.note(&comes.1, range);
+        self.count_step(&add_step.1, range);
         let mut others = stable.iter().filter(|other| !is_same(other, range));
         if let Some(other) = others.find(|other| self.can_move(other, node, leaves)) {
-            return vec![comes, (*other, ChangeKind::Add(leaves), REASON_REMOVE)];
+            return vec![add_step, (*other, ChangeKind::Add(leaves), REASON_REMOVE)];
         }
         if let Some(node_state) = self.node_states.get_mut(&node) {
             node_state.replicas -= 1;
@@ -295,8 +295,8 @@ impl<'a> Plan<'a> {
         node: NodeId,
         stable: &[&'r RangeReport],
     ) -> Option<Planned<'r>> {
-        self.leaves_for(range, node, stable)?;
-        let here = self.count(node);
+        self.displaced_by_leader(range, node, stable)?;
+        let here = self.replica_count(node);
         for other in stable.iter().filter(|other| !is_same(other, range)) {
             let candidates = self.candidates(other);
             let fewer = candidates.filter(|(_, node_state)| node_state.replicas < here);
@@ -308,8 +308,9 @@ impl<'a> Plan<'a> {
                 continue;
             }
             self.count_move(node, to);
-            let leaves = self.leaves_for(range, node, stable);
-            let has_slot = leaves.is_some_and(|leaves| self.count(node) < self.count(leaves));
+            let leaves = self.displaced_by_leader(range, node, stable);
+            let has_slot =
+                leaves.is_some_and(|leaves| self.replica_count(node) < self.replica_count(leaves));
             self.count_move(to, node);
             if has_slot {
                 return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
@@ -318,7 +319,7 @@ impl<'a> Plan<'a> {
         None
     }
 
-    fn count(&self, node: NodeId) -> usize {
+    fn replica_count(&self, node: NodeId) -> usize {
         self.node_states
             .get(&node)
             .map_or(0, |node_state| node_state.replicas)
@@ -334,22 +335,22 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// [`Self::leaves`], if the node would lead the range then.
-    fn leaves_for(
+    /// [`Self::displaced_node`], if the node would lead the range then.
+    fn displaced_by_leader(
         &self,
         range: &RangeReport,
         node: NodeId,
         stable: &[&RangeReport],
     ) -> Option<NodeId> {
-        let leaves = self.leaves(range, node)?;
+        let leaves = self.displaced_node(range, node)?;
         self.would_lead(range, node, leaves, stable)
             .then_some(leaves)
     }
 
     /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
     /// locality diversity or be undone.
-    fn leaves(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
-        let (with, new) = joined(range, node);
+    fn displaced_node(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
+        let (with, new) = with_voter(range, node);
         let voters = with.membership.voters();
         let old = self.surplus(&with, &voters, &BTreeSet::from([new]))?;
         let (comes, goes) = (self.node_states.get(&node)?, self.node_state(range, old)?);
@@ -367,7 +368,8 @@ impl<'a> Plan<'a> {
         stable: &[&RangeReport],
     ) -> bool {
         let node_states = |node: NodeId| self.node_states.get(&node);
-        let (Some(leader), Some(comes)) = (node_states(range.leader.place.node), node_states(node))
+        let (Some(leader), Some(incoming)) =
+            (node_states(range.leader.place.node), node_states(node))
         else {
             return false;
         };
@@ -375,11 +377,11 @@ impl<'a> Plan<'a> {
         let prefers = |node_state: &PlannedNode<'_>| {
             rule.is_none_or(|rule| rule.prefers(&node_state.status.row))
         };
-        if prefers(leader) && !prefers(comes) {
+        if prefers(leader) && !prefers(incoming) {
             return false;
         }
         if leaves != range.leader.place.node {
-            return self.counter_move(range, leader, comes, stable).is_some();
+            return self.counter_move(range, leader, incoming, stable).is_some();
         }
         // The leader's replica is removed, so another member leads in the interim.
         let voters = range.membership.voters();
@@ -391,20 +393,20 @@ impl<'a> Plan<'a> {
                 ranges: transfer_target.leaders + 1,
                 requests: transfer_target.requests + range.requests,
             };
-            comes.leaders < leader.leaders
-                && meanwhile.reduces_imbalance(comes.requests, range.requests)
+            incoming.leaders < leader.leaders
+                && meanwhile.reduces_imbalance(incoming.requests, range.requests)
         })
     }
 
     /// Whether a follower replica can move from one node to another.
     fn can_move(&self, range: &RangeReport, from: NodeId, to: NodeId) -> bool {
         let mut free = self.candidates(range);
-        is_copied(range)
+        can_move_replicas(range)
             // A leader would have to transfer leadership first.
             && range.leader.place.node != from
             && voter(range, from).is_some()
             && free.any(|(node, _)| *node == to)
-            && self.leaves(range, to) == Some(from)
+            && self.displaced_node(range, to) == Some(from)
     }
 }
 
@@ -414,14 +416,14 @@ fn is_same(one: &RangeReport, other: &RangeReport) -> bool {
 
 /// Whether a user range has several voters and no learners. A sole replica would have to transfer
 /// leadership to the new one before its removal.
-fn is_copied(range: &RangeReport) -> bool {
+fn can_move_replicas(range: &RangeReport) -> bool {
     range.descriptor.range != SYSTEM_RANGE
         && range.membership.learners().is_empty()
         && range.membership.voters().len() > 1
 }
 
 /// The nodes of ranges with a learner, and the leaders of ranges that are being changed.
-fn in_progress(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
+fn nodes_in_change(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {

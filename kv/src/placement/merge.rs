@@ -22,7 +22,7 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
         *number != SYSTEM_RANGE
             && !planner_input.requested_moves.contains_key(number)
             && steady.is_some_and(|steady| *steady >= placement_config.merge_after)
-            && plan.part(range).is_none()
+            && plan.rule_split_key(range).is_none()
     };
     let mut ranges: Vec<&RangeReport> = planner_input.ranges.iter().filter(fit).collect();
     ranges.sort_by(|one, other| one.descriptor.span.start.cmp(&other.descriptor.span.start));
@@ -35,7 +35,7 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
             let key = &right.descriptor.span.start;
             left.descriptor.span.end == *key
                 && !planner_input.pinned_splits.contains(key)
-                && !planner_input.rules.parts(key)
+                && !planner_input.rules.is_boundary(key)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.
         .filter(|(left, _)| keys::is_within_limit(&left.descriptor.span.start))

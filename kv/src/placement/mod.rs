@@ -2,7 +2,7 @@
 //! changes.
 //!
 //! ```text
-//! Picture (nodes, ranges) --plan--> Steps, at most one per range     executed by the leaders
+//! PlannerInput --plan--> Steps, at most one per range     executed by the leaders
 //! ```
 //!
 //! The planner emits one step at a time and then replans, so failures and external changes show up

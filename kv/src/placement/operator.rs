@@ -2,7 +2,7 @@
 //!
 //! Invariant: a request is rejected if the planner would undo it for a reason other than balance,
 //! which is checked by planning on the hypothetical result. Rebalancing skips the range while it is
-//! pinned ([`PlannerInput::held`]), and compensates with other ranges.
+//! pinned ([`PlannerInput::pinned_ranges`]), and compensates with other ranges.
 
 use std::collections::BTreeSet;
 
@@ -40,9 +40,9 @@ pub fn is_fulfilled(range: &RangeReport, (from, to): (NodeId, NodeId)) -> bool {
 pub(super) fn next(
     plan: &Plan<'_>,
     range: &RangeReport,
-    way: (NodeId, NodeId),
+    replica_move: (NodeId, NodeId),
 ) -> Option<(ChangeKind, &'static str)> {
-    next_step(plan, range, way).map(|what| (what, REASON))
+    next_step(plan, range, replica_move).map(|what| (what, REASON))
 }
 
 /// Like [`next`], for any move and without the reason.
@@ -105,7 +105,7 @@ fn lead_objection(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<
     if !plan
         .node_states
         .get(&node)
-        .is_some_and(|node_state| node_state.leads)
+        .is_some_and(|node_state| node_state.may_lead)
     {
         let why = ineligibility(plan, node).unwrap_or_default();
         return Some(format!("{node} cannot lead: {why}"));

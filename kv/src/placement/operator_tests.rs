@@ -56,7 +56,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         model.settle();
         assert!(is_fulfilled(&model.planner_input.ranges[at], (from, to)));
         model.planner_input.requested_moves.clear();
-        model.planner_input.held.insert(number);
+        model.planner_input.pinned_ranges.insert(number);
         model.settle();
         let range = &model.planner_input.ranges[at];
         assert!(is_fulfilled(range, (from, to)), "{range:?}");

@@ -17,7 +17,7 @@ use crate::range::SYSTEM_RANGE;
 /// The maximum lag, in log entries, of a member that counts as caught up.
 const CAUGHT_UP: u64 = 1_000;
 /// A node receives no replicas when less than `1 / FREE_MIN` of its file system is free.
-const FREE_MIN: u64 = 20;
+const FREE_SPACE_DIVISOR: u64 = 20;
 /// A node without a heartbeat for this long is not made a leader: it may be down, though it has not
 /// timed out yet. Nodes send two heartbeats per second.
 const SILENT: Duration = Duration::from_millis(1_500);
@@ -77,7 +77,7 @@ pub struct PlannerInput {
     /// Replica moves requested by operators, by range: source and target.
     pub requested_moves: BTreeMap<u64, (NodeId, NodeId)>,
     /// Ranges pinned by a recent operator request; rebalancing skips them.
-    pub held: BTreeSet<u64>,
+    pub pinned_ranges: BTreeSet<u64>,
     /// The per-table placement rules.
     pub rules: Rules,
 }
@@ -121,7 +121,7 @@ pub(super) struct PlannedNode<'a> {
     /// Its replicas must move away.
     to_replace: bool,
     /// It may lead.
-    pub(super) leads: bool,
+    pub(super) may_lead: bool,
     /// Its last heartbeat is recent enough for it to become a leader.
     is_responsive: bool,
     pub(super) replicas: usize,
@@ -142,10 +142,10 @@ pub(super) struct Plan<'a> {
 pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
     let mut plan = Plan::new(planner_input, placement_config);
     let pairs = merge::pairs(&plan, planner_input);
-    let approach = colocate::next(&plan, planner_input, &pairs);
+    let colocation = colocate::next(&plan, planner_input, &pairs);
     let mut steps = Vec::new();
     // Ranges that need no repair.
-    let mut rest = Vec::new();
+    let mut healthy = Vec::new();
     for range in &planner_input.ranges {
         if planner_input.changing.contains(&range.descriptor.range) {
             continue;
@@ -155,16 +155,16 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
             continue;
         }
         let wanted = planner_input.requested_moves.get(&range.descriptor.range);
-        match plan.repair(range, wanted, approach.as_ref()) {
+        match plan.repair(range, wanted, colocation.as_ref()) {
             Some((what, why)) => {
-                plan.note(&what, range);
+                plan.count_step(&what, range);
                 steps.push(step(range, what, why));
             }
             None if wanted.is_some() => {}
-            None => rest.push(range),
+            None => healthy.push(range),
         }
     }
-    let planned = plan.improve(planner_input, &rest, &pairs, approach.as_ref());
+    let planned = plan.improve(planner_input, &healthy, &pairs, colocation.as_ref());
     let planned = planned.into_iter();
     steps.extend(planned.map(|(range, what, why)| step(range, what, why)));
     steps
@@ -285,7 +285,8 @@ impl<'a> Plan<'a> {
             let dead = *silent >= placement_config.dead_after;
             let active = status.row.state == NodeState::Active;
             let usage = &status.usage;
-            let full = usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_MIN;
+            let full =
+                usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_SPACE_DIVISOR;
             let was_full = planner_input.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let works = status.alive && active && status.row.roles.data && !status.stopping;
@@ -296,7 +297,7 @@ impl<'a> Plan<'a> {
                 is_avoided: has_space && was_full(AVOIDED_FOR) && !is_full,
                 is_full,
                 to_replace: dead || !active || !status.row.roles.data || is_full,
-                leads: works && !is_full,
+                may_lead: works && !is_full,
                 is_responsive: *silent < SILENT,
                 replicas: 0,
                 leaders: 0,
@@ -354,7 +355,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Updates the per-node counts for a planned step.
-    pub(super) fn note(&mut self, what: &ChangeKind, range: &RangeReport) {
+    pub(super) fn count_step(&mut self, what: &ChangeKind, range: &RangeReport) {
         match what {
             ChangeKind::Add(node) => {
                 if let Some(node_state) = self.node_states.get_mut(node) {
@@ -392,14 +393,14 @@ impl<'a> Plan<'a> {
         &self,
         range: &RangeReport,
         wanted: Option<&(NodeId, NodeId)>,
-        approach: Option<&Colocation>,
+        colocation: Option<&Colocation>,
     ) -> Option<(ChangeKind, &'static str)> {
-        let part = self.part(range).map(ChangeKind::Split);
+        let part = self.rule_split_key(range).map(ChangeKind::Split);
         let part = part.map(|what| (what, "a placement rule holds for a part of it"));
         part.or_else(|| match wanted {
             Some(wanted) => operator::next(self, range, *wanted),
-            None => match approach.filter(|approach| approach.is_in_progress(range)) {
-                Some(approach) => approach.step(self, range),
+            None => match colocation.filter(|colocation| colocation.is_in_progress(range)) {
+                Some(colocation) => colocation.step(self, range),
                 None => self.repair_members(range),
             },
         })
@@ -409,11 +410,11 @@ impl<'a> Plan<'a> {
     fn improve<'r>(
         &mut self,
         planner_input: &PlannerInput,
-        rest: &[&'r RangeReport],
+        healthy: &[&'r RangeReport],
         pairs: &[Pair<'r>],
-        approach: Option<&Colocation>,
+        colocation: Option<&Colocation>,
     ) -> Vec<Planned<'r>> {
-        let merge = merge::next(pairs, rest);
+        let merge = merge::next(pairs, healthy);
         let stays = |range: &RangeReport| {
             let number = range.descriptor.range;
             let merges = merge.is_some_and(|(left, right)| {
@@ -421,11 +422,11 @@ impl<'a> Plan<'a> {
                     .iter()
                     .any(|side| side.descriptor.range == number)
             });
-            let comes = approach.is_some_and(|approach| approach.is_of(range));
+            let is_colocating = colocation.is_some_and(|colocation| colocation.involves(range));
             let moves = planner_input.next_leaders.contains_key(&number);
-            planner_input.held.contains(&number) || merges || comes || moves
+            planner_input.pinned_ranges.contains(&number) || merges || is_colocating || moves
         };
-        let stable = rest.iter().filter(|range| !stays(range)).copied();
+        let stable = healthy.iter().filter(|range| !stays(range)).copied();
         let mut stable: Vec<&RangeReport> = stable.collect();
         // Least loaded first, because requests stall during a leadership transfer.
         stable.sort_by_key(|range| range.requests);
@@ -448,9 +449,9 @@ impl<'a> Plan<'a> {
         if !planned.is_empty() {
             return planned;
         }
-        let step = approach.and_then(|approach| {
-            let range = approach.ready(rest)?;
-            let (what, why) = approach.step(self, range)?;
+        let step = colocation.and_then(|colocation| {
+            let range = colocation.ready(healthy)?;
+            let (what, why) = colocation.step(self, range)?;
             Some((range, what, why))
         });
         step.into_iter().collect()
@@ -459,10 +460,10 @@ impl<'a> Plan<'a> {
     /// The next step that repairs a range's membership or leader placement.
     pub(super) fn repair_members(&self, range: &RangeReport) -> Option<(ChangeKind, &'static str)> {
         let members = Members::of(self, range);
-        let leaves = self.node_states.get(&range.leader.place.node);
-        if leaves
-            .is_some_and(|node_state| !node_state.leads || !self.admits(range, node_state.status))
-            && let Some(to) = self.successor(range, &members.to_keep)
+        let leader_state = self.node_states.get(&range.leader.place.node);
+        if leader_state.is_some_and(|node_state| {
+            !node_state.may_lead || !self.admits(range, node_state.status)
+        }) && let Some(to) = self.successor(range, &members.to_keep)
         {
             return Some((ChangeKind::Lead(to), "its leader's node is not to lead it"));
         }
@@ -526,7 +527,7 @@ impl<'a> Plan<'a> {
             .filter(|replica| **replica != range.leader.replica)
             .filter(|replica| {
                 let node_state = self.node_state(range, **replica);
-                node_state.is_some_and(|node_state| node_state.leads && node_state.is_responsive)
+                node_state.is_some_and(|node_state| node_state.may_lead && node_state.is_responsive)
             })
             .filter(|replica| has_caught_up(range, **replica))
             .copied()
@@ -551,7 +552,10 @@ impl<'a> Plan<'a> {
             .min_by_key(|(node, node_state)| {
                 let is_preferred_voter =
                     rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
-                let near: usize = others.iter().map(|o| shared(node_state.status, o)).sum();
+                let near: usize = others
+                    .iter()
+                    .map(|o| common_tiers(node_state.status, o))
+                    .sum();
                 (!is_preferred_voter, near, node_state.replicas, **node)
             })
             .map(|(node, _)| *node)
@@ -591,7 +595,7 @@ impl<'a> Plan<'a> {
             let others = voters.iter().filter(|other| **other != replica);
             let others = others.filter_map(|other| self.node_state(range, *other));
             others
-                .map(|other| shared(node_state.status, other.status))
+                .map(|other| common_tiers(node_state.status, other.status))
                 .sum()
         };
         voters
@@ -625,7 +629,7 @@ pub(crate) fn has_caught_up(range: &RangeReport, replica: ReplicaId) -> bool {
 }
 
 /// The number of leading locality tiers that two nodes share.
-pub(super) fn shared(one: &NodeStatus, other: &NodeStatus) -> usize {
+pub(super) fn common_tiers(one: &NodeStatus, other: &NodeStatus) -> usize {
     let pairs = one.row.locality.iter().zip(&other.row.locality);
     pairs.take_while(|(a, b)| a == b).count()
 }

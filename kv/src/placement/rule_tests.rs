@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::tests::Model;
 use crate::cluster::{
-    ChangeKind, Constraint, NoConstraint, OperatorAction, Overview, RangeReport, Rule, Rules, View,
-    decode_row,
+    ChangeKind, Constraint, OperatorAction, Overview, ParseConstraintError, RangeReport, Rule,
+    Rules, View, decode_row,
 };
 use crate::keys::{self, Span};
 use crate::placement::{PlacementConfig, objection, plan, stuck, unmet};
@@ -109,10 +109,13 @@ fn a_constraint_is_read_as_it_is_shown() {
     assert_eq!(constraint(" a = b , c=d"), constraint("a=b,c=d"));
     for text in ["", "eu", "=eu", "region=", "region=eu,", "a=b=c"] {
         let refused = text.parse::<Constraint>();
-        assert!(matches!(refused, Err(NoConstraint::Form(_))), "{text}");
+        assert!(
+            matches!(refused, Err(ParseConstraintError::Form(_))),
+            "{text}"
+        );
     }
     let refused = "zone=a,zone=b".parse::<Constraint>();
-    assert_eq!(refused, Err(NoConstraint::Twice("zone".to_owned())));
+    assert_eq!(refused, Err(ParseConstraintError::Twice("zone".to_owned())));
 }
 
 #[test]
@@ -136,8 +139,8 @@ fn rules_end_where_they_change_and_not_between_like_ones() {
         .into_iter()
         .collect();
     let key = |table: u32| keys::table_span(table).start;
-    assert!(rules.parts(&key(5)) && rules.parts(&key(7)) && rules.parts(&key(8)));
-    assert!(!rules.parts(&key(6)) && !rules.parts(&key(9)));
+    assert!(rules.is_boundary(&key(5)) && rules.is_boundary(&key(7)) && rules.is_boundary(&key(8)));
+    assert!(!rules.is_boundary(&key(6)) && !rules.is_boundary(&key(9)));
     let span = |from, to| Span {
         start: key(from),
         end: key(to),
@@ -146,9 +149,9 @@ fn rules_end_where_they_change_and_not_between_like_ones() {
     assert_eq!(rules.of(&span(7, 8)), Some(&us));
     assert_eq!(rules.of(&span(6, 8)), None, "two rules");
     assert_eq!(rules.of(&span(4, 6)), None, "not for all of it");
-    assert_eq!(rules.part(&span(4, 9)), Some(&key(5)));
-    assert_eq!(rules.part(&span(6, 9)), Some(&key(7)));
-    assert_eq!(rules.part(&span(5, 7)), None);
+    assert_eq!(rules.boundary_within(&span(4, 9)), Some(&key(5)));
+    assert_eq!(rules.boundary_within(&span(6, 9)), Some(&key(7)));
+    assert_eq!(rules.boundary_within(&span(5, 7)), None);
 }
 
 #[test]

@@ -18,14 +18,14 @@ impl<'a> Plan<'a> {
 
     /// The key at which to split a range so that each part has one rule. On a single node only
     /// rules that set a retention need a split.
-    pub(super) fn part(&self, range: &RangeReport) -> Option<Bytes> {
+    pub(super) fn rule_split_key(&self, range: &RangeReport) -> Option<Bytes> {
         let eligible = self
             .node_states
             .values()
             .filter(|node_state| node_state.accepts_replicas);
         let span = &range.descriptor.span;
-        let part = self.rules.part(span)?;
-        let matters = eligible.count() > 1 || self.rules.keeps_history(span);
+        let part = self.rules.boundary_within(span)?;
+        let matters = eligible.count() > 1 || self.rules.sets_retention(span);
         matters.then(|| part.clone())
     }
 

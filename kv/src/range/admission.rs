@@ -17,20 +17,20 @@ impl Replica {
     /// [`Error::LowDiskSpace`], [`Error::ReplicaFull`].
     pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
         let node = NodeId(self.state().full_voter.load(Ordering::Relaxed));
-        if node != NodeId::default() && self.relief(writes)?.is_none() {
+        if node != NodeId::default() && self.reserve_use(writes)?.is_none() {
             return Err(Error::ReplicaFull { node });
         }
         let Err(refusal) = self.disk_budget.admit(bytes) else {
             return Ok(());
         };
-        match self.relief(writes)? {
+        match self.reserve_use(writes)? {
             Some(relief) if self.disk_budget.admits_from_reserve(bytes, relief) => Ok(()),
             _ => Err(refusal),
         }
     }
 
     /// How the writes free space; `None` if they do not.
-    fn relief(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
+    fn reserve_use(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
         // Applications that keep retrying inserts must not use up the reserve that a DROP needs.
         let is_of_applications = |key: &[u8]| {

@@ -33,7 +33,7 @@ impl Replica {
         timestamps: &dyn TimestampSource,
     ) -> Result<(Timestamp, Option<LogPosition>), Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let upto = timestamps.now().await?;
         let all = ReadSpan::Range(self.state().descriptor().span);
@@ -49,12 +49,16 @@ impl Replica {
     }
 
     /// Adopts the leader's closed timestamp once `at` is applied here. False on timeout or changed bounds.
-    pub(crate) async fn close(&self, upto: Timestamp, at: Option<LogPosition>) -> bool {
+    pub(crate) async fn adopt_closed_timestamp(
+        &self,
+        upto: Timestamp,
+        at: Option<LogPosition>,
+    ) -> bool {
         let bounds = self.state().descriptor().generation;
         let until = self.runtime.monotonic() + TIMEOUT;
         let index = at.map_or(0, |at| at.index);
         loop {
-            if let Some(closed) = self.state().close(upto, index, bounds) {
+            if let Some(closed) = self.state().advance_closed_timestamp(upto, index, bounds) {
                 return closed;
             }
             if self.runtime.monotonic() >= until {
@@ -71,8 +75,8 @@ impl Replica {
         at: Timestamp,
         read: impl FnOnce() -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
-        let replaced = self.replaced();
-        if at > self.state().closed() || !self.state().holds(span) {
+        let replaced = self.rows_epoch();
+        if at > self.state().closed_timestamp() || !self.state().holds(span) {
             return None;
         }
         match self.state().intents.foreign(span, NO_TXN, at) {
@@ -81,7 +85,7 @@ impl Replica {
             Err(error) => return Some(Err(error)),
         }
         let value = self.check_history(at).and_then(|()| read());
-        (replaced == self.replaced() && at <= self.state().closed()).then_some(value)
+        (replaced == self.rows_epoch() && at <= self.state().closed_timestamp()).then_some(value)
     }
 
     /// [`Self::get`] as a follower read.
@@ -90,7 +94,7 @@ impl Replica {
         key: &[u8],
         at: Timestamp,
     ) -> Option<Result<Option<Bytes>, Error>> {
-        if at > self.state().closed() {
+        if at > self.state().closed_timestamp() {
             return None;
         }
         let point = ReadSpan::Point(Bytes::copy_from_slice(key));
@@ -104,7 +108,7 @@ impl Replica {
         reverse: bool,
         at: Timestamp,
     ) -> Option<Result<VersionScan, Error>> {
-        if at > self.state().closed() {
+        if at > self.state().closed_timestamp() {
             return None;
         }
         let read = ReadSpan::Range(span.clone());

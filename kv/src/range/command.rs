@@ -10,8 +10,8 @@
 //! split: child (8) ‖ length (4) ‖ key
 //! freeze: into (8) ‖ length (4) ‖ first key of that
 //! thaw: nothing
-//! absorb: length (4) ‖ descriptor ‖ safe point (8) ‖ bytes (8) ‖ term (8) ‖ index (8)
-//! renounce: length (4) ‖ first key ‖ range (8) ‖ generation (8)
+//! merge: length (4) ‖ descriptor ‖ safe point (8) ‖ bytes (8) ‖ term (8) ‖ index (8)
+//! abort merge: length (4) ‖ first key ‖ range (8) ‖ generation (8)
 //! resolve: start (8) ‖ length (4) ‖ primary ‖ change of the record ‖ rows as in commit
 //!          ‖ count (4) ‖ { length (4) ‖ key }
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
@@ -82,7 +82,7 @@ pub enum Body {
     /// Writes intents.
     Prewrite(Prewrite),
     /// Clears the open mark of a primary intent, before its transaction takes a commit timestamp.
-    Close(Close),
+    ClearOpenMark(ClearOpenMark),
     /// Resolves intents and updates their transaction's record.
     Resolve(Resolve),
     /// Splits the range at a key.
@@ -146,7 +146,7 @@ pub struct Prewrite {
 
 /// Ends the prewrite phase of a large transaction, which then takes its commit timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Close {
+pub struct ClearOpenMark {
     /// The key of its primary intent.
     pub primary: Bytes,
     /// That intent without its mark, as stored.
@@ -208,7 +208,7 @@ impl Body {
         match self {
             Self::Commit(writes) => writes.iter().map(|write| write.key.len()).find(long),
             Self::Prewrite(prewrite) => prewrite.intents.iter().find_map(|(key, _)| intent(key)),
-            Self::Close(close) => intent(&close.primary),
+            Self::ClearOpenMark(close) => intent(&close.primary),
             Self::Resolve(resolve) => {
                 let record = match resolve.record {
                     RecordChange::Stays => None,
@@ -265,7 +265,7 @@ impl Command {
                 }
                 prewrite.put(&mut to);
             }
-            Body::Close(close) => {
+            Body::ClearOpenMark(close) => {
                 put_bytes(&mut to, &close.primary);
                 put_bytes(&mut to, &close.intent);
             }
@@ -298,7 +298,7 @@ impl Command {
             Body::SafePoint(_) => SAFE_POINT,
             Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
             Body::Prewrite(_) => MARKED_PREWRITE,
-            Body::Close(_) => CLOSE,
+            Body::ClearOpenMark(_) => CLOSE,
             Body::Resolve(_) => RESOLVE,
             Body::Split(_) => SPLIT,
             Body::Freeze(_) => FREEZE,
@@ -325,7 +325,7 @@ impl Command {
                 let mark = Mark::take(&mut from).ok_or(Unreadable)?;
                 Body::Prewrite(Prewrite::take(&mut from, mark).ok_or(Unreadable)?)
             }
-            CLOSE => Body::Close(Close {
+            CLOSE => Body::ClearOpenMark(ClearOpenMark {
                 primary: take_bytes(&mut from).ok_or(Unreadable)?,
                 intent: take_bytes(&mut from).ok_or(Unreadable)?,
             }),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use pontoon_raft::{LogPosition, SnapshotSource, StateMachine};
 
-use super::command::{Close, Merge, Prewrite, RecordChange, Resolve, Split};
+use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::tests::{entry, open, write};
 use super::{AbortMerge, Body, Command, Descriptor, Frozen, snapshot};
 use crate::keys::{self, Span};
@@ -97,7 +97,10 @@ fn other_commands() -> Vec<(&'static str, Body)> {
     vec![
         ("resolve", resolve(RecordChange::Stays)),
         ("remove record", resolve(RecordChange::Removed)),
-        ("close", Body::Close(Close { primary, intent })),
+        (
+            "close",
+            Body::ClearOpenMark(ClearOpenMark { primary, intent }),
+        ),
         ("split", Body::Split(Split { child: 58, key })),
         ("freeze", Body::Freeze(frozen)),
         ("thaw", Body::Thaw),

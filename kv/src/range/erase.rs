@@ -11,7 +11,7 @@ use crate::storage::{Engine, Space};
 use crate::timestamp::Timestamp;
 
 /// The engine spans that hold the versions of `span`. Transactions clean up their own intents and records.
-pub(super) fn versions(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
+pub(super) fn version_spans(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
     let spaces = spaces(span).into_iter();
     let spaces = spaces.filter(|(space, ..)| *space != Space::Meta);
     spaces.map(|(space, _, from, to)| (space, from, to))
@@ -24,7 +24,7 @@ pub(crate) fn holds_bytes(
     bytes_min: usize,
 ) -> Result<bool, Error> {
     let (snapshot, mut bytes) = (engine.snapshot(), 0);
-    for (space, from, to) in versions(span) {
+    for (space, from, to) in version_spans(span) {
         let mut rows = snapshot.scan(space, &from, &to, false);
         rows.for_each(&mut |key, value| {
             bytes += key.len() + value.len();
@@ -39,7 +39,7 @@ pub(crate) fn holds_bytes(
 ///
 /// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
-    let _guard = state.writes.lock();
+    let _guard = state.write_mutex.lock();
     let (engine, own) = (&*state.engine, state.descriptor());
     let is_ready = own.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
     if !is_ready || !span.covers(&own.span) || !holds_bytes(engine, &own.span, 1)? {
@@ -48,7 +48,7 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
     engine.persist()?;
     // Reads that passed the check against the old safe point must retry.
     state.rows_epoch.fetch_add(1, Ordering::SeqCst);
-    for (space, from, to) in versions(&own.span) {
+    for (space, from, to) in version_spans(&own.span) {
         engine.drop_tables(space, &from, &to)?;
         remove_keys(engine, space, &from, &to)?;
     }
@@ -63,7 +63,7 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
 /// could restore the row when another replica holds these keys.
 pub(crate) fn remove_with_files(engine: &dyn Engine, span: &Span) -> Result<(), Error> {
     remove_rows(engine, span)?;
-    for (space, from, to) in versions(span) {
+    for (space, from, to) in version_spans(span) {
         engine.drop_tables(space, &from, &to)?;
     }
     // The dropped files may have contained tombstones too.

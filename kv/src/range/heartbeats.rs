@@ -33,7 +33,7 @@ impl TxnHeartbeats {
     }
 
     /// Whether the heartbeat has expired. The first check of an unknown transaction starts its timeout.
-    pub(crate) fn is_lost(&self, primary: &Bytes, start: Timestamp, now: Duration) -> bool {
+    pub(crate) fn is_expired(&self, primary: &Bytes, start: Timestamp, now: Duration) -> bool {
         let mut last = self.last.lock();
         if last.len() >= REMEMBERED {
             last.retain(|_, at| now.saturating_sub(*at) < TIMEOUT * 4);
@@ -56,12 +56,12 @@ mod tests {
     fn a_transaction_is_lost_when_nothing_was_heard_for_long() {
         let (heartbeats, key) = (TxnHeartbeats::default(), Bytes::from_static(b"k"));
         let (start, second) = (Timestamp(7), Duration::from_secs(1));
-        assert!(!heartbeats.is_lost(&key, start, second));
-        assert!(!heartbeats.is_lost(&key, start, second * 3));
-        assert!(heartbeats.is_lost(&key, start, second * 4));
+        assert!(!heartbeats.is_expired(&key, start, second));
+        assert!(!heartbeats.is_expired(&key, start, second * 3));
+        assert!(heartbeats.is_expired(&key, start, second * 4));
         heartbeats.note(&key, start, second * 4);
-        assert!(!heartbeats.is_lost(&key, start, second * 5));
+        assert!(!heartbeats.is_expired(&key, start, second * 5));
         heartbeats.forget(&key, start);
-        assert!(!heartbeats.is_lost(&key, start, second * 50));
+        assert!(!heartbeats.is_expired(&key, start, second * 50));
     }
 }

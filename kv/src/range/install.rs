@@ -11,7 +11,7 @@
 //! metadata changes before step 3, so step 2 is idempotent.
 //!
 //! Invariant: no read returns rows from between steps 1 and 3. A replica that receives a snapshot is not the
-//! leader, and a read that started earlier finds [`RangeState::replaced`] changed.
+//! leader, and a read that started earlier finds [`RangeState::rows_epoch`] changed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,7 +42,7 @@ pub(super) fn stage_merged(range: u64, batch: &mut WriteBatch) {
         batch.remove(Space::Meta, key);
     }
     let none = Bytes::copy_from_slice(&ALL_REPLICAS_REMOVED.to_be_bytes());
-    batch.put(Space::Meta, meta::closed(range), none);
+    batch.put(Space::Meta, meta::removed_replica(range), none);
 }
 
 /// The descriptors of the initialized replicas in the store.
@@ -51,7 +51,7 @@ fn descriptors(snapshot: &dyn EngineSnapshot) -> Result<Vec<Descriptor>, Error> 
     let mut rows = snapshot.scan(Space::Meta, from, to, false);
     let mut found = Vec::new();
     while let Some((key, stored)) = rows.next()? {
-        if matches!(meta::of_range(&key), Some((_, meta::DESCRIPTOR))) {
+        if matches!(meta::decode_range_key(&key), Some((_, meta::DESCRIPTOR))) {
             found.push(Descriptor::decode(&stored)?);
         }
     }
@@ -155,7 +155,7 @@ pub(crate) fn finish(engine: &dyn Engine, spool: &dyn SnapshotSpool) -> Result<(
     let (from, to) = meta::ranges();
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
     while let Some((key, mark)) = rows.next()? {
-        if let Some((range, meta::INSTALLING)) = meta::of_range(&key) {
+        if let Some((range, meta::INSTALLING)) = meta::decode_range_key(&key) {
             finish_one(engine, spool, range, mark).map_err(|error| Error::Storage {
                 message: format!(
                     "range {range} was being replaced by a snapshot, which could not be finished: \
@@ -180,8 +180,8 @@ fn finish_one(
     let pieces = spool.find(GroupId(range), number)?;
     let mut pieces = pieces.ok_or_else(|| StorageError::new("its file is missing"))?;
     let head = SnapshotHeader::take(&mut *pieces, range)?;
-    let merged_range = merged_into(&*engine.snapshot(), &head.descriptor)?;
-    replace(engine, &head, &merged_range, &applied, &mut *pieces)?;
+    let merged_ranges = merged_into(&*engine.snapshot(), &head.descriptor)?;
+    replace(engine, &head, &merged_ranges, &applied, &mut *pieces)?;
     pieces.discard();
     tracing::info!("the copy of range {range} that a crash has interrupted is completed");
     Ok(())
@@ -217,7 +217,7 @@ impl SnapshotHeader {
 fn replace(
     engine: &dyn Engine,
     head: &SnapshotHeader,
-    merged_range: &[Descriptor],
+    merged_ranges: &[Descriptor],
     applied: &AppliedState,
     pieces: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
@@ -230,7 +230,7 @@ fn replace(
         let current = Descriptor::decode(&stored).map_err(|_| snapshot::malformed())?;
         cleared.extend(current.span.without(&descriptor.span));
     }
-    let others = merged_range.iter();
+    let others = merged_ranges.iter();
     cleared.extend(others.flat_map(|other| other.span.without(&descriptor.span)));
     for span in &cleared {
         remove_rows(engine, span).map_err(storage_error)?;
@@ -241,7 +241,7 @@ fn replace(
         engine.write(batch).map_err(storage_error)?;
     }
     let mut batch = WriteBatch::default();
-    for other in merged_range {
+    for other in merged_ranges {
         stage_merged(other.range, &mut batch);
     }
     let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
@@ -267,7 +267,7 @@ pub(super) fn install(
 ) -> Result<(), StorageError> {
     let number = pieces.seal()?;
     let head = SnapshotHeader::take(pieces, state.range)?;
-    let _gate = state.writes.lock();
+    let _gate = state.write_mutex.lock();
     let current = state.descriptor();
     if current.frozen.is_some() && current == head.descriptor {
         // A frozen range has no new writes, and its rows may already belong to another range.
@@ -275,16 +275,16 @@ pub(super) fn install(
         return install_position(state, applied);
     }
     // Before writing the marker, so that a rejected snapshot changes nothing.
-    let merged_range = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
+    let merged_ranges = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, number, &applied)?;
     // Before the first row changes.
     state.invalidate_reads(false);
-    replace(&*state.engine, &head, &merged_range, &applied, pieces)?;
+    replace(&*state.engine, &head, &merged_ranges, &applied, pieces)?;
     pieces.discard();
-    for other in merged_range {
+    for other in merged_ranges {
         state.report_event(ReplicaEvent::Merged(other.range));
     }
-    take_over(state, head, applied)?;
+    reload_state(state, head, applied)?;
     state.report_event(ReplicaEvent::SnapshotInstalled(state.range));
     Ok(())
 }
@@ -301,7 +301,7 @@ fn mark(state: &RangeState, number: u64, applied: &AppliedState) -> Result<(), S
 }
 
 /// Updates the in-memory state to match the installed snapshot.
-fn take_over(
+fn reload_state(
     state: &RangeState,
     head: SnapshotHeader,
     applied: AppliedState,

@@ -159,7 +159,7 @@ impl IntentIndex {
     }
 
     /// Whether an intent of transaction `start` blocks a read by transaction `own` at `before`.
-    fn counts(&self, start: Timestamp, own: Timestamp, before: Timestamp) -> bool {
+    fn blocks_read(&self, start: Timestamp, own: Timestamp, before: Timestamp) -> bool {
         let above = || self.min_commits.get(&start);
         start != own && start < before && above().is_none_or(|above| *above < before)
     }
@@ -222,7 +222,7 @@ impl Intents {
         let (from, to) = (meta::intent(&span.start), meta::intent(&span.end));
         let mut rows = self.engine.snapshot().scan(Space::Meta, &from, &to, false);
         while let Some((key, stored)) = rows.next()? {
-            if !visit(meta::intent_key(&key), Intent::decode(stored)?) {
+            if !visit(meta::user_key_of_intent(&key), Intent::decode(stored)?) {
                 break;
             }
         }
@@ -314,7 +314,7 @@ impl Intents {
         }
         let suspects: Vec<(Timestamp, Bytes, Span)> = {
             let index_lock = self.index_lock.read();
-            let counts = |start| index_lock.counts(start, own, before);
+            let counts = |start| index_lock.blocks_read(start, own, before);
             let of_note = |(_, head): &(&Bytes, &IntentHeader)| counts(head.start);
             let found = match read {
                 ReadSpan::Point(key) => index_lock.by_key.get_key_value(key).filter(of_note),
@@ -419,7 +419,7 @@ impl Intents {
     }
 
     /// Up to `most` keys in `span` with an intent of the transaction, the first ones, in order.
-    pub(crate) fn of(
+    pub(crate) fn keys_of_txn(
         &self,
         start: Timestamp,
         span: &Span,

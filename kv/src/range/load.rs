@@ -45,7 +45,7 @@ pub struct RequestSource {
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     requests: AtomicU64,
-    /// Requests from other nodes since the last `look`.
+    /// Requests from other nodes since the last `update`.
     remote_requests: Mutex<BTreeMap<NodeId, u64>>,
     last_sample: Mutex<LastSample>,
     samples: Mutex<Samples>,
@@ -53,7 +53,7 @@ pub(crate) struct Load {
 
 #[derive(Debug, Default)]
 struct LastSample {
-    /// The request count at the last `look`.
+    /// The request count at the last `update`.
     requests: u64,
     /// Requests per second, smoothed.
     rate: f64,
@@ -115,14 +115,14 @@ impl Load {
         last_sample.rate as u64
     }
 
-    /// Requests per second, as of the last `look`.
+    /// Requests per second, as of the last `update`.
     pub(crate) fn per_second(&self) -> u64 {
         // The rate is non-negative and far below `u64::MAX`.
         self.last_sample.lock().rate as u64
     }
 
-    /// The node with the most requests as of the last `look`; `None` if the range is idle.
-    pub(crate) fn user(&self) -> Option<RequestSource> {
+    /// The node with the most requests as of the last `update`; `None` if the range is idle.
+    pub(crate) fn top_source(&self) -> Option<RequestSource> {
         let last_sample = self.last_sample.lock();
         let most = last_sample
             .recent_requests
@@ -233,7 +233,7 @@ mod tests {
                 load.note_remote_use(NodeId(2), other);
                 load.update(Duration::from_secs(1), NodeId(1));
             }
-            load.user()
+            load.top_source()
         };
         assert_eq!(seconds(1, 0, 0), None);
         let user = seconds(20, 10, 990).unwrap();

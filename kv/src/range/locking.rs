@@ -170,7 +170,7 @@ impl Replica {
     /// the first row whose wait times out.
     pub async fn lock_for_gateway(&self, asked: &LockRequest) -> Result<Vec<Locked>, Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let LockRequest {
             owner,
@@ -222,7 +222,7 @@ impl Replica {
     /// read immediately. A missing row is not locked, since there is nothing to update.
     pub async fn prefetch(&self, asked: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let (mut found, mut bytes) = (Vec::with_capacity(asked.rows.len()), 0);
         for PrefetchRow { key, through, lock } in &asked.rows {

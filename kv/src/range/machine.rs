@@ -44,7 +44,7 @@ struct Effects {
     safe_point: u64,
     /// Commands that update in-memory per-key state, in order, each with the commit timestamp of the versions
     /// it writes, if any.
-    noted: Vec<(Option<Timestamp>, Command)>,
+    to_publish: Vec<(Option<Timestamp>, Command)>,
     /// Latches to release.
     requests: Vec<(u64, u64)>,
     /// The staged descriptor, if changed, and the ranges split off.
@@ -140,7 +140,7 @@ impl RangeMachine {
         match &command.body {
             Body::Commit(writes) => {
                 let commit = self.stage_writes(writes, effects)?;
-                effects.noted.push((commit, command));
+                effects.to_publish.push((commit, command));
             }
             Body::Prewrite(prewrite) => {
                 let (start, primary) = (prewrite.start, &prewrite.primary);
@@ -153,9 +153,9 @@ impl RangeMachine {
                     let stored = Intent::encode(start, primary, value.as_deref(), mark);
                     effects.batch.put(Space::Meta, meta::intent(key), stored);
                 }
-                effects.noted.push((None, command));
+                effects.to_publish.push((None, command));
             }
-            Body::Close(close) => {
+            Body::ClearOpenMark(close) => {
                 let key = meta::intent(&close.primary);
                 effects.batch.put(Space::Meta, key, close.intent.clone());
             }
@@ -172,7 +172,7 @@ impl RangeMachine {
                     }
                     RecordChange::Removed => effects.batch.remove(Space::Meta, record),
                 }
-                effects.noted.push((commit, command));
+                effects.to_publish.push((commit, command));
             }
             Body::Split(split) => self.stage_split(split, effects),
             Body::Freeze(frozen) => self.stage_bounds(effects, |bounds| {
@@ -366,7 +366,7 @@ impl RangeMachine {
     fn publish_writes(&self, effects: &Effects) {
         let state = &self.state;
         let mut watched = true;
-        for (commit, command) in &effects.noted {
+        for (commit, command) in &effects.to_publish {
             let (writes, start) = match &command.body {
                 Body::Commit(writes) => (writes, None),
                 Body::Resolve(resolve) => (&resolve.writes, Some(resolve.start)),
@@ -419,7 +419,7 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Merge(_) => true,
         Body::AbortMerge(abort) => span.contains(&abort.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
-        Body::Close(close) => span.contains(&close.primary),
+        Body::ClearOpenMark(close) => span.contains(&close.primary),
         Body::Split(split) => span.contains(&split.key) && span.start < split.key,
         Body::Resolve(resolve) => {
             let decided = resolve.record == RecordChange::Stays || span.contains(&resolve.primary);
@@ -444,7 +444,7 @@ impl StateMachine for RangeMachine {
                 state.range
             )));
         }
-        let gate = state.writes.lock();
+        let gate = state.write_mutex.lock();
         let mut applied = state.applied();
         let mut effects = Effects {
             batch: WriteBatch::default(),
@@ -452,7 +452,7 @@ impl StateMachine for RangeMachine {
             window: state.window.load(Ordering::Acquire),
             announced: state.announced.load(Ordering::Acquire),
             safe_point: state.safe_point.load(Ordering::Acquire),
-            noted: Vec::new(),
+            to_publish: Vec::new(),
             requests: Vec::new(),
             descriptor: None,
             children: Vec::new(),
@@ -517,7 +517,9 @@ impl StateMachine for RangeMachine {
 
     fn apply_may_block(&self, entries: usize, bytes: usize) -> bool {
         // Garbage collection holds the lock while it removes versions.
-        takes_long(entries, bytes) || self.state.writes.is_locked() || self.state.engine.may_stall()
+        takes_long(entries, bytes)
+            || self.state.write_mutex.is_locked()
+            || self.state.engine.may_stall()
     }
 
     fn durable_applied(&self) -> Option<LogPosition> {

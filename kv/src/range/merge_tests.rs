@@ -210,7 +210,7 @@ fn a_range_that_absorbs_another_has_all_of_it() {
             .into_iter()
             .all(|key| stored(key).is_none())
     );
-    assert_eq!(stored(meta::closed(3)).unwrap()[..], [0xff; 8]);
+    assert_eq!(stored(meta::removed_replica(3)).unwrap()[..], [0xff; 8]);
     assert_eq!(stored(meta::merge_outcome(b"a", 3, 2)).unwrap(), "a");
 }
 
@@ -264,7 +264,7 @@ fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
     assert!(left_behind.state.intents.has(b"q", Timestamp(20)).unwrap());
     let stored = |key: Vec<u8>| behind.get(Space::Meta, &key).unwrap();
     assert_eq!(stored(meta::descriptor(3)), None);
-    assert_eq!(stored(meta::closed(3)).unwrap()[..], [0xff; 8]);
+    assert_eq!(stored(meta::removed_replica(3)).unwrap()[..], [0xff; 8]);
     assert_eq!(stored(meta::merge_outcome(b"a", 3, 2)).unwrap(), "a");
     // A late snapshot does not restore the merged range or its rows.
     send(&right, &mut right_behind).unwrap();

@@ -11,7 +11,7 @@ use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::meta;
 use crate::mvcc::{self, Intent, Mark, Outcome as Ending, Record};
-use crate::range::command::{Body, Close, RecordChange, Resolve};
+use crate::range::command::{Body, ClearOpenMark, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
 use crate::range::replica::{Refusal, Replica};
 use crate::range::two_phase::Evaluated;
@@ -123,8 +123,9 @@ impl Replica {
         push: Push,
     ) -> Result<Status, Refusal> {
         let now = self.runtime.monotonic();
-        let gives_up = self.state().heartbeats.is_lost(primary, start, now) || push != Push::Ask;
-        let evaluate = || self.evaluate_push(primary, start, push, gives_up);
+        let may_roll_back =
+            self.state().heartbeats.is_expired(primary, start, now) || push != Push::Ask;
+        let evaluate = || self.evaluate_push(primary, start, push, may_roll_back);
         let keys = Arc::from([primary.clone()]);
         let status = self.under_latches(&keys, evaluate).await?;
         if matches!(status, Status::Ended(_)) {
@@ -138,7 +139,7 @@ impl Replica {
         primary: &Bytes,
         start: Timestamp,
         push: Push,
-        gives_up: bool,
+        may_roll_back: bool,
     ) -> Result<Evaluated<Status>, Refusal> {
         self.holds_all(Some(primary), None)?;
         if let Some(ending) = self.ending(primary, start)? {
@@ -151,10 +152,10 @@ impl Replica {
         }
         let has = intent.is_some();
         let mark = intent.map(|intent| intent.mark);
-        let spares = !gives_up || push == Push::EndUnlessOpen;
+        let spares = !may_roll_back || push == Push::EndUnlessOpen;
         match mark {
             Some(Mark::Open) if spares => return Ok(Evaluated::Done(Status::Open)),
-            _ if !gives_up => return Ok(Evaluated::Done(Status::Pending)),
+            _ if !may_roll_back => return Ok(Evaluated::Done(Status::Pending)),
             Some(Mark::Async { from, others }) if push != Push::EndFenced => {
                 return Ok(Evaluated::Done(Status::AsyncUndecided { from, others }));
             }
@@ -218,11 +219,11 @@ impl Replica {
                 return Ok(Evaluated::Done(()));
             }
             let value = intent.value.as_deref();
-            let close = Close {
+            let close = ClearOpenMark {
                 primary: primary.clone(),
                 intent: Intent::encode(start, primary, value, &Mark::None),
             };
-            Ok(Evaluated::Replicate(Body::Close(close), start, ()))
+            Ok(Evaluated::Replicate(Body::ClearOpenMark(close), start, ()))
         };
         let keys = Arc::from([primary.clone()]);
         self.under_latches(&keys, evaluate).await
@@ -235,7 +236,7 @@ impl Replica {
     }
 
     /// Removes the record of a transaction that has no intents any more.
-    pub async fn forget(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
+    pub async fn remove_record(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
         let evaluate = || {
             self.holds_all(Some(primary), None)?;
             if self.record(primary, start)?.is_none() {

@@ -60,7 +60,7 @@ pub(crate) struct RecentWrites {
     /// The newest small commit of rows of tables.
     last_small: Timestamp,
     /// Upper bound of the commits that were applied but not recorded.
-    before: Option<Timestamp>,
+    unrecorded_ceiling: Option<Timestamp>,
 }
 
 impl RecentWrites {
@@ -115,7 +115,7 @@ impl RecentWrites {
             since: self.since.map(|since| since.max(self.last)),
             last: self.last,
             last_small: self.last_small,
-            before: self.before,
+            unrecorded_ceiling: self.unrecorded_ceiling,
             ..Self::default()
         };
     }
@@ -143,12 +143,12 @@ impl RecentWrites {
 
     /// Records that every commit applied so far is at or below `now`.
     pub(crate) fn set_ceiling(&mut self, now: Timestamp) {
-        self.before.get_or_insert(now);
+        self.unrecorded_ceiling.get_or_insert(now);
     }
 
     /// Nothing at all was written after this; `None` when that is not known.
     pub(crate) fn quiet_from(&self) -> Option<Timestamp> {
-        self.before.map(|before| before.max(self.last))
+        self.unrecorded_ceiling.map(|before| before.max(self.last))
     }
 
     /// Whether a small transaction has written rows of tables after `at`.

@@ -132,12 +132,15 @@ impl Replica {
 
     /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::NotLeader`] as soon as another
     /// leader is known.
-    pub async fn lead(&self) -> Result<Leadership, Refusal> {
-        self.lead_within(self.time_limit).await
+    pub async fn await_leadership(&self) -> Result<Leadership, Refusal> {
+        self.await_leadership_within(self.time_limit).await
     }
 
-    /// [`Self::lead`] with the time that is left of a request's deadline.
-    pub(crate) async fn lead_within(&self, timeout: Duration) -> Result<Leadership, Refusal> {
+    /// [`Self::await_leadership`] with the time that is left of a request's deadline.
+    pub(crate) async fn await_leadership_within(
+        &self,
+        timeout: Duration,
+    ) -> Result<Leadership, Refusal> {
         if let Some(leadership) = self.leadership() {
             return Ok(leadership);
         }
@@ -200,7 +203,7 @@ impl Replica {
     /// The value of `key` as of `at`, if that needs no waiting: this replica leads, and no latch or intent
     /// blocks the read.
     pub fn try_get(&self, key: &[u8], at: Timestamp) -> Option<Result<Option<Bytes>, Error>> {
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         self.leadership()?;
         if !self.state.contains(key) {
             return None;
@@ -220,20 +223,20 @@ impl Replica {
         let value = self
             .check_history(at)
             .and_then(|()| mvcc::get(&*self.state.engine, key, at));
-        (replaced == self.replaced()).then_some(value)
+        (replaced == self.rows_epoch()).then_some(value)
     }
 
     /// A counter that reads load before checking leadership and compare after reading.
     ///
     /// Invariant: while it is unchanged, the rows are those the leader had, or newer: only a non-leader
     /// installs snapshots.
-    pub(super) fn replaced(&self) -> u64 {
+    pub(super) fn rows_epoch(&self) -> u64 {
         self.state.rows_epoch.load(Ordering::SeqCst)
     }
 
-    /// Rejects a read if [`Self::replaced`] no longer equals `before`.
-    pub(super) fn not_replaced(&self, before: u64) -> Result<(), Refusal> {
-        if self.replaced() == before {
+    /// Rejects a read if [`Self::rows_epoch`] no longer equals `before`.
+    pub(super) fn check_rows_epoch(&self, before: u64) -> Result<(), Refusal> {
+        if self.rows_epoch() == before {
             Ok(())
         } else {
             Err(Refusal::Moved)
@@ -243,12 +246,12 @@ impl Replica {
     /// The value of `key` as of `at`.
     pub async fn get(&self, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Refusal> {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         self.prepare_read(&span, NO_TXN, at).await?;
         self.state.load.note(key);
         self.check_history(at)?;
         let value = mvcc::get(&*self.state.engine, key, at)?;
-        self.not_replaced(replaced)?;
+        self.check_rows_epoch(replaced)?;
         Ok(value)
     }
 
@@ -274,7 +277,7 @@ impl Replica {
         at: Timestamp,
     ) -> Result<(), Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         if !self.state.latches.is_empty() {
             self.wait_for_commits(span, at).await?;
@@ -323,12 +326,12 @@ impl Replica {
         at: Timestamp,
     ) -> Result<VersionScan, Refusal> {
         let read = ReadSpan::Range(span.clone());
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         self.prepare_read(&read, NO_TXN, at).await?;
         self.state.load.note(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
-        self.not_replaced(replaced)?;
+        self.check_rows_epoch(replaced)?;
         Ok(VersionScan::new(
             snapshot,
             &span.start,
@@ -392,7 +395,7 @@ impl Replica {
         upto: Timestamp,
         timestamps: &dyn TimestampSource,
     ) -> Result<(), Refusal> {
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         for read in reads {
             self.prepare_read(&read.span, own, upto).await?;
             // Tombstones written since the read may have been collected: the safe point can pass a
@@ -403,7 +406,7 @@ impl Replica {
             return Ok(());
         }
         evaluate::validate(&self.state, reads, timestamps)?;
-        self.not_replaced(replaced)
+        self.check_rows_epoch(replaced)
     }
 
     /// When `key` was last written, once every commit at or below `upto` is applied.
@@ -412,11 +415,11 @@ impl Replica {
         key: &Bytes,
         upto: Timestamp,
     ) -> Result<Option<Timestamp>, Refusal> {
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         self.prepare_read(&ReadSpan::Point(key.clone()), NO_TXN, upto)
             .await?;
         let newest = mvcc::newest(&*self.state.engine, key)?;
-        self.not_replaced(replaced)?;
+        self.check_rows_epoch(replaced)?;
         Ok(newest.map(|newest| newest.commit))
     }
 
@@ -431,7 +434,7 @@ impl Replica {
         &self,
         keys: &[Bytes],
     ) -> Option<Result<Vec<Option<Timestamp>>, Error>> {
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         self.leadership()?;
         let (first, last) = (keys.first()?, keys.last()?);
         if !self.state.contains(first) || !self.state.contains(last) {
@@ -462,7 +465,7 @@ impl Replica {
             Ok(newest.map(|newest| newest.commit))
         });
         let written = written.collect();
-        (replaced == self.replaced()).then_some(written)
+        (replaced == self.rows_epoch()).then_some(written)
     }
 
     /// Commits a transaction whose writes and reads lie in this range, exactly once. `again` marks a retry of
@@ -524,7 +527,7 @@ impl Replica {
         retry: bool,
     ) -> Result<Attempt, Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let reads = request.reads.iter().map(|read| read.span.clone()).collect();
         let latches = LatchRequest {
@@ -673,7 +676,7 @@ impl Replica {
     /// reads would stop too.
     pub(crate) async fn propose(&self, body: Body) -> Result<Leadership, Refusal> {
         check_keys(&body)?;
-        let leadership = self.lead().await?;
+        let leadership = self.await_leadership().await?;
         let generation = self.state.descriptor.read().generation;
         let command = Command {
             term: leadership.term,
@@ -725,7 +728,7 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
         // evaluation, and its latches block any change of the bounds until it is applied. They also block
         // readers and other requests until then.
         Ok(Committed::Unapplied) => {
-            guard.acknowledged();
+            guard.mark_acknowledged();
             Ok(Sent::Done)
         }
         Ok(Committed::Applied(done)) => match Outcome::decode(&done.reply) {

@@ -1,6 +1,6 @@
 //! Range splits and merges.
 //!
-//! [`crate::db`] merges a range into its left neighbour in three steps:
+//! [`crate::store`] merges a range into its left neighbour in three steps:
 //!
 //! 1. [`Replica::freeze`]: the right range stops serving reads and writes.
 //! 2. All its members, which are on the same nodes as those of the left range, durably apply the freeze.
@@ -81,7 +81,7 @@ impl Replica {
     /// Invariant: no write to the moved keys is in flight: the split latches the whole range from evaluation
     /// to apply.
     pub async fn split(&self, key: &Bytes, child: u64) -> Result<(), Refusal> {
-        let (guard, leadership) = self.alone().await?;
+        let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if !before.serves(key) || before.span.start == *key {
             return Err(Refusal::Moved);
@@ -101,13 +101,13 @@ impl Replica {
     /// starts before the thaw.
     pub async fn freeze(&self, frozen: &Frozen) -> Result<FrozenRange, Refusal> {
         let range = self.state().range;
-        let Ok(_one) = self.state().reshaping.try_lock() else {
+        let Ok(_reshaping) = self.state().reshaping.try_lock() else {
             return Err(unavailable(format!("range {range} is being changed")));
         };
         if self.state().planted.has(Fault::SkipFreeze) {
             return Ok(self.frozen_range(frozen));
         }
-        let (guard, leadership) = self.alone().await?;
+        let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if before.frozen.as_ref() == Some(frozen) {
             return Ok(self.frozen_range(frozen));
@@ -151,7 +151,7 @@ impl Replica {
         if self.state().descriptor().generation > generation {
             return Ok(());
         }
-        let (guard, leadership) = self.alone().await?;
+        let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if before.generation != generation || before.frozen.is_none() {
             return Ok(());
@@ -168,7 +168,7 @@ impl Replica {
         membership: LogPosition,
     ) -> Result<(), Refusal> {
         let right = other.descriptor();
-        let (guard, leadership) = self.alone().await?;
+        let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if before.frozen.is_some() || before.span.end != right.span.start {
             return Err(Refusal::Moved);
@@ -196,7 +196,7 @@ impl Replica {
     }
 
     /// The outcome of the merge attempt `attempt`. Aborts the merge if no outcome is recorded yet.
-    pub async fn merge_outcome(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Refusal> {
+    pub async fn decide_merge(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Refusal> {
         let keys: Arc<[Bytes]> = Arc::from([attempt.start.clone()]);
         let evaluate = || {
             self.holds_all(Some(&attempt.start), None)?;
@@ -227,9 +227,9 @@ impl Replica {
     ///
     /// Invariant: at most one change of the bounds is between evaluation and apply. The read latch on
     /// the span excludes writers only; [`BOUNDS_LATCH`] excludes other changes.
-    async fn alone(&self) -> Result<(LatchGuard, Leadership), Refusal> {
+    async fn latch_range(&self) -> Result<(LatchGuard, Leadership), Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let span = self.state().descriptor().span;
         let waits = !self.state().planted.has(Fault::SkipBounds);
@@ -240,7 +240,7 @@ impl Replica {
         };
         let guard = self.latched(latches).await;
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
-            return Err(self.has_changed_leader());
+            return Err(self.leader_changed_error());
         };
         // A merge may have widened the range during the wait.
         if self.state().descriptor().span.end > span.end {
@@ -249,7 +249,7 @@ impl Replica {
         Ok((guard, leadership))
     }
 
-    fn has_changed_leader(&self) -> Refusal {
+    fn leader_changed_error(&self) -> Refusal {
         let range = self.state().range;
         unavailable(format!("range {range} has changed leader"))
     }
@@ -264,7 +264,7 @@ impl Replica {
     ) -> Result<(), Refusal> {
         match self.send(guard, leadership, body).await? {
             Sent::Done => {}
-            Sent::Refused => return Err(self.has_changed_leader()),
+            Sent::Refused => return Err(self.leader_changed_error()),
             Sent::Unknown => return Err(Error::Ambiguous.into()),
         }
         let applied = async {

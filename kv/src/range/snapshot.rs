@@ -24,7 +24,7 @@ const INTENT: u8 = 3;
 const RECORD: u8 = 4;
 const MERGE_OUTCOME: u8 = 5;
 /// Bytes before the descriptor.
-const NUMBERS: usize = 24;
+const DESCRIPTOR_OFFSET: usize = 24;
 
 /// A view of a replica at one applied position.
 pub(super) struct ReplicaView {
@@ -107,7 +107,7 @@ impl SnapshotSource for ReplicaView {
         sink: &mut dyn FnMut(Bytes) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let descriptor = self.descriptor.encode();
-        let mut head = BytesMut::with_capacity(descriptor.len() + NUMBERS);
+        let mut head = BytesMut::with_capacity(descriptor.len() + DESCRIPTOR_OFFSET);
         head.put_u64(self.window);
         head.put_u64(self.announced);
         head.put_u64(self.safe_point);
@@ -140,7 +140,7 @@ impl SnapshotSource for ReplicaView {
 
 /// Decodes the descriptor from a snapshot's first chunk.
 pub(crate) fn bounds(first: &Bytes) -> Option<Descriptor> {
-    Descriptor::decode(first.get(NUMBERS..)?).ok()
+    Descriptor::decode(first.get(DESCRIPTOR_OFFSET..)?).ok()
 }
 
 /// The error for a malformed snapshot.

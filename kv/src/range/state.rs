@@ -62,7 +62,7 @@ pub struct RangeState {
     pub(crate) safe_point: AtomicU64,
     /// Held while something is written to the engine: applies and garbage collection exclude
     /// each other.
-    pub(crate) writes: Mutex<()>,
+    pub(crate) write_mutex: Mutex<()>,
     pub(crate) applied: Mutex<AppliedState>,
     pub(crate) durable: Mutex<Option<LogPosition>>,
     /// Bytes of rows written since the range was measured.
@@ -173,7 +173,7 @@ impl RangeState {
             window: AtomicU64::new(window),
             announced: AtomicU64::new(announced),
             safe_point: AtomicU64::new(safe_point),
-            writes: Mutex::default(),
+            write_mutex: Mutex::default(),
             applied: Mutex::new(applied),
             durable: Mutex::new(None),
             written: AtomicU64::new(0),
@@ -272,7 +272,7 @@ impl RangeState {
     }
 
     /// Updates the bounds that an uninitialized replica expects.
-    pub(crate) fn await_instead(&self, descriptor: Descriptor) {
+    pub(crate) fn set_expected_bounds(&self, descriptor: Descriptor) {
         *self.awaited.lock() = Some(descriptor);
     }
 
@@ -317,15 +317,20 @@ impl RangeState {
     }
 
     /// The closed timestamp: all commits up to it are applied here.
-    pub(crate) fn closed(&self) -> Timestamp {
+    pub(crate) fn closed_timestamp(&self) -> Timestamp {
         Timestamp(self.closed.load(Ordering::Acquire))
     }
 
     /// Advances the closed timestamp to `upto` if the entry at `index` is applied. Returns `None` if the
     /// caller must retry, and false if the range is frozen or no longer at `generation`.
-    pub(crate) fn close(&self, upto: Timestamp, index: u64, generation: u64) -> Option<bool> {
+    pub(crate) fn advance_closed_timestamp(
+        &self,
+        upto: Timestamp,
+        index: u64,
+        generation: u64,
+    ) -> Option<bool> {
         // Under the lock: no snapshot is being installed.
-        let _gate = self.writes.try_lock()?;
+        let _gate = self.write_mutex.try_lock()?;
         let applied = self.applied.lock().position;
         if applied.is_none_or(|applied| applied.index < index) {
             return None;
@@ -347,9 +352,9 @@ impl RangeState {
     }
 
     /// Reports an event to the node.
-    pub(crate) fn report_event(&self, events: ReplicaEvent) {
+    pub(crate) fn report_event(&self, event: ReplicaEvent) {
         // The receiver is gone during shutdown; the next start finds the change in the store.
-        let _ = self.events.send(events);
+        let _ = self.events.send(event);
     }
 
     /// Signals that cluster metadata may have changed.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::concurrency::ReadSpan;
 use crate::error::Error;
 use crate::keys::Span;
-use crate::range::erase::versions;
+use crate::range::erase::version_spans;
 use crate::range::replica::{Refusal, Replica};
 use crate::storage::Space;
 
@@ -44,7 +44,7 @@ impl Replica {
         let engine = Arc::clone(&self.state().engine);
         let measure = move || {
             let mut stored = StoredBytes::default();
-            for (space, from, to) in versions(&span) {
+            for (space, from, to) in version_spans(&span) {
                 let bytes = engine.span_bytes(space, &from, &to)?;
                 match space {
                     Space::History => stored.history += bytes,

@@ -10,7 +10,7 @@ use pontoon_raft::{
 };
 use proptest::prelude::*;
 
-use super::command::{Close, Merge, Prewrite, RecordChange, Resolve, Split};
+use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::*;
 use crate::keys::Span;
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
@@ -525,7 +525,7 @@ proptest! {
                     _ => Mark::Async { from: Timestamp(numbers.1), others: keys.into() },
                 },
             }),
-            12 => Body::Close(Close {
+            12 => Body::ClearOpenMark(ClearOpenMark {
                 intent: keys.last().cloned().unwrap_or_default(),
                 primary,
             }),

@@ -171,7 +171,7 @@ impl Replica {
         evaluate: &impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<(Sent, Option<T>), Refusal> {
         if self.leadership().is_none() {
-            self.lead().await?;
+            self.await_leadership().await?;
         }
         let latches = LatchRequest {
             writes: Arc::clone(keys),
@@ -182,13 +182,13 @@ impl Replica {
             Some(timestamps) => timestamps.next().await?,
             None => Moment::without_announcements(Timestamp::ZERO),
         };
-        let replaced = self.replaced();
+        let replaced = self.rows_epoch();
         // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok((Sent::Refused, None));
         };
         let evaluated = evaluate(moment);
-        if replaced != self.replaced() {
+        if replaced != self.rows_epoch() {
             return Ok((Sent::Refused, None));
         }
         match evaluated? {
@@ -284,8 +284,8 @@ impl Replica {
             writes,
             by,
         } = request;
-        let all = matches!(by, DecidedBy::AllIntents { .. });
-        if !all && !writes.contains_key(primary) {
+        let is_async = matches!(by, DecidedBy::AllIntents { .. });
+        if !is_async && !writes.contains_key(primary) {
             return Ok(());
         }
         // Below the safe point the record of a rollback may be gone.
@@ -296,7 +296,7 @@ impl Replica {
             return Ok(());
         }
         let fenced = |key: &Bytes| Ok::<_, Error>(self.record(key, *start)?.is_some());
-        if !all {
+        if !is_async {
             let has_primary = writes.contains_key(primary);
             return if has_primary && fenced(primary)? {
                 Err(conflict())
@@ -446,7 +446,7 @@ impl Replica {
         let mut from = span.start.clone();
         loop {
             if self.leadership().is_none() {
-                self.lead().await?;
+                self.await_leadership().await?;
             }
             let Some(mut here) = self.state().descriptor().span.common(span) else {
                 return Err(Refusal::Moved);
@@ -457,7 +457,10 @@ impl Replica {
                 self.wait_for_commits(&in_progress, Timestamp::MAX).await?;
             }
             let leads = self.leadership().is_some();
-            let keys = self.state().intents.of(start, &here, RESOLVED_MAX)?;
+            let keys = self
+                .state()
+                .intents
+                .keys_of_txn(start, &here, RESOLVED_MAX)?;
             let Some(first) = keys.first() else {
                 let holds = self.state().holds(&ReadSpan::Range(span.clone()));
                 match (leads, holds) {

@@ -21,7 +21,7 @@ impl Evaluate for SplitRange {
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         // The split may already have happened.
         if leader.replica.state().descriptor().span.start != self.key {
-            leader.replica.lead().await?;
+            leader.replica.await_leadership().await?;
             leader.replica.split(&self.key, self.child).await?;
         }
         Ok(())
@@ -48,7 +48,7 @@ impl Evaluate for DecideMerge {
     type Reply = MergeOutcome;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.merge_outcome(&self.0).await
+        leader.replica.decide_merge(&self.0).await
     }
 }
 
@@ -63,7 +63,7 @@ impl Evaluate for Thaw {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.lead().await?;
+        leader.replica.await_leadership().await?;
         leader.replica.thaw(self.generation).await?;
         Ok(())
     }

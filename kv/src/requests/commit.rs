@@ -193,6 +193,9 @@ impl Evaluate for RemoveRecord {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
-        leader.replica.forget(&self.primary, self.start).await
+        leader
+            .replica
+            .remove_record(&self.primary, self.start)
+            .await
     }
 }

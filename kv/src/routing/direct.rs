@@ -38,11 +38,11 @@ impl Router {
         let Some(replica) = route.local_replica() else {
             return;
         };
-        if self.leads(replica) || at <= replica.state().closed() {
+        if self.leads(replica) || at <= replica.state().closed_timestamp() {
             return;
         }
         if let Ok((upto, entry)) = self.send(route, CloseTimestamp, deadline).await {
-            replica.close(upto, entry).await;
+            replica.adopt_closed_timestamp(upto, entry).await;
         }
     }
 

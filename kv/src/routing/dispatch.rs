@@ -69,7 +69,9 @@ impl Router {
         };
         if replica.leadership().is_none() {
             let began = self.runtime.monotonic();
-            let elected = replica.lead_within(deadline.attempt_timeout(began)).boxed();
+            let elected = replica
+                .await_leadership_within(deadline.attempt_timeout(began))
+                .boxed();
             elected.await.inspect_err(|_| {
                 deadline.after_failure(began);
             })?;
@@ -209,17 +211,17 @@ impl Router {
         matches!(self.route(&first), Ok(Route::Remote(_)))
     }
 
-    /// Retries `what` until the deadline while it fails because a range or its leader has moved.
+    /// Retries `operation` until the deadline while it fails because a range or its leader has moved.
     pub(crate) async fn while_ranges_move<T, F>(
         &self,
         deadline: &Deadline,
-        mut what: impl FnMut() -> F,
+        mut operation: impl FnMut() -> F,
     ) -> Result<T, Refusal>
     where
         F: Future<Output = Result<T, Refusal>>,
     {
         loop {
-            match what().await {
+            match operation().await {
                 Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
@@ -281,7 +283,7 @@ impl Router {
                 }
                 _ => {
                     replica
-                        .lead_within(time_limit)
+                        .await_leadership_within(time_limit)
                         .await
                         .map_err(PeerError::Refused)?;
                     let served = request.clone().evaluate(self.leader(replica)).await;

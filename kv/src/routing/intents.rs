@@ -268,19 +268,19 @@ impl Router {
             .map_err(into_error)
     }
 
-    /// Retries `what` while ranges move, or while it is blocked by intents of transactions that may
+    /// Retries `operation` while ranges move, or while it is blocked by intents of transactions that may
     /// have committed at or before `upto`.
     pub(crate) async fn retry_past_intents<T, F>(
         &self,
         upto: Timestamp,
         deadline: &Deadline,
-        mut what: impl FnMut() -> F,
+        mut operation: impl FnMut() -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Refusal>>,
     {
         loop {
-            match what().await {
+            match operation().await {
                 Ok(done) => return Ok(done),
                 Err(Refusal::Moved | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
@@ -402,13 +402,13 @@ impl Router {
         if !replica.leads() || replica.state().is_frozen() {
             return Ok(());
         }
-        let gone = PushPolicy {
+        let policy = PushPolicy {
             upto: Timestamp::MAX,
             force: false,
         };
         for foreign in replica.state().intents.older_than(before, SWEPT_MAX)? {
             // If the transaction is still live, the next sweep checks it again.
-            self.push_intent(&foreign, gone, ENTRIES_PER_REQUEST_MAX)
+            self.push_intent(&foreign, policy, ENTRIES_PER_REQUEST_MAX)
                 .await?;
         }
         let safe_point = replica.state().safe_point();

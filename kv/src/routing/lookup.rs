@@ -96,7 +96,7 @@ impl Router {
 
     /// The address of range 1, as reported by the coordinator.
     fn system_address(&self) -> Option<Arc<RemoteRange>> {
-        let members = self.view_cache.system();
+        let members = self.view_cache.system_members();
         if members.is_empty() {
             return None;
         }

@@ -27,7 +27,7 @@ impl Router {
     /// Sends a request to `node`, which may be this one.
     pub(crate) async fn call_node(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
         if node == self.me.place.node {
-            let local = self.local.get().and_then(Weak::upgrade);
+            let local = self.local_handler.get().and_then(Weak::upgrade);
             return local.ok_or_else(shutting_down)?.handle(call).await;
         }
         let Some(peers) = &self.peers else {
@@ -88,7 +88,7 @@ impl Router {
 
     /// The next remote node to try as the coordinator.
     pub(crate) fn next_coordinator(&self) -> Option<Recipient> {
-        let system = self.system();
+        let system = self.system_replica();
         let leader = system.and_then(|system| system.group().leader_hint());
         let (hint, me) = (leader.map(|leader| leader.place.node), self.me.place.node);
         self.coordinator_hint.next(hint, &self.view_cache, Some(me))
@@ -96,7 +96,7 @@ impl Router {
 
     /// Rejects a coordinator-only request, with a leader hint, if range 1 is led elsewhere.
     pub(crate) fn check_coordinator(&self) -> Result<(), Refusal> {
-        let Some(system) = self.system() else {
+        let Some(system) = self.system_replica() else {
             return Err(Refusal::NotLeader(None));
         };
         if system.leadership().is_some() {
@@ -115,7 +115,7 @@ impl Router {
     /// # Errors
     /// [`Refusal::NotLeader`], with the coordinator if it is known.
     pub(crate) fn coordinating(&self) -> Result<(Arc<Replica>, Leadership), Refusal> {
-        let system = self.system().ok_or(Refusal::NotLeader(None))?;
+        let system = self.system_replica().ok_or(Refusal::NotLeader(None))?;
         if let Some(leadership) = system.leadership() {
             return Ok((system, leadership));
         }
@@ -125,7 +125,7 @@ impl Router {
     }
 
     /// Applies a range change immediately, on `leader`. For tests and operators.
-    pub async fn alter(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
+    pub async fn change_range(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
         let done = self.call_node(leader, Call::Change(change)).await;
         done.map(|_| ()).map_err(into_error)
     }

@@ -20,7 +20,7 @@ pub struct Router {
     /// For tasks that outlive the call that starts them.
     pub(crate) myself: Weak<Self>,
     /// Handles the requests that this node sends to itself.
-    pub(crate) local: OnceLock<Weak<dyn CallHandler>>,
+    pub(crate) local_handler: OnceLock<Weak<dyn CallHandler>>,
     pub(crate) config: DbConfig,
     pub(crate) runtime: Runtime,
     pub(crate) me: Peer,
@@ -58,7 +58,7 @@ impl Router {
     }
 
     /// The replica of range 1, if it is on this node.
-    pub(crate) fn system(&self) -> Option<Arc<Replica>> {
+    pub(crate) fn system_replica(&self) -> Option<Arc<Replica>> {
         self.ranges.of(SYSTEM_RANGE)
     }
 

@@ -37,8 +37,8 @@ pub struct OracleService {
     /// One refill at a time.
     refilling: Mutex<()>,
     /// The background task was asked to refill.
-    asked: AtomicBool,
-    ask: Notify,
+    refill_requested: AtomicBool,
+    refill_wake: Notify,
     pub(crate) planted: Planted,
 }
 
@@ -50,8 +50,8 @@ impl OracleService {
             window: Window::default(),
             clock,
             refilling: Mutex::default(),
-            asked: AtomicBool::new(false),
-            ask: Notify::new(),
+            refill_requested: AtomicBool::new(false),
+            refill_wake: Notify::new(),
             planted: Planted::default(),
         })
     }
@@ -62,7 +62,7 @@ impl OracleService {
     }
 
     /// Replaces the local replica of range 1.
-    pub(crate) fn found(&self, replica: Arc<Replica>) {
+    pub(crate) fn set_replica(&self, replica: Arc<Replica>) {
         *self.replica.write() = Some(replica);
     }
 
@@ -102,8 +102,10 @@ impl OracleService {
         let term = self.replica.read().as_ref()?.leadership()?.term;
         let wall_ms = self.clock.wall_ms();
         let taken = take(&self.window, term, wall_ms)?;
-        if self.window.wants_refill(term, wall_ms) && !self.asked.swap(true, Ordering::Relaxed) {
-            self.ask.notify_one();
+        if self.window.wants_refill(term, wall_ms)
+            && !self.refill_requested.swap(true, Ordering::Relaxed)
+        {
+            self.refill_wake.notify_one();
         }
         Some(taken)
     }
@@ -118,7 +120,7 @@ impl OracleService {
     ///
     /// Invariant: it is replicated in the term that issues it before any commit uses it, so that
     /// every later leader announces it too.
-    pub(crate) async fn announced(&self) -> Result<Timestamp, Error> {
+    pub(crate) async fn next_announced(&self) -> Result<Timestamp, Error> {
         if self.planted.has(Fault::SkipAnnouncing) {
             return Ok(self.next_block(1).await?.at);
         }
@@ -155,9 +157,9 @@ impl OracleService {
 
     /// Replicates a new bound and opens the window up to it.
     async fn refill(&self) -> Result<(), Error> {
-        let _one = self.refilling.lock().await;
+        let _guard = self.refilling.lock().await;
         let replica = self.replica()?;
-        let term = replica.lead().await.map_err(into_error)?.term;
+        let term = replica.await_leadership().await.map_err(into_error)?.term;
         let wall_ms = self.clock.wall_ms();
         if !self.window.wants_refill(term, wall_ms) {
             return Ok(());
@@ -182,11 +184,11 @@ impl OracleService {
     /// Refills the window before it runs out. Never returns.
     pub(crate) async fn refill_window(self: Arc<Self>) {
         loop {
-            self.ask.notified().await;
+            self.refill_wake.notified().await;
             if let Err(error) = self.refill().await {
                 tracing::debug!(%error, "could not refill the window of timestamps");
             }
-            self.asked.store(false, Ordering::Relaxed);
+            self.refill_requested.store(false, Ordering::Relaxed);
         }
     }
 }
@@ -210,7 +212,7 @@ impl TimestampSource for OracleService {
     }
 
     fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        self.announced().boxed()
+        self.next_announced().boxed()
     }
 }
 
@@ -242,7 +244,7 @@ struct OracleClient {
 struct Queue {
     waiting: Vec<oneshot::Sender<Result<Moment, Error>>>,
     /// A task is serving the queue.
-    asked: bool,
+    is_served: bool,
 }
 
 impl ClusterTimestamps {
@@ -299,7 +301,7 @@ impl TimestampSource for ClusterTimestamps {
             let first = {
                 let mut queue = self.inner.queue.lock();
                 queue.waiting.push(sender);
-                !std::mem::replace(&mut queue.asked, true)
+                !std::mem::replace(&mut queue.is_served, true)
             };
             if first {
                 // A separate task, so that cancelling this caller does not affect the other waiters.
@@ -337,23 +339,23 @@ impl OracleClient {
             let waiting = {
                 let mut queue = self.queue.lock();
                 if queue.waiting.is_empty() {
-                    queue.asked = false;
+                    queue.is_served = false;
                     return;
                 }
-                let now = queue.waiting.len().min(BATCH_MAX);
-                let later = queue.waiting.split_off(now);
+                let batch_len = queue.waiting.len().min(BATCH_MAX);
+                let later = queue.waiting.split_off(batch_len);
                 std::mem::replace(&mut queue.waiting, later)
             };
             let count = u32::try_from(waiting.len()).unwrap_or(1);
             let answer = self.ask(OracleRequest::Block(count)).await;
-            for (n, waits) in (0..).zip(waiting) {
+            for (n, waiter) in (0..).zip(waiting) {
                 // Each caller gets a distinct timestamp, because it is also the transaction id.
                 let own = answer.clone().map(|Moment { at, announced }| Moment {
                     at: Timestamp(at.0 + n),
                     announced,
                 });
                 // The caller may have been cancelled.
-                let _ = waits.send(own);
+                let _ = waiter.send(own);
             }
         }
     }
@@ -391,7 +393,7 @@ impl OracleClient {
                 OracleRequest::Block(count) => self.local.next_block(count).await,
                 OracleRequest::Announced => self
                     .local
-                    .announced()
+                    .next_announced()
                     .await
                     .map(Moment::without_announcements),
             }

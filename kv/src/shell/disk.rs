@@ -136,7 +136,7 @@ pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
 /// Preallocates disk blocks for the engine's journal.
 ///
 /// fjall creates its journal as a sparse file, so any write may hit a full disk, which poisons the
-/// database. A write that has reserved space with [`Self::take`] finds its blocks already
+/// database. A write that has reserved space with [`Self::reserve`] finds its blocks already
 /// allocated.
 ///
 /// Not covered: the first writes to a journal that fjall has created since the last check.
@@ -178,7 +178,7 @@ impl JournalSpace {
 
     /// Reserves `bytes` of preallocated space. Blocks while the disk is too full to provide them,
     /// which is safe because nothing has been written yet.
-    pub(crate) fn take(&self, bytes: u64) {
+    pub(crate) fn reserve(&self, bytes: u64) {
         let mut ahead = self.state.lock();
         while ahead.left < bytes.saturating_add(JOURNAL_SLACK) {
             let wanted = bytes.saturating_add(JOURNAL_AHEAD);
@@ -291,10 +291,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let room = JournalSpace::new(directory.path());
         // There is no journal yet: it cannot be opened.
-        room.take(1);
+        room.reserve(1);
         let journal = directory.path().join("1.jnl");
         File::create(&journal).unwrap();
-        room.take(JOURNAL_AHEAD);
+        room.reserve(JOURNAL_AHEAD);
         let blocks = fs::metadata(&journal).unwrap().blocks() * 512;
         assert!(blocks >= JOURNAL_AHEAD, "{blocks} bytes are allocated");
     }

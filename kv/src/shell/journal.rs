@@ -164,14 +164,14 @@ impl<R: BufRead> Batches<R> {
                     sum.update(lengths);
                 }
                 let (key, stored) = (u16::from_le_bytes(key), u32::from_le_bytes(stored));
-                self.pass(u64::from(key) + u64::from(stored), sum)?;
+                self.hash_bytes(u64::from(key) + u64::from(stored), sum)?;
                 Ok(true)
             }
             _ => Ok(false),
         }
     }
 
-    fn pass(&mut self, mut left: u64, sum: &mut Xxh3) -> io::Result<()> {
+    fn hash_bytes(&mut self, mut left: u64, sum: &mut Xxh3) -> io::Result<()> {
         while left > 0 {
             let piece = self.from.fill_buf()?;
             let length = usize::try_from(left).unwrap_or(usize::MAX);

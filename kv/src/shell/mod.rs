@@ -186,11 +186,11 @@ pub(crate) fn random_id() -> u64 {
     rand::random::<u64>() >> 1 | 1
 }
 
-/// Blocks the thread until `is_so` returns true; returns false on timeout.
-pub(crate) fn wait_for(at_most: Duration, is_so: impl Fn() -> bool) -> bool {
+/// Blocks the thread until `condition` returns true; returns false on timeout.
+pub(crate) fn wait_for(at_most: Duration, condition: impl Fn() -> bool) -> bool {
     const STEP: Duration = Duration::from_millis(1);
     let mut left = at_most;
-    while !is_so() {
+    while !condition() {
         if left < STEP {
             return false;
         }

@@ -40,7 +40,7 @@ struct FileSpooled {
 }
 
 enum State {
-    Written(BufWriter<File>),
+    Writing(BufWriter<File>),
     Sealed(BufReader<File>),
 }
 
@@ -56,7 +56,7 @@ fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
 }
 
 /// Parses the group and the number from a file name.
-fn of_name(name: &str) -> Option<(GroupId, u64)> {
+fn parse_file_name(name: &str) -> Option<(GroupId, u64)> {
     let (group, number) = name.strip_suffix(".snapshot")?.split_once('-')?;
     Some((GroupId(group.parse().ok()?), number.parse().ok()?))
 }
@@ -76,7 +76,8 @@ impl FileSpool {
     }
 
     fn files(&self) -> io::Result<Vec<(GroupId, u64)>> {
-        let name = |entry: io::Result<fs::DirEntry>| of_name(entry.ok()?.file_name().to_str()?);
+        let name =
+            |entry: io::Result<fs::DirEntry>| parse_file_name(entry.ok()?.file_name().to_str()?);
         Ok(fs::read_dir(&self.directory)?.filter_map(name).collect())
     }
 
@@ -85,7 +86,7 @@ impl FileSpool {
         self.directory.join(format!("{group}-{number}.snapshot"))
     }
 
-    fn holding(&self, path: PathBuf, number: u64, file: State) -> Box<dyn SpooledSnapshot> {
+    fn wrap_file(&self, path: PathBuf, number: u64, file: State) -> Box<dyn SpooledSnapshot> {
         Box::new(FileSpooled {
             path,
             number,
@@ -106,7 +107,7 @@ impl SnapshotSpool for FileSpool {
             .write(true)
             .open(&path)
             .map_err(|error| failed("create", &path, &error))?;
-        Ok(self.holding(path, number, State::Written(BufWriter::new(file))))
+        Ok(self.wrap_file(path, number, State::Writing(BufWriter::new(file))))
     }
 
     fn find(
@@ -116,7 +117,7 @@ impl SnapshotSpool for FileSpool {
     ) -> Result<Option<Box<dyn SpooledSnapshot>>, StorageError> {
         let path = self.path(group, number);
         match File::open(&path) {
-            Ok(file) => Ok(Some(self.holding(
+            Ok(file) => Ok(Some(self.wrap_file(
                 path,
                 number,
                 State::Sealed(BufReader::new(file)),
@@ -137,7 +138,7 @@ impl SnapshotSpool for FileSpool {
 
 impl FileSpooled {
     fn write(&mut self, piece: &[u8]) -> io::Result<()> {
-        let State::Written(file) = &mut self.file else {
+        let State::Writing(file) = &mut self.file else {
             return Err(io::Error::other("it is sealed"));
         };
         let length = u32::try_from(piece.len()).map_err(io::Error::other)?;
@@ -147,7 +148,7 @@ impl FileSpooled {
     }
 
     fn end(&mut self) -> io::Result<()> {
-        let State::Written(file) = &mut self.file else {
+        let State::Writing(file) = &mut self.file else {
             return Err(io::Error::other("it is sealed"));
         };
         file.write_all(&0_u32.to_be_bytes())?;
@@ -228,7 +229,7 @@ impl SpooledSnapshot for FileSpooled {
 
 impl Drop for FileSpooled {
     fn drop(&mut self) {
-        if matches!(self.file, State::Written(_)) {
+        if matches!(self.file, State::Writing(_)) {
             let _ = fs::remove_file(&self.path);
         }
     }

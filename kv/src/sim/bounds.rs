@@ -9,14 +9,14 @@ use crate::fault::Fault;
 use crate::keys::{Key, Span, meta};
 use crate::range::{Descriptor, Refusal};
 use crate::sim::cluster::Bug;
-use crate::sim::locks::{among_three, rows, without_faults};
+use crate::sim::locks::{keys_in_two_ranges, with_three_nodes, without_faults};
 use crate::storage::{Space, WriteBatch};
 
 /// Asks a leader for two splits at one key at once. Returns whether the second one saw the first.
 fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
     let sees = &Cell::new(false);
-    let failures = among_three(seed, bug, |cluster| async move {
-        let key: Key = [&rows().0[..], b"x"].concat().into();
+    let failures = with_three_nodes(seed, bug, |cluster| async move {
+        let key: Key = [&keys_in_two_ranges().0[..], b"x"].concat().into();
         let leader = (0..cluster.nodes())
             .filter_map(|node| cluster.db(node)?.node().router.ranges.at(&key))
             .find(|replica| replica.leads())

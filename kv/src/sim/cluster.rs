@@ -355,7 +355,7 @@ impl Cluster {
         let cluster = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
             let time_limit = Duration::from_secs(4);
-            let altered = db.node().router.alter(change, leader);
+            let altered = db.node().router.change_range(change, leader);
             let altered = tokio::time::timeout(time_limit, altered).await;
             if let (Ok(Ok(())), Some(cluster)) = (altered, cluster.upgrade()) {
                 cluster.merged.fetch_add(1, Ordering::Relaxed);
@@ -420,7 +420,7 @@ impl Cluster {
         };
         tokio::spawn(async move {
             let time_limit = Duration::from_secs(3);
-            let altered = db.node().router.alter(change, leader);
+            let altered = db.node().router.change_range(change, leader);
             // The leader may be gone by now.
             let _ = tokio::time::timeout(time_limit, altered).await;
         });
@@ -498,7 +498,7 @@ impl Cluster {
     }
 
     /// Starts a node that is down.
-    pub(super) async fn start(&self, node: usize, found: bool) {
+    pub(super) async fn start(&self, node: usize, is_founder: bool) {
         let (disk, engine, incarnation, empty) = {
             let mut slots = self.inner.slots.lock();
             let Some(slot) = slots.get_mut(node) else {
@@ -511,7 +511,7 @@ impl Cluster {
             let engine = Arc::clone(&slot.engine);
             (slot.disk.clone(), engine, slot.incarnation, slot.empty)
         };
-        let bootstrap = self.bootstrap(node, found, empty);
+        let bootstrap = self.bootstrap(node, is_founder, empty);
         if let Err(error) = self
             .try_start(node, disk, engine, incarnation, bootstrap)
             .await
@@ -524,10 +524,10 @@ impl Cluster {
     }
 
     /// A node's role in the cluster bootstrap.
-    fn bootstrap(&self, node: usize, found: bool, empty: bool) -> Bootstrap {
+    fn bootstrap(&self, node: usize, is_founder: bool, empty: bool) -> Bootstrap {
         let founders = self.inner.shape.founders();
-        if found {
-            Bootstrap::Found((0..founders).map(peer).collect())
+        if is_founder {
+            Bootstrap::Founder((0..founders).map(peer).collect())
         } else if node < founders && !empty {
             Bootstrap::Member
         } else {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::range::Refusal;
-use crate::sim::locks::{rows, without_faults};
+use crate::sim::locks::{keys_in_two_ranges, without_faults};
 use crate::{Error, LockStrength, LockWait, TxnOptions};
 
 #[test]
 fn a_moved_range_and_then_a_lost_majority_take_one_timeout() {
     without_faults(1, |cluster| async move {
-        let (key, _) = rows();
+        let (key, _) = keys_in_two_ranges();
         let follows = |node: &usize| {
             !cluster
                 .db(*node)
@@ -46,7 +46,8 @@ fn a_moved_range_and_then_a_lost_majority_take_one_timeout() {
 fn a_lock_wait_outlasts_splits_that_are_further_apart_than_the_timeout() {
     for node in 0..3 {
         without_faults(1, |cluster| async move {
-            let key = |suffix: &[u8]| crate::Key::from([&rows().0[..], suffix].concat());
+            let key =
+                |suffix: &[u8]| crate::Key::from([&keys_in_two_ranges().0[..], suffix].concat());
             let (db, row) = (cluster.db(node).unwrap(), [key(b"z")]);
             let timeout = Duration::from_millis(db.node().router.config.request_timeout_ms);
             let lock = || async {

@@ -67,7 +67,7 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
 
 fn check_node(node: &Node) -> Result<(), Violation> {
     node.router.ranges.check()?;
-    let system = node.router.system().filter(|system| system.leads());
+    let system = node.router.system_replica().filter(|system| system.leads());
     let replicated = system.map(|system| system.state().window.load(Ordering::SeqCst));
     node.store.oracle.window().check(replicated)
 }
@@ -99,7 +99,7 @@ fn a_stored_intent_that_is_not_indexed_is_found() {
     super::locks::without_faults(1, |cluster| async move {
         assert_eq!(check_cluster(&cluster, true), Ok(()));
         let (key, mut batch) = (
-            super::locks::rows().0,
+            super::locks::keys_in_two_ranges().0,
             crate::storage::WriteBatch::default(),
         );
         let intent = mvcc::Intent::encode(crate::Timestamp(7), &key, None, &mvcc::Mark::None);

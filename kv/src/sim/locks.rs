@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const SETTLED: Duration = Duration::from_secs(20);
 
 /// Runs `what` on a healthy three-node cluster, and returns the recorded failures.
-pub(super) fn among_three<F: Future<Output = ()>>(
+pub(super) fn with_three_nodes<F: Future<Output = ()>>(
     seed: u64,
     bug: Bug,
     what: impl FnOnce(Cluster) -> F,
@@ -56,7 +56,10 @@ pub(super) fn among_three<F: Future<Output = ()>>(
 }
 
 pub(super) fn without_faults<F: Future<Output = ()>>(seed: u64, what: impl FnOnce(Cluster) -> F) {
-    assert_eq!(among_three(seed, Bug::None, what), Vec::<String>::new());
+    assert_eq!(
+        with_three_nodes(seed, Bug::None, what),
+        Vec::<String>::new()
+    );
 }
 
 pub(super) async fn begin(db: &Db, session: i32) -> Txn {
@@ -88,7 +91,7 @@ async fn leader_and_other<'a>(dbs: &'a [Db], row: &Key) -> (&'a Db, &'a Db) {
 }
 
 /// Two keys of different ranges.
-pub(super) fn rows() -> (Key, Key) {
+pub(super) fn keys_in_two_ranges() -> (Key, Key) {
     let keys = splits();
     (keys[0].clone(), keys[2].clone())
 }
@@ -98,7 +101,7 @@ fn a_lock_excludes_transactions_of_all_nodes() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-            let (a, b) = rows();
+            let (a, b) = keys_in_two_ranges();
             for row in [a, b] {
                 let holder = begin(&dbs[0], 1).await;
                 lock(&holder, &row, LockWait::NoWait).await.unwrap();
@@ -146,7 +149,7 @@ fn a_lock_excludes_transactions_of_all_nodes() {
 fn a_deadlock_across_nodes_aborts_the_youngest_transaction() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
-            let (a, b) = rows();
+            let (a, b) = keys_in_two_ranges();
             let (older, younger) = (
                 begin(&cluster.db(1).unwrap(), 11).await,
                 begin(&cluster.db(2).unwrap(), 12).await,
@@ -180,7 +183,7 @@ fn a_deadlock_across_nodes_aborts_the_youngest_transaction() {
 #[test]
 fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
     without_faults(1, |cluster| async move {
-        let (a, b) = rows();
+        let (a, b) = keys_in_two_ranges();
         let (one, other) = (cluster.db(1).unwrap(), cluster.db(2).unwrap());
         let (holds_a, holds_b) = (begin(&one, 11).await, begin(&other, 12).await);
         lock(&holds_a, &a, LockWait::NoWait).await.unwrap();
@@ -201,7 +204,7 @@ fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
 fn a_transaction_that_begins_again_keeps_its_locks() {
     without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-        let (row, read) = rows();
+        let (row, read) = keys_in_two_ranges();
         for db in &dbs {
             let mut txn = begin(db, 1).await;
             let now = LockWait::Wait(Some(500));
@@ -238,7 +241,7 @@ fn a_transaction_that_begins_again_keeps_its_locks() {
 #[test]
 fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
     without_faults(1, |cluster| async move {
-        let (row, _) = rows();
+        let (row, _) = keys_in_two_ranges();
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (leader, other) = leader_and_other(&dbs, &row).await;
         let mut longest = Duration::ZERO;
@@ -253,7 +256,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
             drop(before);
             // Simulates a delayed unlock request.
             let replica = leader.node().router.ranges.at(&row).unwrap();
-            replica.lead().await.unwrap();
+            replica.await_leadership().await.unwrap();
             let locks = &replica.state().locks;
             let late = locks.acquire_remote(owner, &row, LockStrength::Update, false);
             assert!(matches!(late, Ok(LockOutcome::Granted)), "{late:?}");
@@ -274,7 +277,7 @@ fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
 fn a_prefetch_stops_at_the_first_locked_row() {
     without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-        let (row, _) = rows();
+        let (row, _) = keys_in_two_ranges();
         let (leader, other) = leader_and_other(&dbs, &row).await;
         let near = |n: u8| Key::from([&row[..], &[n]].concat());
         let (a, absent, busy, behind) = (near(1), near(2), near(3), near(4));
@@ -332,7 +335,7 @@ fn a_prefetch_stops_at_the_first_locked_row() {
 #[test]
 fn locks_of_a_node_that_is_gone_end() {
     without_faults(1, |cluster| async move {
-        let (a, b) = rows();
+        let (a, b) = keys_in_two_ranges();
         let (gone, other) = (cluster.db(2).unwrap(), cluster.db(0).unwrap());
         let holder = begin(&gone, 1).await;
         lock(&holder, &a, LockWait::NoWait).await.unwrap();
@@ -371,7 +374,7 @@ fn locks_go_with_a_range_to_its_next_leader() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-            let (row, _) = rows();
+            let (row, _) = keys_in_two_ranges();
             for holds_on_leader in [true, false] {
                 let (leader, next) = leader_and_other(&dbs, &row).await;
                 let holder = begin(if holds_on_leader { leader } else { next }, 1).await;
@@ -399,7 +402,7 @@ fn a_commit_gives_back_locks_that_came_home_with_their_range() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-            let (row, _) = rows();
+            let (row, _) = keys_in_two_ranges();
             let (leader, home) = leader_and_other(&dbs, &row).await;
             let holder = begin(home, 1).await;
             lock(&holder, &row, LockWait::Wait(Some(500)))

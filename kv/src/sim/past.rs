@@ -9,13 +9,13 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Span, Value};
 use crate::sim::cluster::{Bug, Cluster};
-use crate::sim::locks::{among_three, begin, rows, without_faults};
+use crate::sim::locks::{begin, keys_in_two_ranges, with_three_nodes, without_faults};
 use crate::timestamp::Timestamp;
 use crate::txn::{IsolationLevel, ScanOptions, Txn, TxnOptions};
 
 async fn write(db: &Db, value: &'static str) {
     let txn = begin(db, 1).await;
-    txn.put(rows().0, value.into()).unwrap();
+    txn.put(keys_in_two_ranges().0, value.into()).unwrap();
     txn.commit().await.unwrap();
 }
 
@@ -32,7 +32,7 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-            let (row, _) = rows();
+            let (row, _) = keys_in_two_ranges();
             write(&dbs[0], "old").await;
             let then = dbs[0].now().await.unwrap();
             write(&dbs[1], "new").await;
@@ -83,7 +83,7 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
 fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
     let found = Cell::new([None, None]);
     let read = |cluster: Cluster| async {
-        let (cluster, (row, _)) = (cluster, rows());
+        let (cluster, (row, _)) = (cluster, keys_in_two_ranges());
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         write(&dbs[0], "old").await;
         let replicas = dbs
@@ -113,7 +113,7 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
         let (_, read) = tokio::join!(write(&dbs[leader], "new"), reading);
         found.set(read);
     };
-    assert_eq!(among_three(1, Bug::None, read), Vec::<String>::new());
+    assert_eq!(with_three_nodes(1, Bug::None, read), Vec::<String>::new());
     found.into_inner()
 }
 
@@ -130,7 +130,7 @@ fn a_moment_that_was_read_stays_as_it_was() {
 fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
     without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
-        let (row, other) = rows();
+        let (row, other) = keys_in_two_ranges();
         write(&dbs[0], "old").await;
         let mut old = Vec::new();
         for db in &dbs {

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster};
-use crate::sim::run::{faults, heal, simulate, started};
+use crate::sim::run::{faults, heal, simulate, start_cluster};
 use crate::sim::{THREE_BOUNCES, seeds};
 use crate::txn::{IsolationLevel, ParentLookup, Relationship, ScanOptions, Txn, TxnOptions};
 
@@ -186,7 +186,7 @@ impl Referrer {
 }
 
 async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
-    let (cluster, _) = started(THREE_BOUNCES, seed, bug).await?;
+    let (cluster, _) = start_cluster(THREE_BOUNCES, seed, bug).await?;
     let until = Instant::now() + WORK;
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| tokio::spawn(Referrer::new(&cluster, seed, client).work(until)))

@@ -94,7 +94,7 @@ pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Resul
 }
 
 /// Starts a cluster and writes its initial rows; returns it with an empty history.
-pub(super) async fn started(
+pub(super) async fn start_cluster(
     shape: Shape,
     seed: u64,
     bug: Bug,
@@ -120,7 +120,7 @@ pub(super) async fn started(
 }
 
 async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
-    let (cluster, history) = started(shape, seed, bug).await?;
+    let (cluster, history) = start_cluster(shape, seed, bug).await?;
     let until = Instant::now() + Duration::from_millis(WORK_MS);
     let clients: Vec<_> = (0..CLIENTS)
         .map(|n| Client::new(&cluster, &history, seed.wrapping_mul(97).wrapping_add(n)))

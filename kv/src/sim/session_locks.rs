@@ -11,7 +11,7 @@ use crate::concurrency::LockWait;
 use crate::db::Db;
 use crate::fault::Fault;
 use crate::sim::cluster::{Bug, Cluster};
-use crate::sim::locks::among_three;
+use crate::sim::locks::with_three_nodes;
 use crate::txn::SessionLock;
 
 const NAME: &[u8] = b"the only one";
@@ -108,7 +108,7 @@ async fn inject_fault(cluster: &Cluster, holders: &Holders) {
 fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
     let holders = Arc::new(Holders::default());
     let used = Arc::clone(&holders);
-    let failures = among_three(seed, bug, |cluster| async move {
+    let failures = with_three_nodes(seed, bug, |cluster| async move {
         let workers = (0..6).map(|n| work(cluster.clone(), Arc::clone(&used), n % 3));
         let workers: Vec<_> = workers.map(tokio::spawn).collect();
         let faults = async {

@@ -147,8 +147,8 @@ impl Watcher {
                 continue;
             }
             self.received += 1;
-            let behind = last.max(Timestamp(self.since.0 + 1)) <= event.revision;
-            if !behind || event.revision > watched.revision || before != event.old {
+            let is_in_order = last.max(Timestamp(self.since.0 + 1)) <= event.revision;
+            if !is_in_order || event.revision > watched.revision || before != event.old {
                 return Err(format!("{event:?} in place of {before:?} after {last}"));
             }
             last = event.revision;

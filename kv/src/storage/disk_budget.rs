@@ -246,7 +246,7 @@ impl DiskBudget {
 
     /// Deletes must leave the headroom and half of the soft reserve, which garbage collection needs.
     fn renew_allowances(&self, sample: &Sample) {
-        let kept = sample.headroom.saturating_add(self.soft_limit() / 2);
+        let kept = sample.headroom.saturating_add(self.soft_reserve() / 2);
         let for_deletes = sample
             .free
             .saturating_add(sample.ballast)
@@ -256,14 +256,14 @@ impl DiskBudget {
         self.deletes.renew(unless_starved(for_deletes));
     }
 
-    fn soft_limit(&self) -> u64 {
+    fn soft_reserve(&self) -> u64 {
         self.reserve.bytes - self.reserve.ballast
     }
 
     /// The space that must stay free, given the sample's ballast size.
     fn floor(&self, sample: &Sample) -> u64 {
         let missing = self.reserve.ballast.saturating_sub(sample.ballast);
-        let reserve = self.soft_limit().saturating_add(missing);
+        let reserve = self.soft_reserve().saturating_add(missing);
         if self.reserve.bytes == 0 {
             return 0;
         }
@@ -319,7 +319,7 @@ impl DiskBudget {
         };
         self.contested_for.store(contested_for, order);
         let samples = self.used_up_for.load(order);
-        let kept = self.soft_limit() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
+        let kept = self.soft_reserve() / if samples < USED_UP_SAMPLES { 4 } else { 1 };
         let left = sample.free.saturating_add(sample.ballast);
         if !closed || left >= sample.headroom.saturating_add(kept) {
             self.used_up_for.store(0, order);
@@ -331,8 +331,8 @@ impl DiskBudget {
 
     fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
         let needed = match sample.reclaims && !self.is_contested() {
-            true => sample.headroom.saturating_add(self.soft_limit() / 2),
-            false if sample.busy => self.soft_limit() / 2,
+            true => sample.headroom.saturating_add(self.soft_reserve() / 2),
+            false if sample.busy => self.soft_reserve() / 2,
             false => 0,
         };
         let tight = sample.free < needed;
@@ -377,13 +377,13 @@ impl DiskBudget {
     fn needed_bytes(&self) -> u64 {
         self.headroom
             .load(Ordering::Relaxed)
-            .max(self.soft_limit() / 2)
+            .max(self.soft_reserve() / 2)
     }
 
     /// Bytes that a rewrite of tables may take.
     pub fn spare_bytes(&self) -> u64 {
         let free = self.free.load(Ordering::Relaxed);
-        free.saturating_sub(self.soft_limit() / 2)
+        free.saturating_sub(self.soft_reserve() / 2)
     }
 
     /// The reserve.

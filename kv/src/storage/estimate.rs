@@ -18,16 +18,16 @@ pub(super) fn in_files(space: &Keyspace, start: &[u8], end: &[u8]) -> lsm_tree::
 }
 
 fn in_file(table: &Table, start: &[u8], end: &[u8]) -> lsm_tree::Result<u64> {
-    let about = &table.metadata;
-    let (first, last): (&[u8], &[u8]) = (about.key_range.min(), about.key_range.max());
+    let metadata = &table.metadata;
+    let (first, last): (&[u8], &[u8]) = (metadata.key_range.min(), metadata.key_range.max());
     if last < start || end <= first {
         return Ok(0);
     }
     if start <= first && last < end {
-        return Ok(about.file_size);
+        return Ok(metadata.file_size);
     }
     let file = open_to_read(&table.path)?;
-    let block = Block::from_file(&file, table.regions.tli, about.index_block_compression)?;
+    let block = Block::from_file(&file, table.regions.tli, metadata.index_block_compression)?;
     let index = IndexBlock::new(block);
     let entries_from = |key: &[u8]| {
         let mut entries = index.iter();
@@ -37,7 +37,7 @@ fn in_file(table: &Table, start: &[u8], end: &[u8]) -> lsm_tree::Result<u64> {
         }
     };
     let within = entries_from(start).saturating_sub(entries_from(end));
-    Ok(about.file_size * within / index.len().max(1) as u64)
+    Ok(metadata.file_size * within / index.len().max(1) as u64)
 }
 
 /// The bytes of keys and values from `start` to `end` in the active memtable. `start` is not empty.

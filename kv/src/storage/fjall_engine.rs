@@ -86,7 +86,7 @@ pub struct FjallEngine {
     /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
     rewritten_bytes: AtomicU64,
     /// Declared after the database, so that its `Drop` runs once the database is closed.
-    leftover: Leftover,
+    journal_cleanup: JournalCleanup,
     /// Dropped last, so that the directory stays locked until the journal is cleared.
     _directory: Option<Arc<DataDirectory>>,
 }
@@ -95,13 +95,13 @@ pub struct FjallEngine {
 ///
 /// fjall replays the whole journal at startup, including flushed entries: four microseconds per
 /// small commit, for up to 64 MB. If everything is flushed, an empty journal is equivalent.
-struct Leftover {
+struct JournalCleanup {
     path: PathBuf,
     /// Everything was in tables when the database was flushed, and nothing was written since.
     is_journal_obsolete: AtomicBool,
 }
 
-impl Drop for Leftover {
+impl Drop for JournalCleanup {
     fn drop(&mut self) {
         if self.is_journal_obsolete.load(Ordering::Acquire)
             && let Err(error) = restart_journal(&self.path)
@@ -124,7 +124,7 @@ const MEMTABLE_SLACK: u64 = 256 << 10;
 /// An idle node does not flush less than this: each flush adds a table to compact.
 const RELEASED_BYTES_MIN: u64 = 4 << 20;
 /// The number of level-0 tables at which fjall compacts a keyspace.
-const NEW_TABLES_MERGED: usize = 4;
+const L0_TABLES_COMPACTED: usize = 4;
 
 /// fjall recomputes its oldest open snapshot after this many have been closed.
 const SNAPSHOTS_PER_WATERMARK: usize = 10_000;
@@ -133,9 +133,9 @@ const SNAPSHOTS_PER_WATERMARK: usize = 10_000;
 const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
 
 /// Level-0 tables at which writes may stall: fjall throttles writers at 20, and each flush adds one.
-const NEW_TABLES_MANY: usize = 16;
+const L0_TABLES_STALL: usize = 16;
 /// Level-0 tables at which large writers are throttled. The margin up to 20 is for small ones.
-const NEW_TABLES_BEHIND: usize = 10;
+const L0_TABLES_BEHIND: usize = 10;
 /// Sealed memtables of a keyspace at which large writers are throttled; at four every write stalls.
 const SEALED_BEHIND: usize = 2;
 
@@ -223,14 +223,14 @@ impl FjallEngine {
             database.persist(PersistMode::SyncData).map(|()| next)
         };
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
-        let rows = config.memtable_bytes.max(1 << 20);
+        let memtable_bytes = config.memtable_bytes.max(1 << 20);
         let small = keyspace_options(META_MEMTABLE_BYTES);
         let spaces = Spaces {
             kv: database
-                .keyspace("kv", || rows_options(rows))
+                .keyspace("kv", || rows_options(memtable_bytes))
                 .map_err(fail)?,
             history: database
-                .keyspace("history", || rows_options(rows / 2))
+                .keyspace("history", || rows_options(memtable_bytes / 2))
                 .map_err(fail)?,
             meta: database.keyspace("meta", || small).map_err(fail)?,
         };
@@ -244,9 +244,9 @@ impl FjallEngine {
             journal: JournalSpace::new(path),
             flushes: FlushSpace::new(move || fs2::available_space(&directory).ok()),
             syncs: AtomicUsize::new(0),
-            memtable_bytes: rows,
+            memtable_bytes,
             rewritten_bytes: AtomicU64::new(0),
-            leftover: Leftover {
+            journal_cleanup: JournalCleanup {
                 path: path.to_path_buf(),
                 is_journal_obsolete: AtomicBool::new(false),
             },
@@ -305,7 +305,7 @@ impl FjallEngine {
     }
 
     /// The maximum output of a compaction in a keyspace.
-    fn merge_bytes(&self, space: &Keyspace) -> u64 {
+    fn compaction_bytes(&self, space: &Keyspace) -> u64 {
         let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
         space.disk_space().min(merge_max)
     }
@@ -325,8 +325,8 @@ impl FjallEngine {
             let size = keyspace.tree.active_memtable().size();
             let is_written = batch.changes.iter().any(|(changed, ..)| *changed == space);
             if is_written && size + growth + MEMTABLE_SLACK > limit {
-                let merge = match keyspace.l0_table_count() + 1 >= NEW_TABLES_MERGED {
-                    true => self.merge_bytes(keyspace),
+                let merge = match keyspace.l0_table_count() + 1 >= L0_TABLES_COMPACTED {
+                    true => self.compaction_bytes(keyspace),
                     false => 0,
                 };
                 let flush = self.database.write_buffer_size() + growth;
@@ -404,7 +404,7 @@ impl Engine for FjallEngine {
         if self.flushes.is_lacking() {
             self.wait_for_flush_space(&batch, bytes);
         }
-        self.journal.take(bytes + JOURNAL_BYTES_PER_CHANGE);
+        self.journal.reserve(bytes + JOURNAL_BYTES_PER_CHANGE);
         let mut to = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.len());
         for (space, key, value) in batch.changes {
             match value {
@@ -415,7 +415,7 @@ impl Engine for FjallEngine {
         let written = to.commit();
         // Reset after the write, which a concurrent flush may have missed. The engine cannot be
         // dropped before this call returns.
-        self.leftover
+        self.journal_cleanup
             .is_journal_obsolete
             .store(false, Ordering::Release);
         written.map_err(|error| storage_error(&self.path, "write", &error))
@@ -429,7 +429,7 @@ impl Engine for FjallEngine {
             || self.journal.is_scarce()
             || self.flushes.is_lacking()
             || spaces.iter().any(|space| space.sealed_memtable_count() > 0)
-            || self.merges_more_than(NEW_TABLES_MANY)
+            || self.merges_more_than(L0_TABLES_STALL)
     }
 
     fn is_behind(&self) -> bool {
@@ -437,7 +437,7 @@ impl Engine for FjallEngine {
         let spaces = [kv, history, meta];
         let sealed = spaces.map(|space| space.sealed_memtable_count());
         sealed.into_iter().any(|count| count >= SEALED_BEHIND)
-            || self.merges_more_than(NEW_TABLES_BEHIND)
+            || self.merges_more_than(L0_TABLES_BEHIND)
     }
 
     fn persist(&self) -> Result<(), Error> {
@@ -457,7 +457,7 @@ impl Engine for FjallEngine {
         let nothing_left = wait_for(FLUSH_ACCOUNTING_TIMEOUT, || {
             self.database.write_buffer_size() == 0
         });
-        self.leftover
+        self.journal_cleanup
             .is_journal_obsolete
             .store(nothing_left, Ordering::Release);
         Ok(())
@@ -566,7 +566,7 @@ impl Engine for FjallEngine {
         let starved =
             self.journal.check_space() | self.flushes.check_space(in_memtables + MEMTABLE_SLACK);
         let Spaces { kv, history, meta } = &self.spaces;
-        let merges = [kv, history, meta].map(|space| self.merge_bytes(space));
+        let merges = [kv, history, meta].map(|space| self.compaction_bytes(space));
         let rewritten = self.rewritten_bytes.load(Ordering::Acquire);
         let merges = merges.iter().sum::<u64>().max(rewritten);
         DiskNeeds {

@@ -9,10 +9,10 @@ use crate::error::Error;
 use crate::storage::engine::{Cursor, Engine, Space};
 
 /// The minimum number of keys for a scan; opening a cursor costs several point lookups.
-const PASS_MIN: usize = if cfg!(test) { 2 } else { 16 };
+const SCAN_KEYS_MIN: usize = if cfg!(test) { 2 } else { 16 };
 /// The initial budget of rows to skip; each key adds `PASSED_PER_KEY`.
-const PASSED_FIRST: usize = if cfg!(test) { 2 } else { 16 };
-const PASSED_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };
+const SKIPS_INITIAL: usize = if cfg!(test) { 2 } else { 16 };
+const SKIPS_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };
 
 /// The newest values of keys of one keyspace, as of its creation or later.
 ///
@@ -55,7 +55,7 @@ impl<'a> Lookup<'a> {
 
     /// The value of a key. Cheapest if keys are requested in ascending order.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        if self.pass.is_none() && self.left >= PASS_MIN && key <= self.last {
+        if self.pass.is_none() && self.left >= SCAN_KEYS_MIN && key <= self.last {
             self.pass = Some(self.begin(key)?);
         }
         self.left = self.left.saturating_sub(1);
@@ -77,7 +77,7 @@ impl<'a> Lookup<'a> {
             next: rows.next()?,
             rows,
             at: key.to_vec(),
-            credit: PASSED_FIRST,
+            credit: SKIPS_INITIAL,
         })
     }
 }
@@ -85,7 +85,7 @@ impl<'a> Lookup<'a> {
 impl Pass {
     /// Skips all rows before `key`; false if that exceeds the budget.
     fn reach(&mut self, key: &[u8]) -> Result<bool, Error> {
-        self.credit += PASSED_PER_KEY;
+        self.credit += SKIPS_PER_KEY;
         while let Some((next, _)) = &self.next
             && &**next < key
         {

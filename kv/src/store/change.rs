@@ -36,8 +36,8 @@ impl Store {
             return Err(Refusal::NotLeader(replica.group().leader_hint()));
         }
         // The range may have been quiescent, and a proposal needs a lease.
-        replica.lead().await?;
-        let Ok(_one) = replica.state().reshaping.try_lock() else {
+        replica.await_leadership().await?;
+        let Ok(_guard) = replica.state().reshaping.try_lock() else {
             return Err(refuse("the range is being changed"));
         };
         // Invariant: the membership of a range that is frozen for a merge does not change.

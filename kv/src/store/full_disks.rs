@@ -52,22 +52,21 @@ impl Store {
         let Some(peers) = &self.router.peers else {
             return;
         };
-        let (me, disk_budget, notices) = (
+        let (me, disk_stats, notices) = (
             self.router.id(),
             self.disk_budget.stats(),
             self.full_notices(),
         );
-        let is_current = |last: &FullNotice| {
-            last.age < INTERVAL && last.is_exhausted == disk_budget.is_exhausted
-        };
+        let is_current =
+            |last: &FullNotice| last.age < INTERVAL && last.is_exhausted == disk_stats.is_exhausted;
         if !self.is_full() || notices.get(&me).is_some_and(is_current) {
             if !notices.is_empty() {
                 self.apply_full_disks();
             }
             return;
         }
-        self.note_full(me, disk_budget.is_exhausted);
-        let call = match disk_budget.is_exhausted {
+        self.note_full(me, disk_stats.is_exhausted);
+        let call = match disk_stats.is_exhausted {
             true => Call::Exhausted(me),
             false => Call::Full(me),
         };
@@ -92,9 +91,9 @@ impl Store {
     /// Whether this node reports itself as full. Low space counts too: a leader that rejects large
     /// commits never reaches its free-space floor, so its replicas would never move.
     fn is_full(&self) -> bool {
-        let disk_budget = self.disk_budget.stats();
-        disk_budget.refuses
-            || (disk_budget.is_low_on_space && self.router.view_cache.data_nodes() > 1)
+        let disk_stats = self.disk_budget.stats();
+        disk_stats.refuses
+            || (disk_stats.is_low_on_space && self.router.view_cache.data_nodes() > 1)
     }
 
     fn full_disks(&self) -> FullDisks {
@@ -115,7 +114,7 @@ impl Store {
             };
             // The local disk is checked directly, which is more accurate than its notice.
             let obstacle = disks
-                .obstacle(&configs)
+                .blocking_voter(&configs)
                 .filter(|node| *node != self.router.id());
             let number = obstacle.unwrap_or_default().0;
             replica.state().full_voter.store(number, Ordering::Relaxed);
@@ -143,7 +142,8 @@ impl Store {
         }
         let disks = self.full_disks();
         let mut ranges = self.router.range_voters().into_iter();
-        ranges
-            .any(|voters| voters.range != SYSTEM_RANGE && disks.obstacle(&voters.configs).is_some())
+        ranges.any(|voters| {
+            voters.range != SYSTEM_RANGE && disks.blocking_voter(&voters.configs).is_some()
+        })
     }
 }

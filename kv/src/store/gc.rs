@@ -36,11 +36,11 @@ struct GcState {
 
 impl GcState {
     /// Whether there may be garbage. A quiescent range is woken only when its changes are older
-    /// than the retention `kept`.
-    fn is_due(&mut self, replica: &Replica, now: Duration, kept: Duration) -> bool {
+    /// than `retention`.
+    fn is_due(&mut self, replica: &Replica, now: Duration, retention: Duration) -> bool {
         let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
         if changed && replica.group().is_quiescent() {
-            return now.saturating_sub(*self.quiescent_since.get_or_insert(now)) >= kept;
+            return now.saturating_sub(*self.quiescent_since.get_or_insert(now)) >= retention;
         }
         self.quiescent_since = None;
         if changed {
@@ -49,14 +49,14 @@ impl GcState {
         }
         let expired = self
             .changed_at
-            .take_if(|at| now.saturating_sub(*at) >= kept);
+            .take_if(|at| now.saturating_sub(*at) >= retention);
         expired.is_some()
     }
 }
 
 /// Runs garbage collection passes until the node is dropped.
 pub(super) async fn collect_garbage(store: Weak<Store>) {
-    let mut passed: BTreeMap<u64, GcState> = BTreeMap::new();
+    let mut gc_state: BTreeMap<u64, GcState> = BTreeMap::new();
     loop {
         let Some(strong) = store.upgrade() else {
             return;
@@ -78,14 +78,14 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
             .iter()
             .map(|replica| replica.state().range)
             .collect();
-        passed.retain(|range, _| held.contains(range));
+        gc_state.retain(|range, _| held.contains(range));
         for replica in replicas {
-            let kept = strong
+            let retention = strong
                 .metadata
                 .retention_ms(&replica.state().descriptor().span);
-            let kept = Duration::from_millis(kept);
-            let passed = passed.entry(replica.state().range).or_default();
-            if !passed.is_due(&replica, strong.runtime.monotonic(), kept) {
+            let retention = Duration::from_millis(retention);
+            let gc_state = gc_state.entry(replica.state().range).or_default();
+            if !gc_state.is_due(&replica, strong.runtime.monotonic(), retention) {
                 continue;
             }
             // A follower does not advance the safe point, so it need not ask other nodes.
@@ -98,8 +98,8 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                 tracing::debug!(%error, "garbage collection has to wait");
             }
             // Advancing the safe point counts as a change too.
-            passed.changes = replica.state().changes.load(Ordering::Acquire);
-            passed.quiescent_since = None;
+            gc_state.changes = replica.state().changes.load(Ordering::Acquire);
+            gc_state.quiescent_since = None;
         }
     }
 }
@@ -169,7 +169,7 @@ fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>
         return Ok((0, found.next));
     }
     // Invariant: only garbage found under the lock is removed.
-    let _gate = state.writes.lock();
+    let _gate = state.write_mutex.lock();
     let found = find_garbage(state, from.as_deref())?;
     let removed = found.batch.len();
     if removed > 0 {

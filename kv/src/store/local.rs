@@ -74,7 +74,7 @@ impl Store {
         [
             runtime.spawn(disk::watch(store(), volume)),
             runtime.spawn(reclaim::trim_files(store())),
-            runtime.spawn(reclaim::while_short(store())),
+            runtime.spawn(reclaim::reclaim_on_low_space(store())),
         ]
     }
 
@@ -91,7 +91,7 @@ impl Store {
     /// Registers a new local replica with the oracle if it belongs to range 1.
     pub(crate) fn register_system_range(&self, replica: &Arc<Replica>) {
         if replica.state().range == SYSTEM_RANGE {
-            self.oracle.found(Arc::clone(replica));
+            self.oracle.set_replica(Arc::clone(replica));
         }
     }
 

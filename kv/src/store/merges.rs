@@ -96,14 +96,14 @@ impl Store {
             .router
             .send(&route, Freeze(frozen), &self.router.deadline())
             .await?;
-        let merged_range = self.merge_frozen(left, &frozen_range, &members, position);
-        let merged_range = merged_range.await;
-        if let (Err(_), Some(attempt)) = (&merged_range, attempt(&frozen_range.descriptor())) {
-            self.decide_on(&route, &attempt)
+        let result = self.merge_frozen(left, &frozen_range, &members, position);
+        let result = result.await;
+        if let (Err(_), Some(attempt)) = (&result, attempt(&frozen_range.descriptor())) {
+            self.resolve_merge(&route, &attempt)
                 .await
                 .map_err(Refusal::Error)?;
         }
-        merged_range?;
+        result?;
         let left = left.state().range;
         tracing::debug!("range {right} is merged into range {left}");
         Ok(())
@@ -168,7 +168,11 @@ impl Store {
 
     /// Determines the outcome of a frozen range's merge, and unfreezes the range if the merge is
     /// aborted.
-    async fn decide_on(&self, route: &Route, attempt: &AbortMerge) -> Result<MergeOutcome, Error> {
+    async fn resolve_merge(
+        &self,
+        route: &Route,
+        attempt: &AbortMerge,
+    ) -> Result<MergeOutcome, Error> {
         let merge_outcome = self.merge_outcome(attempt).await?;
         if merge_outcome == MergeOutcome::MergeAborted {
             // Invariant: a range is unfrozen only after its merge was aborted.
@@ -198,12 +202,12 @@ impl Store {
             return Ok(());
         }
         let route = Route::Local(Arc::clone(replica));
-        self.decide_on(&route, &attempt).await.map(|_| ())
+        self.resolve_merge(&route, &attempt).await.map(|_| ())
     }
 
     /// Recovers a replica that has been leaderless for too long: asks the other members whether the
     /// range was merged away meanwhile.
-    async fn check_lost(&self, replica: &Replica) -> Result<(), Error> {
+    async fn check_leaderless(&self, replica: &Replica) -> Result<(), Error> {
         let (Some(peers), range) = (&self.router.peers, replica.state().range) else {
             return Ok(());
         };
@@ -259,14 +263,14 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
         let now = runtime.monotonic();
         for replica in strong.router.replicas() {
             let descriptor = replica.state().descriptor();
-            let mut seen = Ok(());
+            let mut result = Ok(());
             if descriptor.frozen.is_some() {
                 let time_limit = match replica.leads() {
                     true => LEADER_QUERY_DELAY,
                     false => FOLLOWER_QUERY_DELAY,
                 };
                 if frozen.note(&descriptor, now) >= time_limit {
-                    seen = strong.check_frozen(&replica, &descriptor).await;
+                    result = strong.check_frozen(&replica, &descriptor).await;
                 }
             } else {
                 frozen.forget(descriptor.range);
@@ -274,12 +278,12 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             let group = replica.group();
             if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
                 if lost.note(&descriptor, now) >= LOST_AFTER {
-                    seen = seen.and(strong.check_lost(&replica).await);
+                    result = result.and(strong.check_leaderless(&replica).await);
                 }
             } else {
                 lost.forget(descriptor.range);
             }
-            if let Err(error) = seen {
+            if let Err(error) = result {
                 let range = descriptor.range;
                 tracing::debug!(range, %error, "what became of a range is not known yet");
             }

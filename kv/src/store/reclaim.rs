@@ -26,7 +26,7 @@ const BALLAST_GOES_WITHIN: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
-    asked: Mutex<BTreeMap<Span, Timestamp>>,
+    to_erase: Mutex<BTreeMap<Span, Timestamp>>,
     wake: Notify,
     trim: Notify,
     /// Number of running jobs.
@@ -38,7 +38,7 @@ pub(crate) struct Reclaim {
 impl Reclaim {
     /// Schedules the removal of a span's versions from the replicas that are ready by then.
     pub(super) fn request_erase(&self, span: Span, at: Timestamp) {
-        self.asked.lock().insert(span, at);
+        self.to_erase.lock().insert(span, at);
         self.wake.notify_one();
     }
 
@@ -72,7 +72,7 @@ pub(super) async fn erase_discarded(store: Weak<Store>) {
     while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
         reclaim.wake.notified().await;
         let Some(store) = store.upgrade() else { return };
-        let asked = std::mem::take(&mut *reclaim.asked.lock());
+        let asked = std::mem::take(&mut *reclaim.to_erase.lock());
         match store.with_space(store.erase(asked)).await {
             Err(Error::DiskFull) => tracing::warn!(
                 "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
@@ -85,16 +85,15 @@ pub(super) async fn erase_discarded(store: Weak<Store>) {
 }
 
 /// Frees expired history while space is short, until the node is dropped.
-pub(super) async fn while_short(store: Weak<Store>) {
+pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
     let mut pause = COLLECT_EVERY;
     while let Some(runtime) = store.upgrade().map(|store| store.runtime.clone()) {
         runtime.sleep(pause).await;
         let Some(store) = store.upgrade() else { return };
         let began = runtime.monotonic();
         // Another process that has used up the reserve would use the ballast's space too.
-        let disk_budget = store.disk_budget.stats();
-        if disk_budget.is_low_on_space
-            && !(disk_budget.is_exhausted && store.disk_budget.is_tight())
+        let disk_stats = store.disk_budget.stats();
+        if disk_stats.is_low_on_space && !(disk_stats.is_exhausted && store.disk_budget.is_tight())
         {
             match store.with_space(store.free_expired()).await {
                 // The full disk is logged already.
@@ -166,7 +165,7 @@ impl Store {
         let (engine, disk_budget) = (Arc::clone(&self.engine), Arc::clone(&self.disk_budget));
         let reclaim = Arc::clone(&self.reclaim);
         let shrink = move || {
-            let _alone = reclaim.shrinking.lock();
+            let _guard = reclaim.shrinking.lock();
             engine.shrink(disk_budget.spare_bytes())
         };
         self.runtime.blocking(shrink).await.unwrap_or(Ok(()))

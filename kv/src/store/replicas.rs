@@ -36,7 +36,7 @@ pub(crate) struct ReplicaOpener {
     /// This node's replica identity in the cluster's initial ranges.
     pub(crate) me: Peer,
     /// The members with which to bootstrap those ranges.
-    pub(crate) found: Option<Vec<Peer>>,
+    pub(crate) bootstrap_members: Option<Vec<Peer>>,
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
@@ -56,18 +56,18 @@ impl ReplicaOpener {
         // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = stored(&*self.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
-            StoredReplica::SnapshotInstalled(descriptor) => InitialState::Empty(descriptor),
-            StoredReplica::Waits(descriptor) => InitialState::Awaits(descriptor),
+            StoredReplica::Initialized(descriptor) => InitialState::Empty(descriptor),
+            StoredReplica::AwaitsSnapshot(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
         let mut left = orphaned_logs(&*self.engine, log)?;
-        for beginning in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
-            let (InitialState::Empty(of) | InitialState::Awaits(of)) = &beginning;
+        for initial_state in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
+            let (InitialState::Empty(of) | InitialState::Awaits(of)) = &initial_state;
             let range = of.range;
             if ranges.of(range).is_some() {
                 continue;
             }
-            match open(self, beginning).await? {
+            match open(self, initial_state).await? {
                 Some(replica) => ranges.insert(replica),
                 None => left.push(range),
             }
@@ -79,9 +79,9 @@ impl ReplicaOpener {
 /// The stored state of a replica.
 pub(super) enum StoredReplica {
     /// Initialized, with the descriptor of its range.
-    SnapshotInstalled(Descriptor),
+    Initialized(Descriptor),
     /// Newly added, and waiting for a snapshot with these bounds.
-    Waits(Descriptor),
+    AwaitsSnapshot(Descriptor),
 }
 
 /// The replicas in the store, ordered by range id, including any whose removal was interrupted.
@@ -90,14 +90,14 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
     let mut rows = engine.snapshot().scan(Space::Meta, from, to, false);
     let mut found: Vec<StoredReplica> = Vec::new();
     while let Some((key, value)) = rows.next()? {
-        match meta::of_range(&key) {
-            Some((_, meta::DESCRIPTOR)) => found.push(StoredReplica::SnapshotInstalled(
-                Descriptor::decode(&value)?,
-            )),
+        match meta::decode_range_key(&key) {
+            Some((_, meta::DESCRIPTOR)) => {
+                found.push(StoredReplica::Initialized(Descriptor::decode(&value)?))
+            }
             Some((range, meta::JOINED)) => {
-                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::SnapshotInstalled(d) if d.range == range);
+                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::Initialized(d) if d.range == range);
                 if !found.last().is_some_and(placed) {
-                    found.push(StoredReplica::Waits(joined(&value)?.1));
+                    found.push(StoredReplica::AwaitsSnapshot(joined(&value)?.1));
                 }
             }
             _ => {}
@@ -114,7 +114,7 @@ fn joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
 
 /// The range's tombstone: the highest replica id that was closed permanently on this node.
 fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
-    let stored = engine.get(Space::Meta, &meta::closed(range))?;
+    let stored = engine.get(Space::Meta, &meta::removed_replica(range))?;
     let number = stored.map(|mut stored| stored.try_get_u64().map_err(|_| Malformed));
     Ok(number.transpose()?.map(ReplicaId))
 }
@@ -143,19 +143,19 @@ fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
 /// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
 /// split-off range because it was only a learner of the parent.
 pub(super) async fn open(
-    with: &ReplicaOpener,
-    beginning: InitialState,
+    opener: &ReplicaOpener,
+    initial_state: InitialState,
 ) -> Result<Option<Arc<Replica>>, Error> {
-    let (InitialState::Empty(descriptor) | InitialState::Awaits(descriptor)) = &beginning;
+    let (InitialState::Empty(descriptor) | InitialState::Awaits(descriptor)) = &initial_state;
     let range = descriptor.range;
-    let engine = &with.engine;
+    let engine = &opener.engine;
     let stored = engine.get(Space::Meta, &meta::joined(range))?;
     let joined = stored.map(|stored| joined(&stored)).transpose()?;
     let founders = engine.get(Space::Meta, &meta::founders(range))?;
     // All replicas of a split-off range store the same initial members, so any of them can
     // initialize the group.
     let founders = founders.as_ref().map(members_of).transpose()?;
-    let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == with.me.place).copied();
+    let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == opener.me.place).copied();
     let replica = match (&joined, &founders) {
         (Some((replica, _)), _) => *replica,
         // Invariant: a replica's id is assigned by its range.
@@ -163,12 +163,16 @@ pub(super) async fn open(
             Some(own) => own.replica,
             None => return Ok(None),
         },
-        (None, None) => with.me.replica,
+        (None, None) => opener.me.replica,
     };
     if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
         return Ok(None);
     }
-    let state = RangeState::open(Arc::clone(engine), beginning, with.replica_events.clone())?;
+    let state = RangeState::open(
+        Arc::clone(engine),
+        initial_state,
+        opener.replica_events.clone(),
+    )?;
     // The caller has synced the engine. Otherwise a purged log would appear to be purged beyond the
     // durable position.
     state.set_durable(state.applied().position);
@@ -176,18 +180,21 @@ pub(super) async fn open(
     let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
         Ok(Box::new(RangeMachine::new(Arc::clone(&shared))?))
     };
-    (with.before_replica)();
+    (opener.before_replica)();
     let group = if joined.is_some() {
         let state = Arc::clone(&state);
         let admits = move |first: &Bytes| {
             snapshot_bounds(first).is_some_and(|descriptor| state.admits(&descriptor))
         };
-        let opened = with
+        let opened = opener
             .host
             .open_joining(GroupId(range), replica, machine, admits);
         opened.await
     } else {
-        with.host.open_group(GroupId(range), replica, machine).await
+        opener
+            .host
+            .open_group(GroupId(range), replica, machine)
+            .await
     };
     let group = group.map_err(|error| open_error(&error))?;
     if range == SYSTEM_RANGE {
@@ -197,7 +204,7 @@ pub(super) async fn open(
     let members = if joined.is_some() {
         None
     } else {
-        founders.or_else(|| with.found.clone())
+        founders.or_else(|| opener.bootstrap_members.clone())
     };
     if let Some(members) = members {
         match group.initialize(members).await {
@@ -209,15 +216,15 @@ pub(super) async fn open(
             }
         }
     }
-    let (runtime, disk_budget) = (with.runtime.clone(), Arc::clone(&with.disk_budget));
-    let replica = Replica::new(group, state, runtime, with.time_limit, disk_budget);
+    let (runtime, disk_budget) = (opener.runtime.clone(), Arc::clone(&opener.disk_budget));
+    let replica = Replica::new(group, state, runtime, opener.time_limit, disk_budget);
     Ok(Some(Arc::new(replica)))
 }
 
 impl Store {
     /// Opens a range that was split off from a local one, unless it is already open.
     pub(super) async fn open_child(&self, child: Descriptor) -> Result<(), Error> {
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         let range = child.range;
         if self.router.ranges.of(range).is_some() {
             return Ok(());
@@ -228,7 +235,7 @@ impl Store {
         self.sync_engine().await?;
         match open(&self.opener, InitialState::Empty(child)).await? {
             Some(opened) => self.router.ranges.insert(opened),
-            None => self.clear_store(range).await?,
+            None => self.delete_replica_data(range).await?,
         }
         Ok(())
     }
@@ -236,7 +243,7 @@ impl Store {
     /// Registers a replica's key span after its snapshot is installed.
     pub(super) async fn register_span(&self, range: u64) {
         // Wait until it has finished opening; before that it is not in `ranges`.
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         if let Some(replica) = self.router.ranges.of(range) {
             self.router.ranges.insert(replica);
         }
@@ -259,11 +266,11 @@ impl Store {
         } = wanted;
         let range = descriptor.range;
         let refuse = |message: String| Refusal::Error(Error::Unavailable { message });
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         if let Some(held) = self.router.ranges.of(range) {
             let here = held.group().replica();
             if !held.state().is_initialized() {
-                self.claim_instead(&held, descriptor).await?;
+                self.widen_claim(&held, descriptor).await?;
                 return Ok(Some(here));
             }
             if here == *replica {
@@ -278,12 +285,12 @@ impl Store {
         }
         self.check_unclaimed(descriptor)?;
         // Remove the leftovers of any earlier replica.
-        self.clear_store(range).await?;
+        self.delete_replica_data(range).await?;
         self.remember_joined(*replica, descriptor).await?;
         // The id must be durable before the replica votes or acknowledges entries.
         self.sync_engine().await?;
-        let beginning = InitialState::Awaits(descriptor.clone());
-        if let Some(opened) = open(&self.opener, beginning).await? {
+        let initial_state = InitialState::Awaits(descriptor.clone());
+        if let Some(opened) = open(&self.opener, initial_state).await? {
             tracing::debug!(range, %replica, "holds a new replica");
             self.register_system_range(&opened);
             self.router.ranges.insert(opened);
@@ -324,7 +331,7 @@ impl Store {
     /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
     ///
     /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
-    async fn claim_instead(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
+    async fn widen_claim(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
         let known = held.state().expected_bounds();
         let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
             return Ok(());
@@ -334,7 +341,7 @@ impl Store {
         self.check_unclaimed(&claim)?;
         self.remember_joined(held.group().replica(), &claim).await?;
         self.sync_engine().await?;
-        held.state().await_instead(claim);
+        held.state().set_expected_bounds(claim);
         Ok(())
     }
 
@@ -345,20 +352,20 @@ impl Store {
             let late = self.router.planted.closes_late_ms.load(Ordering::Relaxed);
             self.runtime.sleep(Duration::from_millis(late)).await;
         }
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         self.router.ranges.remove(range);
         // Invariant: a range's log is removed only once the merge is durable. Until then the merge
         // entry may be replayed, and needs the range intact.
         self.sync_engine().await?;
         self.destroy_log(range).await?;
         // Remove metadata that the replica wrote meanwhile. Its rows now belong to the left range.
-        self.clear_store(range).await
+        self.delete_replica_data(range).await
     }
 
     /// Closes a range that other nodes report as merged, unless a lagging replica here has yet to
     /// apply that merge.
     pub(super) async fn close_merged_elsewhere(&self, range: u64) -> Result<(), Error> {
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         if awaits_local_merge(&*self.engine.snapshot(), range)? {
             return Ok(());
         }
@@ -378,15 +385,15 @@ impl Store {
         Ok(closed == Some(ReplicaId(ALL_REPLICAS_REMOVED)))
     }
 
-    /// Permanently closes a replica that the membership entry at `left` excludes. Does nothing if a
+    /// Permanently closes a replica that the membership entry at `removed_at` excludes. Does nothing if a
     /// newer replica is here, or if the replica is in a membership at least that recent.
     pub(crate) async fn close_member(
         &self,
         range: u64,
         replica: ReplicaId,
-        left: Option<LogPosition>,
+        removed_at: Option<LogPosition>,
     ) -> Result<(), Error> {
-        let _one = self.replica_mutex.lock().await;
+        let _guard = self.replica_mutex.lock().await;
         if self.is_merged(range)? {
             return Ok(());
         }
@@ -395,7 +402,7 @@ impl Store {
             && held.state().is_initialized()
         {
             let known = held.group().status().membership;
-            if known.members.contains_key(&replica) && known.position >= left {
+            if known.members.contains_key(&replica) && known.position >= removed_at {
                 return Ok(());
             }
         }
@@ -414,7 +421,7 @@ impl Store {
         if closed(&*self.engine, range)?.is_none_or(|closed| closed < replica) {
             let mut batch = WriteBatch::default();
             let number = Bytes::copy_from_slice(&replica.0.to_be_bytes());
-            batch.put(Space::Meta, meta::closed(range), number);
+            batch.put(Space::Meta, meta::removed_replica(range), number);
             self.write_engine(batch).await?;
             self.sync_engine().await?;
         }
@@ -424,13 +431,13 @@ impl Store {
         }
         self.router.ranges.remove(range);
         self.destroy_log(range).await?;
-        self.clear_store(range).await?;
+        self.delete_replica_data(range).await?;
         tracing::debug!(range, %replica, "holds a replica no more");
         Ok(())
     }
 
     /// Deletes a closed replica from the engine: first its rows, then its metadata.
-    async fn clear_store(&self, range: u64) -> Result<(), Error> {
+    async fn delete_replica_data(&self, range: u64) -> Result<(), Error> {
         let stored = self.engine.get(Space::Meta, &meta::descriptor(range))?;
         if let Some(stored) = stored {
             let span = Descriptor::decode(&stored)?.span;
@@ -459,7 +466,7 @@ impl Store {
     pub(crate) async fn clear_closed(&self, left: &[u64]) -> Result<(), Error> {
         for range in left {
             self.destroy_log(*range).await?;
-            self.clear_store(*range).await?;
+            self.delete_replica_data(*range).await?;
         }
         Ok(())
     }
@@ -483,7 +490,7 @@ fn stored_except(
     range: u64,
 ) -> Result<impl Iterator<Item = Descriptor>, Error> {
     let stored = stored(engine)?.into_iter().map(|stored| match stored {
-        StoredReplica::SnapshotInstalled(descriptor) | StoredReplica::Waits(descriptor) => {
+        StoredReplica::Initialized(descriptor) | StoredReplica::AwaitsSnapshot(descriptor) => {
             descriptor
         }
     });

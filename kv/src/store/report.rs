@@ -111,7 +111,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
         membership: status.membership,
         bytes: replica.state().size(),
         requests: replica.state().load.per_second(),
-        top_source: replica.state().load.user(),
+        top_source: replica.state().load.top_source(),
         term: status.term,
     }
 }

@@ -30,7 +30,7 @@ const SMALL_RANGE_DIVISOR: u64 = 16;
 
 /// Splits large and overloaded ranges until the node is dropped.
 pub(super) async fn split_ranges(store: Weak<Store>) {
-    let mut looked = Duration::ZERO;
+    let mut last_check = Duration::ZERO;
     // Overloaded ranges, and since when.
     let mut hot = BTreeMap::new();
     loop {
@@ -46,8 +46,8 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
         // With one data node the halves cannot move apart, so a split only adds overhead.
         let alone = strong.router.view_cache.data_nodes() < 2;
         let now = runtime.monotonic();
-        let passed = now.saturating_sub(looked);
-        looked = now;
+        let passed = now.saturating_sub(last_check);
+        last_check = now;
         let mut still_hot = BTreeMap::new();
         let mut read = 0;
         for replica in strong.router.replicas() {
@@ -56,18 +56,18 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
             if alone {
                 continue;
             }
-            let mut kept = strong.split_if_needed(&replica).await;
+            let mut result = strong.split_if_needed(&replica).await;
             if read < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
-                kept = kept.and(strong.measure_size(&replica, &mut read).await);
+                result = result.and(strong.measure_size(&replica, &mut read).await);
             }
             if strong.is_hot(&replica, requests) {
                 let since = hot.get(&range).copied().unwrap_or(now);
                 still_hot.insert(range, since);
                 if now.saturating_sub(since) >= HOT_FOR {
-                    kept = kept.and(strong.split_by_load(&replica, requests).await);
+                    result = result.and(strong.split_by_load(&replica, requests).await);
                 }
             }
-            if let Err(error) = kept {
+            if let Err(error) = result {
                 tracing::debug!(range, %error, "the range could not be split");
             }
         }

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until compaction has caught up.
-pub(super) async fn wait_for_merges(engine: &dyn Engine, runtime: &Runtime) {
+pub(super) async fn wait_for_compaction(engine: &dyn Engine, runtime: &Runtime) {
     let since = runtime.monotonic();
     while engine.is_behind() && runtime.monotonic().saturating_sub(since) < TIMEOUT {
         runtime.sleep(POLL_INTERVAL).await;
@@ -35,21 +35,21 @@ mod tests {
     async fn a_bulk_writer_waits_for_the_store() {
         let (engine, runtime) = (MemoryEngine::new(), Runtime::current().unwrap());
         let since = tokio::time::Instant::now();
-        wait_for_merges(&engine, &runtime).await;
+        wait_for_compaction(&engine, &runtime).await;
         assert_eq!(since.elapsed(), Duration::ZERO);
         engine.stalls.store(true, Ordering::Relaxed);
         let merge = async {
             tokio::time::sleep(Duration::from_secs(3)).await;
             engine.stalls.store(false, Ordering::Relaxed);
         };
-        tokio::join!(wait_for_merges(&engine, &runtime), merge);
+        tokio::join!(wait_for_compaction(&engine, &runtime), merge);
         let waited = since.elapsed();
         assert!(
             waited >= Duration::from_secs(3) && waited < TIMEOUT,
             "{waited:?}"
         );
         engine.stalls.store(true, Ordering::Relaxed);
-        wait_for_merges(&engine, &runtime).await;
+        wait_for_compaction(&engine, &runtime).await;
         assert!(since.elapsed() > TIMEOUT, "not for ever");
     }
 }

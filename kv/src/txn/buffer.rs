@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::error::Error;
 use crate::keys::Span;
 use crate::range::{WriteEntry, Writes};
-use crate::txn::newest::Newest;
+use crate::txn::newest::MergeNewest;
 use crate::txn::run::{Entries, Run};
 
 /// Writes as of one moment. Cheap to clone.
@@ -153,9 +153,9 @@ impl WriteView {
     }
 
     /// All writes in key order. The view must be fully spilled.
-    pub(super) fn in_order(&self) -> Newest<Bytes, WriteEntry, Entries> {
+    pub(super) fn in_order(&self) -> MergeNewest<Bytes, WriteEntry, Entries> {
         debug_assert!(self.layers.is_empty(), "Invariant: all of it is in files");
-        Newest::of(self.runs.iter().map(Run::entries).collect())
+        MergeNewest::of(self.runs.iter().map(Run::entries).collect())
     }
 }
 

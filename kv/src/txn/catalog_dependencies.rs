@@ -26,7 +26,7 @@ pub(super) struct CatalogDependencies {
     /// It depends on the whole catalog.
     all: bool,
     /// The current statement has not declared its rows; until then it depends on all.
-    open: bool,
+    is_undeclared: bool,
 }
 
 impl CatalogDependencies {
@@ -37,7 +37,7 @@ impl CatalogDependencies {
             rows: SmallVec::new(),
             now: at,
             all: false,
-            open: true,
+            is_undeclared: true,
         }
     }
 
@@ -45,12 +45,12 @@ impl CatalogDependencies {
     pub(super) fn note_use(&mut self, at: Timestamp) {
         self.at = self.at.min(at);
         self.now = at;
-        self.open = true;
+        self.is_undeclared = true;
     }
 
     /// Declares that the statement uses only these rows.
     pub(super) fn declare(&mut self, rows: &[Key]) {
-        self.open = false;
+        self.is_undeclared = false;
         for row in rows {
             if !self.rows.iter().any(|(known, _)| known == row) {
                 self.rows.push((row.clone(), self.now));
@@ -72,7 +72,7 @@ impl CatalogDependencies {
 
     /// The next statement begins.
     pub(super) fn begin_statement(&mut self) {
-        self.all |= std::mem::take(&mut self.open);
+        self.all |= std::mem::take(&mut self.is_undeclared);
     }
 
     /// The reads to validate.
@@ -81,7 +81,7 @@ impl CatalogDependencies {
             span: ReadSpan::Point(key),
             at,
         };
-        if self.all || self.open {
+        if self.all || self.is_undeclared {
             // Written by every change of the catalog.
             return vec![read((Bytes::from_static(keys::CATALOG_VERSION), self.at))];
         }

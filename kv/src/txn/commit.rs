@@ -131,7 +131,7 @@ impl Txn {
             Some(route) => match router.commit(&route, &request, deadline).await {
                 Ok(committed) => {
                     if committed.unlocked {
-                        locks.ended_in(route.range());
+                        locks.note_released_in(route.range());
                     }
                     committed.timestamp
                 }
@@ -172,7 +172,7 @@ impl Txn {
         if std::mem::replace(&mut state.finished, true) {
             return Err(Error::Finished);
         }
-        state.saved.clear();
+        state.savepoints.clear();
         Ok(HeldLocks::take(&self.inner, state))
     }
 
@@ -226,10 +226,10 @@ impl Txn {
                         .extend(reads.iter().flat_map(CatalogDependencies::reads));
                 }
             }
-            let Some(replica) = self.sole_range(&request)? else {
+            let Some(route) = self.sole_range(&request)? else {
                 return self.commit_multi_range(request, dependencies).await;
             };
-            match gateway.router.commit(&replica, &request, deadline).await {
+            match gateway.router.commit(&route, &request, deadline).await {
                 Ok(committed) => return Ok(committed.timestamp),
                 Err(again) => refused = again,
             }

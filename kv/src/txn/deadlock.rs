@@ -66,18 +66,18 @@ impl Gateway {
         };
         let mut seen = BTreeSet::from([waiter.txn]);
         // Depth-first search: the current path, and the unvisited blockers at each step.
-        let mut way = vec![waiter];
+        let mut path = vec![waiter];
         let mut open = vec![first.by];
         while let Some(next) = open.last_mut() {
             let Some(blocker) = next.pop() else {
                 open.pop();
-                way.pop();
+                path.pop();
                 continue;
             };
             // A finished transaction's lock is already being released.
             if blocker.is_same_waiter(&waiter) && self.is_open(blocker.txn) {
-                if way.iter().all(|other| other.txn <= waiter.txn) {
-                    let detail = detail(&way);
+                if path.iter().all(|other| other.txn <= waiter.txn) {
+                    let detail = detail(&path);
                     return Err(Error::Deadlock { detail });
                 }
                 return Ok(());
@@ -86,7 +86,7 @@ impl Gateway {
                 && seen.insert(blocker.txn)
                 && let Some(blocked) = self.blockers_of(&blocker).await
             {
-                way.push(blocked.waiter);
+                path.push(blocked.waiter);
                 open.push(blocked.by);
             }
         }
@@ -189,8 +189,9 @@ impl Gateway {
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
-        let is_current = |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
-        locks.retain(|lock| !is_current(lock));
+        let is_held_session_lock =
+            |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
+        locks.retain(|lock| !is_held_session_lock(lock));
         session_locks.append(&mut locks);
         session_locks
     }

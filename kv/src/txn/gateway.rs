@@ -35,7 +35,7 @@ pub struct Gateway {
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
     /// Obsolete entries of session locks, to be deleted.
-    pub(crate) entries_left: Mutex<BTreeSet<HolderEntry>>,
+    pub(crate) stale_lock_entries: Mutex<BTreeSet<HolderEntry>>,
     /// This node's lease with the coordinator.
     pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.
@@ -59,7 +59,7 @@ impl Gateway {
             active: ActiveTxns::default(),
             lock_only_txns: ActiveTxns::default(),
             waits: Waits::default(),
-            entries_left: Mutex::default(),
+            stale_lock_entries: Mutex::default(),
             lease: Mutex::default(),
             commit_times: Histogram::default(),
             scratch,
@@ -68,7 +68,7 @@ impl Gateway {
     }
 
     /// The registry for open transactions with these options.
-    pub(crate) fn open_as(&self, options: &TxnOptions) -> &ActiveTxns {
+    pub(crate) fn registry_for(&self, options: &TxnOptions) -> &ActiveTxns {
         if options.locks_only {
             &self.lock_only_txns
         } else {
@@ -121,7 +121,7 @@ impl Gateway {
 
 /// Sweeps for abandoned intents and row locks until the node is dropped.
 pub(crate) async fn sweep_abandoned(gateway: Weak<Gateway>) {
-    let mut looks = SweepTimes::default();
+    let mut sweeps = SweepTimes::default();
     loop {
         let Some(strong) = gateway.upgrade() else {
             return;
@@ -132,7 +132,7 @@ pub(crate) async fn sweep_abandoned(gateway: Weak<Gateway>) {
         let Some(strong) = gateway.upgrade() else {
             return;
         };
-        if let Err(error) = strong.router.sweep_intents(&mut looks).await {
+        if let Err(error) = strong.router.sweep_intents(&mut sweeps).await {
             tracing::debug!(%error, "the intent sweep failed, will retry");
         }
         strong.release_abandoned_locks().await;

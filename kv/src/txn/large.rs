@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::range::{DecidedBy, WriteEntry, Writes, into_error};
 use crate::routing::unambiguous;
 use crate::txn::buffer::WriteView;
-use crate::txn::multi_range::{Commit, parts};
+use crate::txn::multi_range::{Commit, group_by_range};
 
 /// Maximum keys per batch.
 const PIECE_KEYS: usize = if cfg!(test) { 2 } else { 4_096 };
@@ -66,7 +66,7 @@ impl Commit {
         let piece = Arc::new(piece);
         let deadline = &self.gateway.router.deadline();
         let prewritten = || async {
-            let parts = parts(&self.gateway, &piece)?;
+            let parts = group_by_range(&self.gateway, &piece)?;
             self.record_spans(&parts);
             for part in &parts {
                 self.prewrite(part, &DecidedBy::RecordLater, deadline)

@@ -49,7 +49,7 @@ async fn propose_write(db: &Db, name: &str, value: Option<&str>) -> Outcome {
 async fn propose(db: &Db, body: Body) -> Outcome {
     let replica = db.node().router.ranges.at(&key("")).unwrap();
     let command = Command {
-        term: replica.lead().await.unwrap().term,
+        term: replica.await_leadership().await.unwrap().term,
         generation: replica.state().descriptor().generation,
         request: 0,
         body,
@@ -205,13 +205,13 @@ async fn numbers_of_rows_rise_and_never_come_twice() {
         let (one, two) = (begin(&db).await, begin(&db).await);
         let mut all = Vec::new();
         for txn in [&one, &two] {
-            let taken: Vec<u64> = txn.numbers(count).await.unwrap().collect();
+            let taken: Vec<u64> = txn.allocate_row_ids(count).await.unwrap().collect();
             assert_eq!(taken.len(), count as usize);
             all.extend(taken);
         }
         for txn in [&two, &one] {
             txn.begin_statement(false).await.unwrap();
-            all.extend(txn.numbers(count + 1).await.unwrap());
+            all.extend(txn.allocate_row_ids(count + 1).await.unwrap());
         }
         let later = all.split_off(2 * count as usize);
         assert!(later.is_sorted_by(|a, b| a < b), "{later:?}");

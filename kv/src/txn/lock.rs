@@ -142,7 +142,7 @@ impl Txn {
         wait: LockWait,
     ) -> Result<Vec<Key>, Error> {
         let (read, held) = self.acquire(keys, strength, wait).await?;
-        self.compare(read, held).await
+        self.refresh_if_newer(read, held).await
     }
 
     /// Locks keys without a refresh; returns them with the read timestamp.
@@ -176,9 +176,9 @@ impl Txn {
         let (mut left, private) = keys.split_at(shared);
         let mut held: Vec<LockedRow> = Vec::with_capacity(keys.len());
         while let Some((first, rest)) = left.split_first() {
-            let many = self.try_lock_many_local(left, strength);
-            if many > 0 {
-                let (locked, rest) = left.split_at(many.min(left.len()));
+            let locked_count = self.try_lock_many_local(left, strength);
+            if locked_count > 0 {
+                let (locked, rest) = left.split_at(locked_count.min(left.len()));
                 held.extend(locked.iter().map(|key| (key.clone(), None)));
                 left = rest;
                 continue;
@@ -206,7 +206,11 @@ impl Txn {
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.
-    async fn compare(&self, read: Timestamp, held: Vec<LockedRow>) -> Result<Vec<Key>, Error> {
+    async fn refresh_if_newer(
+        &self,
+        read: Timestamp,
+        held: Vec<LockedRow>,
+    ) -> Result<Vec<Key>, Error> {
         if self.inner.options.locks_only {
             return Ok(held.into_iter().map(|(key, _)| key).collect());
         }
@@ -225,7 +229,7 @@ impl Txn {
                 let written = written.unwrap_or_else(|| found.next().flatten());
                 match written {
                     Some(newest) => moved |= newest > read,
-                    None => state.unwritten.add(read, key.clone()),
+                    None => state.absent_keys.add(read, key.clone()),
                 }
                 keys.push(key);
             }
@@ -262,13 +266,13 @@ impl Txn {
         let replica = keys
             .first()
             .and_then(|first| inner.gateway.router.ranges.at(first));
-        let many = replica.map_or(0, |replica| {
+        let locked_count = replica.map_or(0, |replica| {
             replica.request_many_locks(inner.owner(), keys, strength)
         });
-        if many > 0 {
+        if locked_count > 0 {
             inner.state.lock().has_compressed_locks = true;
         }
-        many
+        locked_count
     }
 
     /// Locks a prefix of `keys`; returns how many were locked or skipped.
@@ -321,7 +325,7 @@ impl Txn {
     ) -> Result<bool, Refusal> {
         let (gateway, owner) = (self.gateway(), self.inner.owner());
         if replica.leadership().is_none() {
-            replica.lead().await?;
+            replica.await_leadership().await?;
         }
         let asked = replica.request_lock(owner, key, policy.strength, policy.queues());
         let mut ticket = match asked.ok_or(Refusal::Moved)? {

@@ -82,8 +82,8 @@ impl WriteSet {
         let Self::Small(writes) = self else {
             return None;
         };
-        let few = writes.len() <= ASYNC_KEYS_MAX;
-        (few && writes.keys().all(|key| keys::is_within_limit(key))).then_some(writes)
+        let has_few_keys = writes.len() <= ASYNC_KEYS_MAX;
+        (has_few_keys && writes.keys().all(|key| keys::is_within_limit(key))).then_some(writes)
     }
 
     fn changes_catalog(&self) -> Result<bool, Error> {
@@ -152,7 +152,10 @@ pub(super) async fn commit(
 }
 
 /// Groups writes by range.
-pub(super) fn parts(gateway: &Gateway, writes: &Writes) -> Result<Vec<RangeWrites>, Refusal> {
+pub(super) fn group_by_range(
+    gateway: &Gateway,
+    writes: &Writes,
+) -> Result<Vec<RangeWrites>, Refusal> {
     let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
     let mut current: Option<(Route, Span)> = None;
     for (key, write) in writes {
@@ -192,16 +195,16 @@ impl Commit {
         // A known catalog change needs validation, which rules out an async commit. A change that this node
         // has not seen yet makes the async commit fail with a conflict.
         let announced = Timestamp(self.gateway.announced.load(Ordering::Relaxed));
-        let is_quiet = dependencies
+        let is_catalog_unchanged = dependencies
             .as_ref()
             .is_none_or(|dependencies| announced <= dependencies.at);
-        let async_writes = match reads.is_empty() && !changes_catalog && is_quiet {
+        let async_writes = match reads.is_empty() && !changes_catalog && is_catalog_unchanged {
             true => written.async_writes(),
             false => None,
         };
         let async_writes = async_writes.filter(|_| !self.gateway.router.planted.needs_txn_record());
         let outcome = {
-            let living = send_txn_heartbeats(&self.gateway, &self.primary, self.start);
+            let heartbeats = send_txn_heartbeats(&self.gateway, &self.primary, self.start);
             let working = async {
                 match async_writes {
                     Some(writes) => self.commit_async(writes, dependencies).await,
@@ -212,8 +215,9 @@ impl Commit {
                     }
                 }
             };
-            let (living, working) = (std::pin::pin!(living), std::pin::pin!(working.boxed()));
-            match futures::future::select(living, working).await {
+            let (heartbeats, working) =
+                (std::pin::pin!(heartbeats), std::pin::pin!(working.boxed()));
+            match futures::future::select(heartbeats, working).await {
                 futures::future::Either::Left((never, _)) => match never {},
                 futures::future::Either::Right((outcome, _)) => outcome,
             }
@@ -225,7 +229,7 @@ impl Commit {
             }
             Err(error) => {
                 if async_writes.is_some() || error.is_ambiguous() {
-                    return self.look_up(error).await;
+                    return self.resolve_outcome(error).await;
                 }
                 Err(error)
             }
@@ -330,7 +334,7 @@ impl Commit {
         by: &DecidedBy,
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
-        let mut parts = parts(&self.gateway, writes)?;
+        let mut parts = group_by_range(&self.gateway, writes)?;
         self.record_spans(&parts);
         let primary_keys = parts
             .iter()
@@ -404,7 +408,7 @@ impl Commit {
     }
 
     /// Determines the outcome of an ambiguous commit; returns `error` if it did not commit.
-    async fn look_up(&mut self, error: Error) -> Result<Timestamp, Error> {
+    async fn resolve_outcome(&mut self, error: Error) -> Result<Timestamp, Error> {
         match self
             .gateway
             .router

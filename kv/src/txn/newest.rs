@@ -1,16 +1,16 @@
-//! [`Newest`]: a merge of sorted sources that keeps the newest entry of each key.
+//! [`MergeNewest`]: a merge of sorted sources that keeps the newest entry of each key.
 
 use crate::error::Error;
 
 /// An iterator over the entries of sources that are sorted by key and are given from old to new.
-pub(super) struct Newest<K, V, I> {
+pub(super) struct MergeNewest<K, V, I> {
     sources: Vec<I>,
     /// The next entry of each source.
     heads: Vec<Option<(K, V)>>,
     failed: Option<Error>,
 }
 
-impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> Newest<K, V, I> {
+impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> MergeNewest<K, V, I> {
     /// Merges `sources`.
     pub(super) fn of(sources: Vec<I>) -> Self {
         let heads = sources.iter().map(|_| None).collect();
@@ -37,7 +37,7 @@ impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> Newest<K, V, I> {
     }
 }
 
-impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> Iterator for Newest<K, V, I> {
+impl<K: Ord, V, I: Iterator<Item = Result<(K, V), Error>>> Iterator for MergeNewest<K, V, I> {
     type Item = Result<(K, V), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -71,10 +71,10 @@ mod tests {
     fn of_equal_keys_the_newest_counts_and_errors_end_it() {
         let sources = [vec![(1, 'a'), (3, 'a')], vec![], vec![(1, 'b'), (2, 'b')]];
         let sources = sources.map(|source| source.into_iter().map(Ok)).into();
-        let all: Vec<_> = Newest::of(sources).map(Result::unwrap).collect();
+        let all: Vec<_> = MergeNewest::of(sources).map(Result::unwrap).collect();
         assert_eq!(all, [(1, 'b'), (2, 'b'), (3, 'a')]);
         let broken = vec![vec![Ok((1, 'a')), Err(Error::DiskFull)].into_iter()];
-        let all: Vec<_> = Newest::of(broken).collect();
+        let all: Vec<_> = MergeNewest::of(broken).collect();
         assert!(matches!(
             all.as_slice(),
             [Ok((1, 'a')), Err(Error::DiskFull)]

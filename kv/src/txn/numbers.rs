@@ -19,32 +19,32 @@ const AHEAD_MAX: u32 = 4_096;
 #[derive(Debug)]
 pub(super) struct Numbers {
     /// Its start timestamp, available during the first statement only.
-    name: Option<Timestamp>,
+    start: Option<Timestamp>,
     ahead: Range<u64>,
     /// Size of the last reserved block.
-    asked: u32,
+    block_size: u32,
 }
 
 impl Numbers {
-    pub(super) fn of(name: Timestamp) -> Self {
+    pub(super) fn of(start_ts: Timestamp) -> Self {
         Self {
-            name: Some(name),
+            start: Some(start_ts),
             ahead: 0..0,
-            asked: 1,
+            block_size: 1,
         }
     }
 
     /// Retires the start timestamp, so that new rows sort after those that others have inserted since.
     pub(super) fn begin_statement(&mut self) {
-        self.name = None;
+        self.start = None;
     }
 
     fn take(&mut self, count: u32) -> Range<u64> {
         if count == 0 {
             return 0..0;
         }
-        if let Some(Timestamp(name)) = self.name.take() {
-            return name..name + 1;
+        if let Some(Timestamp(start_ts)) = self.start.take() {
+            return start_ts..start_ts + 1;
         }
         let start = self.ahead.start;
         let end = self.ahead.end.min(start.saturating_add(u64::from(count)));
@@ -61,14 +61,14 @@ impl Txn {
     ///
     /// # Errors
     /// [`Error::Unavailable`] when no node issues timestamps.
-    pub async fn numbers(&self, count: u32) -> Result<RowNumbers, Error> {
+    pub async fn allocate_row_ids(&self, count: u32) -> Result<RowNumbers, Error> {
         let mut found = Vec::with_capacity(2);
         let mut missing = count;
         while missing > 0 {
             let (kept, asked) = {
                 let mut state = self.inner.state.lock();
                 let kept = state.numbers.take(missing);
-                (kept, state.numbers.asked)
+                (kept, state.numbers.block_size)
             };
             if !kept.is_empty() {
                 missing -= u32::try_from(kept.end - kept.start).unwrap_or(missing);
@@ -84,7 +84,7 @@ impl Txn {
             let asked = asked.saturating_mul(4).min(AHEAD_MAX).max(missing);
             let ahead = block(timestamps.block(asked).await?, asked);
             let mut state = self.inner.state.lock();
-            (state.numbers.ahead, state.numbers.asked) = (ahead, asked);
+            (state.numbers.ahead, state.numbers.block_size) = (ahead, asked);
         }
         Ok(found.into_iter().flatten())
     }

@@ -60,7 +60,7 @@ impl Txn {
             .retry_past_intents(read, deadline, found)
             .boxed()
             .await;
-        if self.inner.request_stats.are_wanted() {
+        if self.inner.request_stats.is_enabled() {
             let found = value.as_ref().ok().and_then(Option::as_ref);
             self.note_request(key, |remote| {
                 let value = found.filter(|_| remote);
@@ -94,7 +94,7 @@ impl Txn {
     ) -> Option<Result<Option<Value>, Error>> {
         let replica = self.inner.gateway.router.ranges.at(key)?;
         let value = replica.try_get(key, read)?;
-        if self.inner.request_stats.are_wanted() {
+        if self.inner.request_stats.is_enabled() {
             self.note_request(key, |_| Vec::new());
         }
         Some(value)
@@ -194,7 +194,7 @@ impl Txn {
     pub(super) fn note_values(&self, keys: &[Key], values: &[Option<Value>]) {
         let Some(first) = keys
             .first()
-            .filter(|_| self.inner.request_stats.are_wanted())
+            .filter(|_| self.inner.request_stats.is_enabled())
         else {
             return;
         };
@@ -327,7 +327,7 @@ impl Txn {
             .router
             .retry_past_intents(at, deadline, opened)
             .await?;
-        if self.inner.request_stats.are_wanted() {
+        if self.inner.request_stats.is_enabled() {
             let (rows, part) = &opened;
             self.note_request(&part.start, |_| rows.received());
         }

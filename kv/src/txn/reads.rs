@@ -18,7 +18,7 @@ pub(crate) struct ReadSet {
     /// Reads of the current statement; discarded if it is rerun.
     statement: Vec<ReadEntry>,
     /// Whether all entries in `statement` belong to the current statement.
-    marked: bool,
+    is_sole_statement: bool,
 }
 
 fn first(entry: &ReadEntry) -> &Bytes {
@@ -40,7 +40,7 @@ impl ReadSet {
     /// An empty read set at the start of the first statement.
     pub(crate) fn of_first_statement() -> Self {
         Self {
-            marked: true,
+            is_sole_statement: true,
             ..Self::default()
         }
     }
@@ -96,7 +96,7 @@ impl ReadSet {
 
     /// Starts a statement; `alone` is false if earlier ones are still reading.
     pub(crate) fn begin_statement(&mut self, alone: bool) {
-        self.marked = alone;
+        self.is_sole_statement = alone;
         self.end_statement();
     }
 
@@ -121,7 +121,7 @@ impl ReadSet {
     /// Takes the reads of earlier statements and discards those of the current one. Takes all if they cannot
     /// be distinguished.
     pub(crate) fn take_for_refresh(&mut self) -> Vec<ReadEntry> {
-        if !self.marked {
+        if !self.is_sole_statement {
             self.end_statement();
         }
         self.statement.clear();

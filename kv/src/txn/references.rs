@@ -48,7 +48,7 @@ pub struct Relationship {
     pub additions: Option<Key>,
 }
 
-/// The result of [`Txn::refer`].
+/// The result of [`Txn::reference_parents`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParentLookup {
     /// The keys at these positions do not exist. The others do until the commit, or the commit fails.
@@ -57,7 +57,7 @@ pub enum ParentLookup {
     Outdated,
 }
 
-/// Spans that had no newer version when this was made.
+/// Spans that have no version above the read timestamp when the guard is created.
 #[must_use = "only `keep` has the commit validate the spans"]
 pub struct SpanGuard {
     txn: Txn,

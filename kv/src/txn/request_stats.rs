@@ -36,7 +36,7 @@ pub(crate) struct RequestedRanges {
 
 impl RequestedRanges {
     /// Whether collection is enabled.
-    pub(crate) fn are_wanted(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
     }
 
@@ -85,9 +85,9 @@ mod tests {
     #[test]
     fn requests_are_counted_by_range_and_leader() {
         let asked = RequestedRanges::default();
-        assert!(!asked.are_wanted());
+        assert!(!asked.is_enabled());
         asked.begin();
-        assert!(asked.are_wanted());
+        assert!(asked.is_enabled());
         let value = Bytes::from_static(b"value");
         asked.note(2, Some(NodeId(3)), [(&b"key"[..], &value)]);
         asked.note(2, Some(NodeId(3)), []);
@@ -105,7 +105,7 @@ mod tests {
             bytes_received: 8,
         };
         assert_eq!(asked.take(), [one, two]);
-        assert!(!asked.are_wanted());
+        assert!(!asked.is_enabled());
         assert_eq!(asked.take(), []);
     }
 }

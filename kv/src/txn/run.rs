@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::range::{WriteEntry, Writes};
 use crate::shell::{Scratch, ScratchFile};
 use crate::timestamp::Timestamp;
-use crate::txn::newest::Newest;
+use crate::txn::newest::MergeNewest;
 
 /// Bytes after which a block ends.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 32 << 10 };
@@ -109,7 +109,7 @@ struct Writer {
     block: Vec<u8>,
     first: Option<Bytes>,
     /// Whole blocks that are yet to be written.
-    whole: Vec<u8>,
+    pending_blocks: Vec<u8>,
     end: u64,
 }
 
@@ -147,17 +147,17 @@ impl Writer {
             length,
         });
         self.end += length as u64;
-        self.whole.put_u32(crc32c::crc32c(&self.block));
-        self.whole.append(&mut self.block);
-        if self.whole.len() >= WRITTEN_BYTES {
-            self.write_whole()?;
+        self.pending_blocks.put_u32(crc32c::crc32c(&self.block));
+        self.pending_blocks.append(&mut self.block);
+        if self.pending_blocks.len() >= WRITTEN_BYTES {
+            self.flush_blocks()?;
         }
         Ok(())
     }
 
-    fn write_whole(&mut self) -> Result<(), Error> {
-        let written = self.run.file.append(&self.whole);
-        self.whole.clear();
+    fn flush_blocks(&mut self) -> Result<(), Error> {
+        let written = self.run.file.append(&self.pending_blocks);
+        self.pending_blocks.clear();
         written.map_err(|error| failed(&error))
     }
 }
@@ -176,16 +176,16 @@ impl Run {
             },
             block: Vec::new(),
             first: None,
-            whole: Vec::new(),
+            pending_blocks: Vec::new(),
             end: 0,
         };
         let layers = layers.iter().map(|layer| layer.iter().map(Ok));
-        for write in Newest::of(layers.collect()) {
+        for write in MergeNewest::of(layers.collect()) {
             let (key, write) = write?;
             writer.add(key, write)?;
         }
         writer.end_block()?;
-        writer.write_whole()?;
+        writer.flush_blocks()?;
         Ok(writer.run)
     }
 

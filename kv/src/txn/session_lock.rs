@@ -126,7 +126,7 @@ impl SessionLock {
         loop {
             let lease_epoch = gateway.wait_for_lease().await?;
             self.tried.store(true, Ordering::Relaxed);
-            let others = enter(gateway, &self.key, me).boxed().await?;
+            let others = add_holder(gateway, &self.key, me).boxed().await?;
             if others.is_empty() {
                 *self.held.lock() = Some(HeldMode {
                     exclusive,
@@ -181,7 +181,7 @@ impl Drop for SessionLock {
     fn drop(&mut self) {
         if *self.tried.get_mut() {
             let left = (self.key.clone(), self.txn.start_timestamp());
-            self.txn.gateway().leave_entry(left);
+            self.txn.gateway().queue_entry_removal(left);
         }
     }
 }
@@ -202,15 +202,15 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
 }
 
 /// Writes a holder entry, or returns the conflicting holders.
-async fn enter(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
+async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
         let txn = Txn::begin(gateway, TxnOptions::default()).await?;
         let mut all = holders(&txn, key).await?;
         all.retain(|holder| holder.owner.txn != me.owner.txn);
-        let goes_with = |holder: &Holder| !(me.exclusive || holder.exclusive);
-        let (mut stay, against): (Vec<_>, Vec<_>) = all.into_iter().partition(goes_with);
-        let mut others: Vec<Owner> = against.iter().map(|holder| holder.owner).collect();
+        let is_compatible = |holder: &Holder| !(me.exclusive || holder.exclusive);
+        let (mut stay, conflicting): (Vec<_>, Vec<_>) = all.into_iter().partition(is_compatible);
+        let mut others: Vec<Owner> = conflicting.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
             let open = gateway.filter_open(others.iter().copied()).await;
             others.retain(|owner| open.contains(&owner.txn));
@@ -238,8 +238,8 @@ pub(crate) type HolderEntry = (Bytes, Timestamp);
 
 impl Gateway {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
-    fn leave_entry(&self, entry: HolderEntry) {
-        let mut left = self.entries_left.lock();
+    fn queue_entry_removal(&self, entry: HolderEntry) {
+        let mut left = self.stale_lock_entries.lock();
         if left.len() >= QUEUED_REMOVALS_MAX {
             return;
         }
@@ -258,7 +258,7 @@ impl Gateway {
     }
 
     async fn remove_entries(self: &Arc<Self>) {
-        let left = std::mem::take(&mut *self.entries_left.lock());
+        let left = std::mem::take(&mut *self.stale_lock_entries.lock());
         for attempt in 1..=ATTEMPTS_MAX {
             match remove(self, &left).await {
                 Ok(()) => return,

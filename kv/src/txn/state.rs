@@ -41,9 +41,9 @@ pub(super) struct State {
     pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
     pub(super) private: PrivateBuffers,
-    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::make_room).
+    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
     pub(super) pieces: usize,
-    pub(super) saved: Vec<Saved>,
+    pub(super) savepoints: Vec<Saved>,
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
     /// Keys locked at local leaders, in order of acquisition.
@@ -52,7 +52,7 @@ pub(super) struct State {
     pub(super) has_compressed_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
-    pub(super) unwritten: Unwritten,
+    pub(super) absent_keys: Unwritten,
     pub(super) prefetched: Prefetched,
     /// Parent keys whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
@@ -96,7 +96,7 @@ impl State {
 
     /// The stored value of a key as of the read timestamp, if that is known.
     pub(super) fn known(&self, key: &[u8]) -> KnownValue {
-        match self.unwritten.holds(self.read, key) {
+        match self.absent_keys.holds(self.read, key) {
             true => Some(None),
             false => self.prefetched.value(self.read, key),
         }
@@ -105,7 +105,7 @@ impl State {
     /// Finishes the transaction and discards its writes.
     pub(super) fn end(&mut self) {
         self.finished = true;
-        self.saved.clear();
+        self.savepoints.clear();
         self.writes = WriteBuffer::default();
     }
 
@@ -160,8 +160,8 @@ impl Inner {
     }
 
     /// Releases all locks.
-    pub(super) fn release_all(&self, keys: &[Bytes], many: bool, remote: &[Route]) {
-        if many {
+    pub(super) fn release_all(&self, keys: &[Bytes], has_compressed: bool, remote: &[Route]) {
+        if has_compressed {
             self.release_compressed();
         }
         self.release(keys);
@@ -175,7 +175,7 @@ impl Inner {
 pub(super) struct HeldLocks<'a> {
     inner: &'a Inner,
     keys: Vec<Bytes>,
-    many: bool,
+    has_compressed: bool,
     remote: Vec<Route>,
 }
 
@@ -184,7 +184,7 @@ impl<'a> HeldLocks<'a> {
         Self {
             inner,
             keys: Vec::new(),
-            many: false,
+            has_compressed: false,
             remote: Vec::new(),
         }
     }
@@ -194,13 +194,13 @@ impl<'a> HeldLocks<'a> {
         Self {
             inner,
             keys: std::mem::take(&mut state.locks),
-            many: std::mem::take(&mut state.has_compressed_locks),
+            has_compressed: std::mem::take(&mut state.has_compressed_locks),
             remote: std::mem::take(&mut state.remote),
         }
     }
 
     /// Records that the leader of `range` released its locks with the commit.
-    pub(super) fn ended_in(&mut self, range: u64) {
+    pub(super) fn note_released_in(&mut self, range: u64) {
         // The leader releases by start timestamp, which misses the locks of a restarted transaction.
         if self.inner.holder == self.inner.start {
             self.remote.retain(|remote| remote.range() != range);
@@ -210,30 +210,31 @@ impl<'a> HeldLocks<'a> {
     /// Transfers the locks to a transaction that has none yet.
     pub(super) fn put_into(mut self, state: &mut State) {
         state.locks = std::mem::take(&mut self.keys);
-        state.has_compressed_locks = std::mem::take(&mut self.many);
+        state.has_compressed_locks = std::mem::take(&mut self.has_compressed);
         state.remote = std::mem::take(&mut self.remote);
     }
 }
 
 impl Drop for HeldLocks<'_> {
     fn drop(&mut self) {
-        self.inner.release_all(&self.keys, self.many, &self.remote);
+        self.inner
+            .release_all(&self.keys, self.has_compressed, &self.remote);
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
         let state = self.state.get_mut();
-        let many = std::mem::take(&mut state.has_compressed_locks);
+        let has_compressed = std::mem::take(&mut state.has_compressed_locks);
         let (keys, remote) = (
             std::mem::take(&mut state.locks),
             std::mem::take(&mut state.remote),
         );
-        self.release_all(&keys, many, &remote);
+        self.release_all(&keys, has_compressed, &remote);
         if self.holder != self.start {
             self.gateway.lock_only_txns.leave(self.holder);
         }
-        let open = self.gateway.open_as(&self.options);
+        let open = self.gateway.registry_for(&self.options);
         open.leave(self.registered_at);
         if let Some(snapshot) = self.options.snapshot {
             open.leave(snapshot);

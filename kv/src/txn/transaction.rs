@@ -17,7 +17,7 @@ use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
-use crate::txn::backlog::{PIECE_BYTES, wait_for_merges};
+use crate::txn::backlog::{PIECE_BYTES, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
@@ -65,7 +65,7 @@ impl Txn {
             }
         }
         let mut taken = None;
-        let open = gateway.open_as(&options);
+        let open = gateway.registry_for(&options);
         open.enter(|| {
             taken = gateway.router.timestamps.try_moment();
             taken.map(|moment| moment.at)
@@ -144,13 +144,13 @@ impl Txn {
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
             pieces: 0,
-            saved: Vec::new(),
+            savepoints: Vec::new(),
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
             locks: Vec::new(),
             has_compressed_locks: false,
             remote: Vec::new(),
-            unwritten: Unwritten::default(),
+            absent_keys: Unwritten::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
             numbers: Numbers::of(start),
@@ -396,7 +396,7 @@ impl Txn {
             return Err(Error::TooLarge { bytes, limit });
         }
         let base = state.read;
-        let is_new_key = state.unwritten.holds(base, &key);
+        let is_new_key = state.absent_keys.holds(base, &key);
         let write = WriteEntry {
             value,
             base,
@@ -427,7 +427,7 @@ impl Txn {
         }
         if has_grown {
             let gateway = &self.inner.gateway;
-            wait_for_merges(&*gateway.engine, &gateway.runtime)
+            wait_for_compaction(&*gateway.engine, &gateway.runtime)
                 .boxed()
                 .await;
         }
@@ -442,7 +442,7 @@ impl Txn {
         let view = {
             let mut state = self.inner.state.lock();
             // Safe to drop: this cache only saves lookups of inserted keys.
-            state.unwritten = Unwritten::default();
+            state.absent_keys = Unwritten::default();
             state.writes.view()
         };
         if view.layers().1.is_empty() {
@@ -470,7 +470,7 @@ impl Txn {
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.locks.len());
         let private = state.private.view();
-        state.saved.push(Saved {
+        state.savepoints.push(Saved {
             id,
             writes,
             private,
@@ -484,11 +484,11 @@ impl Txn {
     pub fn rollback_to(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
-        if !state.saved.iter().any(|saved| saved.id == savepoint.0) {
+        if !state.savepoints.iter().any(|saved| saved.id == savepoint.0) {
             return Err(Error::Finished);
         }
-        state.saved.retain(|saved| saved.id <= savepoint.0);
-        let Some(saved) = state.saved.last() else {
+        state.savepoints.retain(|saved| saved.id <= savepoint.0);
+        let Some(saved) = state.savepoints.last() else {
             return Err(Error::Finished);
         };
         state.writes.restore(&saved.writes);
@@ -505,8 +505,11 @@ impl Txn {
     pub fn undo_writes(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;
-        let at = state.saved.iter().position(|saved| saved.id == savepoint.0);
-        let Some(saved) = at.and_then(|at| state.saved.drain(at..).next()) else {
+        let at = state
+            .savepoints
+            .iter()
+            .position(|saved| saved.id == savepoint.0);
+        let Some(saved) = at.and_then(|at| state.savepoints.drain(at..).next()) else {
             return Err(Error::Finished);
         };
         state.writes.restore(&saved.writes);
@@ -519,7 +522,7 @@ impl Txn {
         self.inner
             .state
             .lock()
-            .saved
+            .savepoints
             .retain(|saved| saved.id < savepoint.0);
         Ok(())
     }

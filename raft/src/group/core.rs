@@ -47,7 +47,7 @@ pub(crate) struct Core {
     /// When the last message from a leader arrived, or when the core started.
     pub(crate) last_contact: Mutex<Instant>,
     /// The error to report once the log is found to have lost acknowledged entries.
-    pub(crate) lost: OnceLock<String>,
+    pub(crate) log_loss: OnceLock<String>,
 }
 
 /// Why a core has ended although it was not shut down.
@@ -83,11 +83,11 @@ impl Core {
     /// The metrics show an orderly end only. After a panic they keep their last value; [`Panicked`] is
     /// set then, and the metrics channel has no sender any more.
     pub(crate) fn failure(&self) -> Option<CoreFailure> {
-        if let Some(reason) = self.lost.get() {
+        if let Some(reason) = self.log_loss.get() {
             return Some(CoreFailure::Storage(reason.clone()));
         }
         // Checked first: an error caused by a panic looks like a storage error.
-        if self.panicked.has() {
+        if self.panicked.is_set() {
             return Some(CoreFailure::Panic(
                 "a task of openraft has panicked".to_owned(),
             ));
@@ -226,7 +226,7 @@ impl Core {
             }
             let same = match group.cell.view() {
                 CellView::Sole(now) | CellView::Leased(now) => now == term,
-                CellView::No => false,
+                CellView::NotServing => false,
             };
             if same {
                 return Ok(Leadership { term });
@@ -251,12 +251,12 @@ impl Core {
         })
     }
 
-    /// Waits until `is_so` holds, checking on each change of openraft's metrics. Returns false if openraft
+    /// Waits until `condition` holds, checking on each change of openraft's metrics. Returns false if openraft
     /// stops first.
-    pub(super) async fn wait(&self, is_so: impl Fn() -> bool) -> bool {
+    pub(super) async fn wait(&self, condition: impl Fn() -> bool) -> bool {
         let mut metrics = self.metrics.clone();
         loop {
-            if is_so() {
+            if condition() {
                 return true;
             }
             if metrics.changed().await.is_err() {

@@ -283,7 +283,7 @@ impl Group {
         match self.inner.running().ok_or(ProposeError::Stopped)? {
             Running::SingleReplica(single) => single.submit(command, early_ack_term).await,
             Running::Core(core) => {
-                self.inner.use_core(&core);
+                self.inner.note_use_and_wake(&core);
                 core.submit(&self.inner, command, early_ack_term).await
             }
         }
@@ -297,7 +297,7 @@ impl Group {
     /// this call can serve as the linearization point.
     pub fn leadership(&self) -> Option<Leadership> {
         let term = match self.inner.cell.view() {
-            CellView::No => return None,
+            CellView::NotServing => return None,
             CellView::Sole(term) => return Some(Leadership { term }),
             CellView::Leased(term) => term,
         };
@@ -322,7 +322,7 @@ impl Group {
         }
         match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => {
-                self.inner.use_core(&core);
+                self.inner.note_use_and_wake(&core);
                 core.confirm(&self.inner).await
             }
             // A single replica leads as soon as its log is applied.
@@ -376,12 +376,12 @@ impl Group {
         self.wait(|| self.inner.cell.applied_index() >= index).await
     }
 
-    async fn wait(&self, is_so: impl Fn() -> bool) -> Result<(), BarrierError> {
-        let is_so = match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::Core(core) => core.wait(is_so).await,
-            Running::SingleReplica(single) => single.wait(is_so).await,
+    async fn wait(&self, condition: impl Fn() -> bool) -> Result<(), BarrierError> {
+        let condition = match self.inner.running().ok_or(BarrierError::Stopped)? {
+            Running::Core(core) => core.wait(condition).await,
+            Running::SingleReplica(single) => single.wait(condition).await,
         };
-        is_so.then_some(()).ok_or(BarrierError::Stopped)
+        condition.then_some(()).ok_or(BarrierError::Stopped)
     }
 
     /// Changes the membership, in one or two log entries, and returns when the change is committed. With
@@ -406,7 +406,7 @@ impl Group {
                 run_to_completion(async move { inner.switch_to_openraft().await }).await?
             }
         };
-        self.inner.use_core(&core);
+        self.inner.note_use_and_wake(&core);
         core.change_members(change, only_if).await
     }
 
@@ -417,7 +417,7 @@ impl Group {
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), MembershipError> {
         match self.inner.running().ok_or(MembershipError::Stopped)? {
             Running::Core(core) => {
-                self.inner.use_core(&core);
+                self.inner.note_use_and_wake(&core);
                 core.transfer_leader(&self.inner, to).await
             }
             Running::SingleReplica(_) => Err(MembershipError::no_voter(to)),

@@ -51,7 +51,7 @@ pub(crate) struct LeaderCell {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CellView {
     /// Not the leader, or not yet ready, or leaving.
-    No,
+    NotServing,
     /// Leader of the term, the only voter: no lease needed.
     Sole(u64),
     /// Leader of the term, if its lease holds.
@@ -77,7 +77,7 @@ impl LeaderCell {
             || self.applied_term.load(Ordering::Acquire) != term
             || self.leaving.load(Ordering::Acquire)
         {
-            return CellView::No;
+            return CellView::NotServing;
         }
         if self.sole_voter.load(Ordering::Acquire) {
             CellView::Sole(term)
@@ -186,13 +186,17 @@ mod tests {
         cell.on_membership_applied(&membership(1, &[1]));
         cell.on_applied(1, 9);
         cell.on_vote(&vote(2, 1, false));
-        assert_eq!(cell.view(), CellView::No);
+        assert_eq!(cell.view(), CellView::NotServing);
         cell.on_vote(&vote(2, 1, true));
-        assert_eq!(cell.view(), CellView::No, "its own term is not applied yet");
+        assert_eq!(
+            cell.view(),
+            CellView::NotServing,
+            "its own term is not applied yet"
+        );
         cell.on_applied(2, 10);
         assert_eq!(cell.view(), CellView::Sole(2));
         cell.on_vote(&vote(3, 2, false));
-        assert_eq!(cell.view(), CellView::No);
+        assert_eq!(cell.view(), CellView::NotServing);
     }
 
     #[test]
@@ -218,11 +222,11 @@ mod tests {
         cell.on_vote(&vote(1, 1, true));
         cell.on_applied(1, 2);
         cell.on_transfer();
-        assert_eq!(cell.view(), CellView::No);
+        assert_eq!(cell.view(), CellView::NotServing);
         cell.on_vote(&vote(2, 1, true));
         cell.on_applied(2, 3);
         assert_eq!(cell.view(), CellView::Leased(2), "elected again");
         cell.on_membership_appended(4, &membership(4, &[2]));
-        assert_eq!(cell.view(), CellView::No, "removed");
+        assert_eq!(cell.view(), CellView::NotServing, "removed");
     }
 }

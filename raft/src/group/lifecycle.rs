@@ -156,9 +156,15 @@ impl GroupInner {
         &self,
         log: Arc<dyn GroupLog>,
         applier: Applier,
-        founds: Option<Membership>,
+        initial_membership: Option<Membership>,
     ) -> Result<Arc<SingleReplica>, StorageError> {
-        let single = SingleReplica::start(self.me.replica, log, applier, &self.cell, founds);
+        let single = SingleReplica::start(
+            self.me.replica,
+            log,
+            applier,
+            &self.cell,
+            initial_membership,
+        );
         Ok(Arc::new(single.await?))
     }
 
@@ -180,13 +186,15 @@ impl GroupInner {
         let _ = core.raft.shutdown().await;
         self.cell.reset();
         let members = BTreeMap::from([(self.me.replica, self.me.place)]);
-        let founds = Membership {
+        let initial_membership = Membership {
             position: None,
             configs: vec![members.keys().copied().collect()],
             members,
         };
         let (log, applier) = (Arc::clone(&core.log), core.applier.clone());
-        let single = self.start_single(log, applier, Some(founds)).await;
+        let single = self
+            .start_single(log, applier, Some(initial_membership))
+            .await;
         let single = single.map_err(|_| MembershipError::Stopped)?;
         *self.running.write() = Some(Running::SingleReplica(single));
         Ok(())
@@ -254,7 +262,7 @@ impl GroupInner {
             group: self.id,
             from: self.me,
             transport: Arc::clone(&self.host_context.transport),
-            transfers: Arc::clone(&self.host_context.transfers),
+            next_transfer_id: Arc::clone(&self.host_context.transfers),
             snapshot_permits: Arc::clone(&self.host_context.snapshot_permits),
             counters: Arc::clone(&self.host_context.counters),
             pace: Arc::clone(&pace),
@@ -309,7 +317,7 @@ impl GroupInner {
             vote_guard,
             quiescence: Quiescence::default(),
             last_contact: Mutex::new(Instant::now()),
-            lost: OnceLock::new(),
+            log_loss: OnceLock::new(),
         }))
     }
 
@@ -317,11 +325,11 @@ impl GroupInner {
     pub(crate) async fn stop(&self) {
         self.closed.store(true, Ordering::Release);
         let _starting = self.starting.lock().await;
-        self.end().await;
+        self.stop_running().await;
     }
 
     /// Stops the running instance; the host may reopen the replica.
-    pub(crate) async fn end(&self) {
+    pub(crate) async fn stop_running(&self) {
         let running = self.running.write().take();
         self.cell.reset();
         match running {

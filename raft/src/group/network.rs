@@ -61,7 +61,7 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) from: Peer,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) transfers: Arc<AtomicU64>,
+    pub(crate) next_transfer_id: Arc<AtomicU64>,
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
     pub(super) pace: Arc<AppendPacer>,
@@ -84,7 +84,7 @@ impl RaftNetworkFactory<Types> for Network {
                 place: *place,
             },
             transport: Arc::clone(&self.transport),
-            transfers: Arc::clone(&self.transfers),
+            next_transfer_id: Arc::clone(&self.next_transfer_id),
             snapshot_permits: Arc::clone(&self.snapshot_permits),
             counters: Arc::clone(&self.counters),
             pace: Arc::clone(&self.pace),
@@ -101,7 +101,7 @@ pub(crate) struct Connection {
     from: Peer,
     to: Peer,
     transport: Arc<dyn Transport>,
-    transfers: Arc<AtomicU64>,
+    next_transfer_id: Arc<AtomicU64>,
     snapshot_permits: Arc<Semaphore>,
     counters: Arc<Counters>,
     pace: Arc<AppendPacer>,
@@ -251,7 +251,7 @@ impl Connection {
         let mut pieces = SnapshotChunks::read(source);
         let mut next = SnapshotChunk {
             vote: convert::vote(&vote),
-            transfer: self.transfers.fetch_add(1, Ordering::Relaxed),
+            transfer: self.next_transfer_id.fetch_add(1, Ordering::Relaxed),
             sequence: 0,
             position,
             membership,
@@ -284,7 +284,7 @@ impl Connection {
 /// The chunks of a snapshot that is being read.
 enum SnapshotChunks {
     /// Read up front on a single-threaded runtime, where another thread would break determinism.
-    Whole(VecDeque<Bytes>, Result<(), StorageError>),
+    Buffered(VecDeque<Bytes>, Result<(), StorageError>),
     /// Read by another thread, with backpressure; the channel closes after the last chunk.
     Reading(mpsc::Receiver<Result<Bytes, StorageError>>),
 }
@@ -297,7 +297,7 @@ impl SnapshotChunks {
                 pieces.push_back(piece);
                 Ok(())
             });
-            return Self::Whole(pieces, outcome);
+            return Self::Buffered(pieces, outcome);
         }
         let (sender, pieces) = mpsc::channel(SNAPSHOT_READ_AHEAD);
         tokio::task::spawn_blocking(move || {
@@ -313,7 +313,7 @@ impl SnapshotChunks {
 
     async fn next(&mut self) -> Result<Option<Bytes>, StorageError> {
         match self {
-            Self::Whole(pieces, outcome) => match pieces.pop_front() {
+            Self::Buffered(pieces, outcome) => match pieces.pop_front() {
                 Some(piece) => Ok(Some(piece)),
                 None => std::mem::replace(outcome, Ok(())).map(|()| None),
             },

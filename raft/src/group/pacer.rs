@@ -27,7 +27,7 @@ use crate::ids::ReplicaId;
 use crate::membership::Membership;
 
 /// How long a commit-only request waits to be superseded.
-const NOTICE_DELAY: Duration = Duration::from_millis(10);
+const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
 /// Delay between a response and the next request for a peer outside the quorum.
 const LAG: Duration = Duration::from_millis(4);
 /// A request with this many entries indicates a backlog, so the next one is not delayed.
@@ -77,10 +77,10 @@ impl AppendPacer {
     /// Whether the leader and the voters ahead of `peer` form a quorum without it.
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
         let PacerState { configs, stored } = &*self.state.lock();
-        let place = |replica| stored.get(&replica).map(|index| (*index, replica));
+        let rank = |replica| stored.get(&replica).map(|index| (*index, replica));
         let in_front = |config: &BTreeSet<ReplicaId>| {
             let others = config.iter().filter(|other| **other != peer);
-            others.filter(|other| place(**other) > place(peer)).count()
+            others.filter(|other| rank(**other) > rank(peer)).count()
         };
         let needed = |config: &BTreeSet<ReplicaId>| config.len() / 2;
         configs
@@ -111,7 +111,7 @@ where
                 }
                 let first = requests.next().await?;
                 let request = if first.entries.is_empty() {
-                    coalesce_notice(first, &mut requests).await
+                    coalesce_commit_only(first, &mut requests).await
                 } else {
                     first
                 };
@@ -134,12 +134,12 @@ fn is_full(request: &Appends) -> bool {
 }
 
 /// Returns the empty request `notice`, or a later one that supersedes it within the delay.
-async fn coalesce_notice<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
+async fn coalesce_commit_only<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
 where
     S: Stream<Item = Appends> + Unpin,
 {
     let mut request = notice;
-    let mut delay = pin!(tokio::time::sleep(NOTICE_DELAY));
+    let mut delay = pin!(tokio::time::sleep(COMMIT_ONLY_DELAY));
     while request.entries.is_empty() {
         let later = tokio::select! {
             biased;
@@ -279,7 +279,7 @@ mod tests {
         let (send, requests) = mpsc::channel(4);
         let mut sent = stream_of(requests, &Arc::default());
         send.send(request(2, 0)).await.unwrap();
-        let early = NOTICE_DELAY - Duration::from_millis(1);
+        let early = COMMIT_ONLY_DELAY - Duration::from_millis(1);
         assert!(timeout(early, sent.next()).await.is_err(), "it waits");
         let notice = timeout(Duration::from_millis(2), sent.next()).await;
         assert!(notice.unwrap().unwrap().entries.is_empty());

@@ -81,7 +81,7 @@ impl Core {
             quiescence.quiescent.store(true, Ordering::SeqCst);
             self.raft.runtime_config().tick(false);
         }
-        // `use_core` sets `used` and then checks `quiescent`, so at least one side sees the other's write.
+        // `note_use_and_wake` sets `used` and then checks `quiescent`, so at least one side sees the other's write.
         if quiescence.used.load(Ordering::SeqCst) {
             self.resume_timers();
         }
@@ -110,7 +110,7 @@ impl Core {
 
     /// The quiesce request and its recipients, if the leader may quiesce: every member has the whole log and
     /// nothing is in flight.
-    fn may_quiesce(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
+    fn quiesce_request(&self, term: u64) -> Option<(Quiesce, Vec<Peer>)> {
         let last = self.fully_applied_end()?;
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
@@ -136,7 +136,7 @@ impl Core {
 
 impl GroupInner {
     /// Records a use that needs the peers, and wakes the group.
-    pub(super) fn use_core(&self, core: &Arc<Core>) {
+    pub(super) fn note_use_and_wake(&self, core: &Arc<Core>) {
         core.quiescence.used.store(true, Ordering::SeqCst);
         if core.is_quiescent() {
             self.wake(core);
@@ -219,7 +219,7 @@ impl GroupInner {
             }
         } else if passed_ms >= config.quiesce_after_ms
             && let CellView::Leased(term) = self.cell.view()
-            && let Some((quiesce, others)) = core.may_quiesce(term)
+            && let Some((quiesce, others)) = core.quiesce_request(term)
         {
             self.quiesce_group(core, quiesce, others);
         }
@@ -290,7 +290,7 @@ impl super::Group {
     pub fn stay_awake(&self) {
         self.inner.stays_awake.store(true, Ordering::Relaxed);
         if let Some(Running::Core(core)) = self.inner.running() {
-            self.inner.use_core(&core);
+            self.inner.note_use_and_wake(&core);
         }
     }
 
@@ -314,7 +314,7 @@ impl super::Group {
     /// count as a use and may be stale: it must not authorize reads.
     pub fn leads(&self) -> bool {
         let term = match self.inner.cell.view() {
-            CellView::No => return false,
+            CellView::NotServing => return false,
             CellView::Sole(_) => return true,
             CellView::Leased(term) => term,
         };

@@ -23,14 +23,14 @@ const SKIPPED_SLEEPS_MAX: u32 = 64;
 
 thread_local! {
     /// The instant of the last skipped sleep, and the number skipped at that instant.
-    static AT_ONCE: Cell<Option<(Instant, u32)>> = const { Cell::new(None) };
+    static SKIPPED_SLEEPS: Cell<Option<(Instant, u32)>> = const { Cell::new(None) };
 }
 
 /// Whether to skip a sleep that starts at `now` and is shorter than [`SHORTEST_WAIT`].
-fn is_none(now: Instant) -> bool {
-    let before = AT_ONCE.get().filter(|(at, _)| *at == now);
+fn skips_sleep(now: Instant) -> bool {
+    let before = SKIPPED_SLEEPS.get().filter(|(at, _)| *at == now);
     let count = before.map_or(0, |(_, count)| count) + 1;
-    AT_ONCE.set(Some((now, count)));
+    SKIPPED_SLEEPS.set(Some((now, count)));
     count <= SKIPPED_SLEEPS_MAX
 }
 
@@ -68,7 +68,7 @@ impl AsyncRuntime for OrderedTokio {
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         let now = Self::Instant::now();
-        if deadline > now && deadline - now < SHORTEST_WAIT && is_none(now) {
+        if deadline > now && deadline - now < SHORTEST_WAIT && skips_sleep(now) {
             // Far enough in the past to have expired despite rounding.
             return TokioRuntime::sleep_until(now - Duration::from_millis(2));
         }

@@ -19,7 +19,7 @@ use super::core::Core;
 use super::handle::{Group, GroupInner, Running};
 use super::types::seeded;
 use crate::membership::{Membership, Peer};
-use crate::snapshot::{Install, Received, Slot, SnapshotData};
+use crate::snapshot::{Install, Received, SnapshotData, SpoolSlot};
 use crate::state_machine::StorageError;
 use crate::transport::{
     AppendReply, AppendRequest, Envelope, LogLost, Refusal, Reply, Request, SnapshotChunk,
@@ -109,7 +109,7 @@ impl GroupInner {
         let voted = state.vote.map_or(0, |vote| vote.term);
         let confirmed = end.index < acknowledged.index && voted <= term;
         if confirmed {
-            core.lost.get_or_init(|| {
+            core.log_loss.get_or_init(|| {
                 format!(
                     "the raft log ends at {end}, and this replica has acknowledged entries up to \
                      {acknowledged}: the data directory is an old copy; \
@@ -211,7 +211,7 @@ impl GroupInner {
     }
 
     /// Spools a snapshot chunk until the transfer is complete.
-    async fn spool_chunk(&self, core: &Core, slot: Slot, piece: &SnapshotChunk) -> Reply {
+    async fn spool_chunk(&self, core: &Core, slot: SpoolSlot, piece: &SnapshotChunk) -> Reply {
         let mut held = Arc::clone(&slot).lock_owned().await;
         let (spool, group) = (Arc::clone(&self.host_context.spool), self.id);
         let (begins, data) = (piece.sequence == 0, piece.data.clone());

@@ -11,7 +11,7 @@
 //! ```text
 //! Raft::new                 spawn ... spawn           on one thread, in one poll: [`spawn_as_one_task`]
 //!   -> GATHERING              | boxed futures
-//!   -> one task: Together { members, Gate }
+//!   -> one task: TaskSet { members, ready_set }
 //! ```
 //! openraft does not report a panic of one of its tasks. Each task that a core starts, now or later, sets the
 //! core's [`Panicked`] when it panics, and the host's supervisor reads that.
@@ -63,7 +63,7 @@ pub(crate) struct Panicked(Arc<AtomicBool>);
 
 impl Panicked {
     /// Whether a task has panicked.
-    pub(crate) fn has(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 
@@ -74,7 +74,7 @@ impl Panicked {
 
     /// Runs a task of the core.
     async fn watch<F: Future>(self, task: F) -> F::Output {
-        let _notes = PanicFlagGuard(self.clone());
+        let _panic_guard = PanicFlagGuard(self.clone());
         PANICKED.scope(self, task).await
     }
 }
@@ -375,7 +375,7 @@ mod tests {
         .await;
         let error: TaskError = panics.await.unwrap_err();
         assert!(error.is_panic());
-        assert!(panicked.has());
+        assert!(panicked.is_set());
         assert_eq!(lives.await.unwrap(), 7);
         // Futures spawned later become separate tasks.
         assert!(matches!(spawn(async {}), TaskHandle::Standalone(_)));
@@ -391,9 +391,9 @@ mod tests {
         let member = spawn_as_one_task(&panicked, async { spawn(async { spawn(later()) }) }).await;
         let task = member.await.unwrap();
         assert!(matches!(task, TaskHandle::Standalone(_)));
-        assert!(!panicked.has());
+        assert!(!panicked.is_set());
         assert!(task.await.unwrap_err().is_panic());
-        assert!(panicked.has());
+        assert!(panicked.is_set());
     }
 
     async fn later() {

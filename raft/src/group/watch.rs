@@ -160,8 +160,8 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
     async fn changed(&mut self) -> Result<(), RecvError> {
         let Self { channel, seen } = self;
         let channel = &**channel;
-        let mut place = WaiterGuard { channel, id: None };
-        // Not `move`: that would copy `place.id`, and `place` would leave the waker on the list.
+        let mut waiter = WaiterGuard { channel, id: None };
+        // Not `move`: that would copy `waiter.id`, and `waiter` would leave the waker on the list.
         poll_fn(|context| {
             // The sender increments the version before it takes this lock, so no change is missed.
             let mut waiting = channel.waiting.lock();
@@ -173,7 +173,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
             if channel.senders.load(Ordering::Acquire) == 0 {
                 return Poll::Ready(Err(RecvError(())));
             }
-            let id = *place.id.get_or_insert_with(|| {
+            let id = *waiter.id.get_or_insert_with(|| {
                 waiting.next += 1;
                 waiting.next
             });

@@ -47,8 +47,8 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
         let groups: Vec<_> = host.groups.read().values().cloned().collect();
         for group in groups {
             // The likeliest source of a panic is reopening the state machine.
-            let looked = AssertUnwindSafe(host.supervise_group(&group)).catch_unwind();
-            if looked.await.is_err() {
+            let supervised = AssertUnwindSafe(host.supervise_group(&group)).catch_unwind();
+            if supervised.await.is_err() {
                 tracing::error!("internal error in the upkeep of range {}", group.id.0);
                 group.reopen_failures.fetch_add(1, Ordering::Relaxed);
             }
@@ -72,13 +72,13 @@ async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), Core
     let bytes_kept = host_context.log_bytes_kept();
     let purged = core.log.state().purged.map_or(0, |position| position.index);
     let kept = host_context.config.log_entries_kept;
-    let many = applied.saturating_sub(purged) > kept + kept / 4
+    let too_many_entries = applied.saturating_sub(purged) > kept + kept / 4
         && applied.saturating_sub(snapshot) > kept / 4;
-    let large = core.log.bytes() > bytes_kept + bytes_kept / 4;
-    if many || (large && applied > snapshot) {
+    let too_many_bytes = core.log.bytes() > bytes_kept + bytes_kept / 4;
+    if too_many_entries || (too_many_bytes && applied > snapshot) {
         core.raft.trigger().snapshot().await?;
     }
-    let newest = if large {
+    let newest = if too_many_bytes {
         core.log.newest(bytes_kept)
     } else {
         0
@@ -86,7 +86,7 @@ async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), Core
     // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable in
     // the state machine.
     let first = u64::from(purged == 0 && snapshot > 0);
-    if purged == 0 && snapshot == 0 && applied > 0 && !many && !large {
+    if purged == 0 && snapshot == 0 && applied > 0 && !too_many_entries && !too_many_bytes {
         core.raft.trigger().snapshot().await?;
     }
     let upto = newest.saturating_sub(1).min(snapshot).max(first);
@@ -154,7 +154,7 @@ impl HostInner {
             let applied = group.cell.applied_index();
             group.note_panic(applied, reason.clone());
         }
-        group.end().await;
+        group.stop_running().await;
         tracing::error!("the replica of range {} has stopped: {reason}", group.id.0);
         self.events.group_down(group.id, reason.clone());
         if reopens {

@@ -30,7 +30,7 @@ fn records() -> [(&'static str, Record); 9] {
         replica: ReplicaId(8),
         vote: Some(vote),
         purged: Some(position),
-        expected: None,
+        snapshot_expected: None,
     };
     let entry = |payload| Record::Entry(Entry { position, payload });
     [
@@ -43,7 +43,7 @@ fn records() -> [(&'static str, Record); 9] {
         ("vote", Record::Vote(vote)),
         ("truncate", Record::Truncate(9)),
         ("purge", Record::Purge(position)),
-        ("expect", Record::Expect(position)),
+        ("expect", Record::ExpectSnapshot(position)),
         ("group", Record::Group(meta)),
         ("remove", Record::Remove),
     ]
@@ -64,7 +64,7 @@ fn encodings_are_as_pinned() {
         samples.add(name, bytes);
     }
     let mut bytes = Vec::new();
-    frame::mark(&mut bytes, seal, 14);
+    frame::put_end_marker(&mut bytes, seal, 14);
     samples.add("end mark", bytes);
     for block in [frame::BLOCK_MIN, 512] {
         let mut bytes = Vec::new();

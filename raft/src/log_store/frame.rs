@@ -21,11 +21,11 @@ use crate::codec::{Malformed, Reader};
 /// The smallest block size, used by version 1. Every frame is aligned to it.
 pub(super) const BLOCK_MIN: usize = 16;
 /// The largest block.
-const BLOCK_MAX: usize = HEAD;
+const BLOCK_MAX: usize = SEGMENT_HEAD_BYTES;
 /// Bytes of a frame before its body.
-pub(super) const HEADER: usize = 32;
+pub(super) const FRAME_HEADER_BYTES: usize = 32;
 /// Bytes of a segment before its first frame.
-pub(super) const HEAD: usize = 4096;
+pub(super) const SEGMENT_HEAD_BYTES: usize = 4096;
 
 const MAGIC: u32 = 0x504e_5442;
 const HEAD_MAGIC: u64 = 0x504f_4e54_4c4f_4731;
@@ -55,7 +55,7 @@ impl Seal {
 /// A frame that was read.
 #[derive(Debug)]
 pub(super) struct Frame {
-    pub(super) mark: bool,
+    pub(super) is_end_marker: bool,
     /// The log sequence number (LSN) of its first record.
     pub(super) lsn: u64,
     /// Records in it.
@@ -68,7 +68,7 @@ pub(super) struct Frame {
 /// Reserves space for a frame's header in front of its body.
 pub(super) fn begin(buffer: &mut Vec<u8>) -> usize {
     let start = buffer.len();
-    buffer.resize(start + HEADER, 0);
+    buffer.resize(start + FRAME_HEADER_BYTES, 0);
     start
 }
 
@@ -78,14 +78,14 @@ pub(super) fn finish(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, coun
 }
 
 /// Appends an end-of-log marker.
-pub(super) fn mark(buffer: &mut Vec<u8>, seal: Seal, lsn: u64) {
+pub(super) fn put_end_marker(buffer: &mut Vec<u8>, seal: Seal, lsn: u64) {
     let start = begin(buffer);
     finish_kind(buffer, start, seal, lsn, 0, MARK);
 }
 
 fn finish_kind(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64, kind: u8) {
-    let body_length = buffer.len() - start - HEADER;
-    let mut tail = Vec::with_capacity(HEADER - 12);
+    let body_length = buffer.len() - start - FRAME_HEADER_BYTES;
+    let mut tail = Vec::with_capacity(FRAME_HEADER_BYTES - 12);
     tail.put_u8(kind);
     tail.put_slice(&[0; 3]);
     tail.put_u64(lsn);
@@ -94,21 +94,25 @@ fn finish_kind(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64
     let length = u32::try_from(body_length).unwrap_or(u32::MAX).to_be_bytes();
     let mut covered = length.to_vec();
     covered.extend_from_slice(&tail);
-    let body = buffer.get(start + HEADER..).unwrap_or_default();
+    let body = buffer.get(start + FRAME_HEADER_BYTES..).unwrap_or_default();
     let checksum = seal.checksum(&covered, body);
-    let mut header = Vec::with_capacity(HEADER);
+    let mut header = Vec::with_capacity(FRAME_HEADER_BYTES);
     header.put_u32(MAGIC);
     header.put_slice(&length);
     header.put_u32(checksum);
     header.put_slice(&tail);
-    if let Some(target) = buffer.get_mut(start..start + HEADER) {
+    if let Some(target) = buffer.get_mut(start..start + FRAME_HEADER_BYTES) {
         target.copy_from_slice(&header);
     }
 }
 
 /// Reads the frame at the start of `bytes`, if there is a valid one.
 pub(super) fn read(bytes: &Bytes, seal: Seal) -> Option<Frame> {
-    let mut reader = Reader::new(bytes.get(..HEADER).map(Bytes::copy_from_slice)?);
+    let mut reader = Reader::new(
+        bytes
+            .get(..FRAME_HEADER_BYTES)
+            .map(Bytes::copy_from_slice)?,
+    );
     if reader.u32().ok()? != MAGIC {
         return None;
     }
@@ -118,18 +122,18 @@ pub(super) fn read(bytes: &Bytes, seal: Seal) -> Option<Frame> {
     let _ = (reader.u8().ok()?, reader.u8().ok()?, reader.u8().ok()?);
     let lsn = reader.u64().ok()?;
     let count = u64::from(reader.u32().ok()?);
-    let end = HEADER.checked_add(body_length)?;
-    let body = bytes.get(HEADER..end)?;
+    let end = FRAME_HEADER_BYTES.checked_add(body_length)?;
+    let body = bytes.get(FRAME_HEADER_BYTES..end)?;
     let mut covered = bytes.get(4..8)?.to_vec();
-    covered.extend_from_slice(bytes.get(12..HEADER)?);
+    covered.extend_from_slice(bytes.get(12..FRAME_HEADER_BYTES)?);
     if seal.checksum(&covered, body) != checksum || !matches!(kind, BATCH | MARK) {
         return None;
     }
     Some(Frame {
-        mark: kind == MARK,
+        is_end_marker: kind == MARK,
         lsn,
         count,
-        body: bytes.slice(HEADER..end),
+        body: bytes.slice(FRAME_HEADER_BYTES..end),
         length: end,
     })
 }
@@ -162,7 +166,7 @@ pub(super) enum BadHead {
 }
 
 impl Head {
-    /// Appends the header, padded to [`HEAD`] bytes.
+    /// Appends the header, padded to [`SEGMENT_HEAD_BYTES`] bytes.
     pub(super) fn put(&self, buffer: &mut Vec<u8>) {
         let start = buffer.len();
         buffer.put_u64(HEAD_MAGIC);
@@ -180,7 +184,7 @@ impl Head {
         buffer.put_u64(self.length);
         let checksum = crc32c::crc32c(buffer.get(start..).unwrap_or_default());
         buffer.put_u32(checksum);
-        buffer.resize(start + HEAD, 0);
+        buffer.resize(start + SEGMENT_HEAD_BYTES, 0);
     }
 
     /// Parses the header at the start of a segment.

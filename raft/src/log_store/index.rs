@@ -19,8 +19,8 @@ pub(super) struct Location {
     pub(super) length: u32,
 }
 
-/// Bytes that are no longer needed, by segment.
-pub(super) type Dropped = BTreeMap<u64, u64>;
+/// Byte counts by segment sequence.
+pub(super) type BytesBySegment = BTreeMap<u64, u64>;
 
 /// One entry.
 struct Slot {
@@ -136,7 +136,7 @@ impl GroupIndex {
         let GroupMeta {
             vote,
             purged,
-            expected,
+            snapshot_expected: expected,
             ..
         } = self.meta;
         let last = self.slots.back().map_or(purged, |slot| {
@@ -193,8 +193,8 @@ impl GroupIndex {
     }
 
     /// Drops entries above `keep`.
-    pub(super) fn truncate(&mut self, keep: u64) -> Dropped {
-        let mut dropped = Dropped::new();
+    pub(super) fn truncate(&mut self, keep: u64) -> BytesBySegment {
+        let mut dropped = BytesBySegment::new();
         while self.end() > self.first && self.end() - 1 > keep {
             if let Some(slot) = self.slots.pop_back() {
                 self.forget(&slot, &mut dropped);
@@ -205,8 +205,8 @@ impl GroupIndex {
     }
 
     /// Drops entries up to `upto`; the log begins after it even when it was shorter.
-    pub(super) fn purge(&mut self, upto: LogPosition) -> Dropped {
-        let mut dropped = Dropped::new();
+    pub(super) fn purge(&mut self, upto: LogPosition) -> BytesBySegment {
+        let mut dropped = BytesBySegment::new();
         if self
             .meta
             .purged
@@ -228,7 +228,7 @@ impl GroupIndex {
     }
 
     /// Drops everything.
-    pub(super) fn clear(&mut self) -> Dropped {
+    pub(super) fn clear(&mut self) -> BytesBySegment {
         self.removed = true;
         self.truncate(0)
     }
@@ -251,7 +251,7 @@ impl GroupIndex {
         first
     }
 
-    fn forget(&mut self, slot: &Slot, dropped: &mut Dropped) {
+    fn forget(&mut self, slot: &Slot, dropped: &mut BytesBySegment) {
         self.bytes = self.bytes.saturating_sub(u64::from(slot.length));
         if slot.payload.is_some() {
             self.cached = self.cached.saturating_sub(slot.length as usize);
@@ -262,7 +262,7 @@ impl GroupIndex {
     }
 
     /// Sets an entry's location and returns the previous one. `Err` if the log no longer holds the entry.
-    pub(super) fn place(
+    pub(super) fn set_location(
         &mut self,
         position: LogPosition,
         location: Location,
@@ -345,8 +345,8 @@ impl GroupIndex {
     }
 
     /// Bytes of live entries by segment.
-    pub(super) fn live(&self) -> Dropped {
-        let mut live = Dropped::new();
+    pub(super) fn live(&self) -> BytesBySegment {
+        let mut live = BytesBySegment::new();
         for location in self.slots.iter().filter_map(|slot| slot.location) {
             *live.entry(location.segment).or_default() += u64::from(location.length);
         }

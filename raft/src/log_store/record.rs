@@ -42,7 +42,7 @@ pub(super) enum Record {
     /// Removes the entries up to this position.
     Purge(LogPosition),
     /// The state machine may contain a snapshot up to this position.
-    Expect(LogPosition),
+    ExpectSnapshot(LogPosition),
     /// The group's complete metadata.
     Group(GroupMeta),
     /// The group is gone.
@@ -55,7 +55,7 @@ pub(super) struct GroupMeta {
     pub(super) replica: ReplicaId,
     pub(super) vote: Option<Vote>,
     pub(super) purged: Option<LogPosition>,
-    pub(super) expected: Option<LogPosition>,
+    pub(super) snapshot_expected: Option<LogPosition>,
 }
 
 /// Bytes of the entry's record.
@@ -74,14 +74,14 @@ pub(super) fn put(buffer: &mut Vec<u8>, group: GroupId, record: &Record) -> usiz
         Record::Purge(position) => put_record(buffer, PURGE, group, |buffer| {
             put_position(buffer, position)
         }),
-        Record::Expect(position) => put_record(buffer, EXPECT, group, |buffer| {
+        Record::ExpectSnapshot(position) => put_record(buffer, EXPECT, group, |buffer| {
             put_position(buffer, position)
         }),
         Record::Group(meta) => put_record(buffer, GROUP, group, |buffer| {
             buffer.put_u64(meta.replica.0);
             put_option(buffer, meta.vote.as_ref(), put_vote);
             put_option(buffer, meta.purged.as_ref(), put_position);
-            put_option(buffer, meta.expected.as_ref(), put_position);
+            put_option(buffer, meta.snapshot_expected.as_ref(), put_position);
         }),
         Record::Remove => put_record(buffer, REMOVE, group, |_| {}),
     }
@@ -182,12 +182,12 @@ fn parse(body: Bytes) -> Result<(GroupId, Record), Malformed> {
         VOTE => Record::Vote(read_vote(&mut reader)?),
         TRUNCATE => Record::Truncate(reader.u64()?),
         PURGE => Record::Purge(read_position(&mut reader)?),
-        EXPECT => Record::Expect(read_position(&mut reader)?),
+        EXPECT => Record::ExpectSnapshot(read_position(&mut reader)?),
         GROUP => Record::Group(GroupMeta {
             replica: ReplicaId(reader.u64()?),
             vote: read_option(&mut reader, read_vote)?,
             purged: read_option(&mut reader, read_position)?,
-            expected: read_option(&mut reader, read_position)?,
+            snapshot_expected: read_option(&mut reader, read_position)?,
         }),
         REMOVE => Record::Remove,
         _ => return Err(Malformed),
@@ -270,13 +270,13 @@ mod tests {
             vote().prop_map(Record::Vote),
             any::<u64>().prop_map(Record::Truncate),
             position().prop_map(Record::Purge),
-            position().prop_map(Record::Expect),
+            position().prop_map(Record::ExpectSnapshot),
             meta.prop_map(
                 |(replica, vote, purged, expected)| Record::Group(GroupMeta {
                     replica: ReplicaId(replica),
                     vote,
                     purged,
-                    expected
+                    snapshot_expected: expected
                 })
             ),
             Just(Record::Remove),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
-use super::frame::{self, BLOCK_MIN, BadHead, HEAD, Head, Seal};
+use super::frame::{self, BLOCK_MIN, BadHead, Head, SEGMENT_HEAD_BYTES, Seal};
 use super::index::Location;
 use super::manifest::{self, Manifest};
 use super::record::{self, GroupMeta, Record};
@@ -19,7 +19,7 @@ use crate::error::LogOpenError;
 use crate::ids::GroupId;
 
 /// The name of a segment file.
-pub(super) fn slot_name(slot: u64) -> String {
+pub(super) fn segment_file_name(slot: u64) -> String {
     format!("segment-{slot:06}")
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Recovered {
 }
 
 /// A file that was read.
-struct Slot {
+struct SegmentFile {
     file: Arc<dyn DiskFile>,
     length: u64,
     head: Result<Head, BadHead>,
@@ -71,7 +71,7 @@ struct Slot {
 struct Reading<'a> {
     disk: &'a dyn Disk,
     store: u64,
-    slots: BTreeMap<u64, Slot>,
+    slots: BTreeMap<u64, SegmentFile>,
 }
 
 fn io_error<'a>(
@@ -127,7 +127,8 @@ impl Reading<'_> {
             None => return Ok(()),
         };
         let length = file.length().map_err(&error)?;
-        let mut head = vec![0; HEAD.min(usize::try_from(length).unwrap_or(HEAD))];
+        let mut head =
+            vec![0; SEGMENT_HEAD_BYTES.min(usize::try_from(length).unwrap_or(SEGMENT_HEAD_BYTES))];
         file.read_at(0, &mut head).map_err(&error)?;
         let head = Head::read(&head);
         if let Err(BadHead::Version(found)) = head {
@@ -148,7 +149,7 @@ impl Reading<'_> {
                 expected,
             });
         }
-        self.slots.insert(slot, Slot { file, length, head });
+        self.slots.insert(slot, SegmentFile { file, length, head });
         Ok(())
     }
 
@@ -198,7 +199,7 @@ impl Reading<'_> {
             entry_bytes: 0,
         };
         let mut segments = BTreeMap::new();
-        let mut tail = HEAD;
+        let mut tail = SEGMENT_HEAD_BYTES;
         let mut buffer = Vec::new();
         for (position, (sequence, slot_number)) in sequences.iter().enumerate() {
             let last = position + 1 == sequences.len();
@@ -251,7 +252,7 @@ impl Reading<'_> {
                 continue;
             }
             if sequences.insert(head.seal.sequence, *number).is_some() {
-                let name = slot_name(*number);
+                let name = segment_file_name(*number);
                 return Err(self.damaged(&name, 0, "two segments have the same sequence"));
             }
         }
@@ -272,11 +273,11 @@ impl Reading<'_> {
             // Valid frames behind an invalid header count as corruption.
             for (number, slot) in &self.slots {
                 if slot.head.is_err() && self.any_frame(*number, slot, seal)? {
-                    let name = slot_name(*number);
+                    let name = segment_file_name(*number);
                     return Err(self.damaged(&name, 0, "the head of the segment is damaged"));
                 }
             }
-            let name = slot_name(manifest.slot);
+            let name = segment_file_name(manifest.slot);
             let Some(slot) = self.slots.get(&manifest.slot) else {
                 return Err(LogOpenError::Missing {
                     path: self.disk.path(&name),
@@ -289,7 +290,11 @@ impl Reading<'_> {
                 });
             }
             if slot.length < manifest.slot_length {
-                return Err(self.damaged(&name, HEAD, "the file is shorter than it was made"));
+                return Err(self.damaged(
+                    &name,
+                    SEGMENT_HEAD_BYTES,
+                    "the file is shorter than it was made",
+                ));
             }
             // The power failed between the manifest and the first write to the segment.
         }
@@ -297,8 +302,13 @@ impl Reading<'_> {
     }
 
     /// Reads a file, reusing `buffer`: allocating fresh memory costs more than the read.
-    fn read_file(&self, number: u64, slot: &Slot, buffer: Vec<u8>) -> Result<Bytes, LogOpenError> {
-        let name = slot_name(number);
+    fn read_file(
+        &self,
+        number: u64,
+        slot: &SegmentFile,
+        buffer: Vec<u8>,
+    ) -> Result<Bytes, LogOpenError> {
+        let name = segment_file_name(number);
         let mut bytes = buffer;
         bytes.resize(usize::try_from(slot.length).unwrap_or(usize::MAX), 0);
         slot.file
@@ -307,9 +317,9 @@ impl Reading<'_> {
         Ok(Bytes::from(bytes))
     }
 
-    fn any_frame(&self, number: u64, slot: &Slot, seal: Seal) -> Result<bool, LogOpenError> {
+    fn any_frame(&self, number: u64, slot: &SegmentFile, seal: Seal) -> Result<bool, LogOpenError> {
         let bytes = self.read_file(number, slot, Vec::new())?;
-        Ok(later_frame(&bytes, HEAD.min(bytes.len()), seal, 0).is_some())
+        Ok(later_frame(&bytes, SEGMENT_HEAD_BYTES.min(bytes.len()), seal, 0).is_some())
     }
 
     /// Replays a segment; returns where its valid part ends.
@@ -317,12 +327,14 @@ impl Reading<'_> {
         &self,
         replay: &mut Replay,
         number: u64,
-        slot: &Slot,
+        slot: &SegmentFile,
         last: bool,
         buffer: &mut Vec<u8>,
     ) -> Result<usize, LogOpenError> {
-        let name = slot_name(number);
-        let Ok(head) = slot.head else { return Ok(HEAD) };
+        let name = segment_file_name(number);
+        let Ok(head) = slot.head else {
+            return Ok(SEGMENT_HEAD_BYTES);
+        };
         if slot.length < head.length {
             let end = usize::try_from(slot.length).unwrap_or(usize::MAX);
             return Err(self.damaged(&name, end, "the file is shorter than it was made"));
@@ -333,17 +345,17 @@ impl Reading<'_> {
             return Err(self.damaged(&name, 0, reason));
         }
         let bytes = self.read_file(number, slot, std::mem::take(buffer))?;
-        let mut at = HEAD;
+        let mut at = SEGMENT_HEAD_BYTES;
         while let Some(frame) = frame::read(&bytes.slice(at.min(bytes.len())..), head.seal) {
             if frame.lsn != lsn {
                 let reason = format!("record {} where {lsn} should be", frame.lsn);
                 return Err(self.damaged(&name, at, reason));
             }
-            if frame.mark {
+            if frame.is_end_marker {
                 break;
             }
             replay
-                .frame(&frame, head.seal.sequence, at + frame::HEADER)
+                .frame(&frame, head.seal.sequence, at + frame::FRAME_HEADER_BYTES)
                 .map_err(|reason| self.damaged(&name, at, reason))?;
             lsn += frame.count;
             at += frame.length.next_multiple_of(head.block);
@@ -442,7 +454,7 @@ impl Replay {
                     group.meta.purged = Some(upto);
                 }
             }
-            Record::Expect(position) => group.meta.expected = Some(position),
+            Record::ExpectSnapshot(position) => group.meta.snapshot_expected = Some(position),
             Record::Group(_) | Record::Remove => {}
         }
         Ok(())

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::disk::DiskFile;
 use super::engine::{Done, GroupLog, LogState};
-use super::index::{Dropped, EntrySource, GroupIndex, Location};
+use super::index::{BytesBySegment, EntrySource, GroupIndex, Location};
 use super::record::{self, Record};
 use super::store::Command;
 use crate::ids::{GroupId, LogPosition, StoreId};
@@ -198,10 +198,10 @@ impl Shared {
 pub(super) fn refuse(command: Command, error: &StorageError) {
     match command {
         Command::Append { done, .. } => done(Err(error.clone())),
-        Command::Note {
+        Command::Metadata {
             done: Some(done), ..
         } => done(Err(error.clone())),
-        Command::Note { done: None, .. } => {}
+        Command::Metadata { done: None, .. } => {}
     }
 }
 
@@ -226,13 +226,13 @@ impl WalGroup {
         })
     }
 
-    fn note(&self, record: Record, dropped: Dropped, done: Option<Done>) {
+    fn queue_metadata(&self, record: Record, dropped: BytesBySegment, done: Option<Done>) {
         let urgency = match done {
             Some(_) => Urgency::Thread,
             None => Urgency::None,
         };
         self.shared.push(
-            Command::Note {
+            Command::Metadata {
                 group: self.id,
                 record,
                 dropped,
@@ -248,7 +248,7 @@ impl WalGroup {
         };
         let mut index = self.index.lock();
         if index.removed {
-            return done(Err(self.is_removed()));
+            return done(Err(self.removed_error()));
         }
         if let Err(error) = index.append(&entries) {
             drop(index);
@@ -271,7 +271,7 @@ impl WalGroup {
         self.index.lock().begin_anywhere = true;
     }
 
-    fn is_removed(&self) -> StorageError {
+    fn removed_error(&self) -> StorageError {
         StorageError::new(format!("raft log of group {} has been removed", self.id))
     }
 
@@ -332,19 +332,23 @@ impl GroupLog for WalGroup {
     fn save_vote(&self, vote: Vote, done: Done) {
         let mut index = self.index.lock();
         if index.removed {
-            return done(Err(self.is_removed()));
+            return done(Err(self.removed_error()));
         }
         index.meta.vote = Some(vote);
-        self.note(Record::Vote(vote), Dropped::new(), Some(done));
+        self.queue_metadata(Record::Vote(vote), BytesBySegment::new(), Some(done));
     }
 
     fn expect_snapshot(&self, position: LogPosition, done: Done) {
         let mut index = self.index.lock();
         if index.removed {
-            return done(Err(self.is_removed()));
+            return done(Err(self.removed_error()));
         }
-        index.meta.expected = Some(position);
-        self.note(Record::Expect(position), Dropped::new(), Some(done));
+        index.meta.snapshot_expected = Some(position);
+        self.queue_metadata(
+            Record::ExpectSnapshot(position),
+            BytesBySegment::new(),
+            Some(done),
+        );
     }
 
     fn truncate_after(&self, last: Option<LogPosition>) {
@@ -354,7 +358,7 @@ impl GroupLog for WalGroup {
             return;
         }
         let dropped = index.truncate(keep);
-        self.note(Record::Truncate(keep), dropped, None);
+        self.queue_metadata(Record::Truncate(keep), dropped, None);
     }
 
     fn purge(&self, upto: LogPosition) {
@@ -363,7 +367,7 @@ impl GroupLog for WalGroup {
             return;
         }
         let dropped = index.purge(upto);
-        self.note(Record::Purge(upto), dropped, None);
+        self.queue_metadata(Record::Purge(upto), dropped, None);
     }
 
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {

@@ -44,10 +44,10 @@ struct State {
     /// Bytes that may yet be allocated.
     space: u64,
     /// Failed retries on a full disk before the space limit is lifted; `None`: it is never lifted.
-    room_after: Option<u32>,
+    retries_until_space: Option<u32>,
     fail_writes: bool,
     /// The number of the sync during which the process ends.
-    last_sync: u64,
+    kill_at_sync: u64,
 }
 
 #[derive(Default)]
@@ -69,9 +69,9 @@ impl SimDisk {
             files: BTreeMap::new(),
             syncs: 0,
             space: u64::MAX,
-            room_after: None,
+            retries_until_space: None,
             fail_writes: false,
-            last_sync: u64::MAX,
+            kill_at_sync: u64::MAX,
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -104,7 +104,7 @@ impl SimDisk {
     /// Kills the process during a later sync, after `syncs` others. A crash then tears that write.
     pub fn kill_after_syncs(&self, syncs: u64) {
         let mut state = self.state.lock();
-        state.last_sync = state.syncs + syncs + 1;
+        state.kill_at_sync = state.syncs + syncs + 1;
     }
 
     /// Syncs asked for so far.
@@ -119,7 +119,7 @@ impl SimDisk {
 
     /// Lifts the space limit after `looks` failed retries on a full disk.
     pub fn space_returns_after(&self, looks: u32) {
-        self.state.lock().room_after = Some(looks);
+        self.state.lock().retries_until_space = Some(looks);
     }
 
     /// Makes every write fail.
@@ -276,10 +276,10 @@ impl Disk for Attached {
 
     fn wait_for_space(&self) -> bool {
         let mut state = self.state.lock();
-        match state.room_after {
+        match state.retries_until_space {
             None => return false,
             Some(0) => state.space = u64::MAX,
-            Some(looks) => state.room_after = Some(looks - 1),
+            Some(looks) => state.retries_until_space = Some(looks - 1),
         }
         true
     }
@@ -300,7 +300,7 @@ impl SimFile {
     fn synced(&self, body: impl FnOnce(&mut FileState)) -> io::Result<()> {
         self.with(|state| {
             state.syncs += 1;
-            if state.syncs == state.last_sync {
+            if state.syncs == state.kill_at_sync {
                 state.epoch += 1;
                 return Err(io::Error::other("simulated kill"));
             }

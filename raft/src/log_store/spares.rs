@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 
 use super::disk::{Disk, DiskFile};
-use super::recover::slot_name;
+use super::recover::segment_file_name;
 
 /// A file that is not in use.
 pub(super) struct Spare {
@@ -20,7 +20,7 @@ pub(super) struct Spare {
 
 impl Spare {
     fn remove(self, disk: &dyn Disk) {
-        if let Err(error) = disk.remove(&slot_name(self.slot)) {
+        if let Err(error) = disk.remove(&segment_file_name(self.slot)) {
             tracing::warn!("could not remove an unused file of the Raft log: {error}");
         }
     }
@@ -31,7 +31,7 @@ pub(super) struct Spares {
     state: Mutex<State>,
     made: Condvar,
     /// Whether files are made by another thread.
-    threads: bool,
+    preallocates: bool,
 }
 
 struct State {
@@ -56,7 +56,7 @@ impl Spares {
         Arc::new(Self {
             state: Mutex::new(state),
             made: Condvar::new(),
-            threads,
+            preallocates: threads,
         })
     }
 
@@ -71,7 +71,7 @@ impl Spares {
             return Ok(state.free.swap_remove(found));
         }
         let slot = state.next_slot;
-        let file = disk.create(&slot_name(slot), length)?;
+        let file = disk.create(&segment_file_name(slot), length)?;
         state.next_slot += 1;
         Ok(Spare { slot, file, length })
     }
@@ -112,7 +112,7 @@ impl Spares {
     /// Preallocates a file in the background if there is no spare.
     pub(super) fn prepare(self: &Arc<Self>, disk: &Arc<dyn Disk>, length: u64) {
         let mut state = self.state.lock();
-        if !self.threads || state.is_preallocating || !state.free.is_empty() {
+        if !self.preallocates || state.is_preallocating || !state.free.is_empty() {
             return;
         }
         let slot = state.next_slot;
@@ -121,7 +121,7 @@ impl Spares {
         drop(state);
         let (spares, disk) = (Arc::clone(self), Arc::clone(disk));
         let make = move || {
-            let made = disk.create(&slot_name(slot), length);
+            let made = disk.create(&segment_file_name(slot), length);
             let mut state = spares.state.lock();
             match made {
                 Ok(file) => state.free.push(Spare { slot, file, length }),

@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 
 use super::disk::{Disk, DiskFile};
 use super::engine::Done;
-use super::frame::{self, HEAD, HEADER, Head, Seal};
-use super::index::{Dropped, EntrySource, Location};
+use super::frame::{self, FRAME_HEADER_BYTES, Head, SEGMENT_HEAD_BYTES, Seal};
+use super::index::{BytesBySegment, EntrySource, Location};
 use super::manifest::{self, Manifest};
 use super::record::{self, Record};
-use super::recover::{Recovered, slot_name};
+use super::recover::{Recovered, segment_file_name};
 use super::shared::{LogOptions, Shared, WalGroup, refuse};
 use super::spares::{Spare, Spares};
 use crate::ids::{GroupId, LogPosition};
@@ -37,10 +37,10 @@ pub(super) enum Command {
         done: Done,
     },
     /// A metadata record, with the bytes that it makes obsolete and its callback.
-    Note {
+    Metadata {
         group: GroupId,
         record: Record,
-        dropped: Dropped,
+        dropped: BytesBySegment,
         done: Option<Done>,
     },
 }
@@ -50,7 +50,7 @@ impl Command {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Append { entries, .. } => entries.iter().map(record::entry_length).sum(),
-            Self::Note { .. } => 0,
+            Self::Metadata { .. } => 0,
         }
     }
 }
@@ -60,9 +60,9 @@ struct Segment {
     file: Arc<dyn DiskFile>,
     length: u64,
     /// Bytes written, including padding; set when the segment is closed. The file length if it was recovered.
-    frames: u64,
+    written_bytes: u64,
     /// Bytes of all entries in the segment.
-    entries: u64,
+    entry_bytes: u64,
     /// Bytes of its live entries.
     live: u64,
 }
@@ -75,7 +75,7 @@ struct PendingFrame {
     /// Per entry: its group, its position, and its record's offset in the frame and length.
     entries: Vec<(Arc<WalGroup>, LogPosition, usize, usize)>,
     done: Vec<Done>,
-    dropped: Vec<Dropped>,
+    dropped: Vec<BytesBySegment>,
     removed: Vec<GroupId>,
     /// The frame header is final, so no more records can be added.
     sealed: bool,
@@ -113,7 +113,7 @@ enum WriteMode {
     /// May wait for a new segment and for free space.
     MayBlock,
     /// Waits only for the write and its sync.
-    None,
+    Inline,
 }
 
 fn failed(action: &str, disk: &dyn Disk, name: &str) -> impl Fn(io::Error) -> StorageError + use<> {
@@ -149,8 +149,8 @@ impl Store {
                 slot: found.slot,
                 file: found.file,
                 length: found.length,
-                frames: found.length,
-                entries: found.entry_bytes,
+                written_bytes: found.length,
+                entry_bytes: found.entry_bytes,
                 live: 0,
             };
             segments.insert(sequence, segment);
@@ -184,11 +184,11 @@ impl Store {
         match store.segments.get(&current) {
             // Recovered data from a killed process may still be unsynced.
             Some(segment) => {
-                let error = failed("sync", &*store.disk, &slot_name(segment.slot));
+                let error = failed("sync", &*store.disk, &segment_file_name(segment.slot));
                 segment.file.sync().map_err(error)?;
                 let error = failed("sync", &*store.disk, manifest::NAME);
                 store.manifest_file.sync().map_err(error)?;
-                if block != options.block_bytes || !store.lists_groups() {
+                if block != options.block_bytes || !store.has_first_frame() {
                     store.begin_segment(0)?;
                 }
             }
@@ -210,10 +210,10 @@ impl Store {
     /// frame then stays pending and [`Self::run`] writes it first. Requires that `commands` fit in one frame
     /// and that no frame is pending.
     pub(super) fn run_inline(&mut self, commands: Vec<Command>) -> Result<bool, StorageError> {
-        debug_assert!(!self.keeps_frame(), "a frame waits to be written");
+        debug_assert!(!self.has_pending_frame(), "a frame waits to be written");
         let mut commands = commands.into_iter();
         let filled = self.fill(&mut commands);
-        let outcome = filled.and_then(|()| self.flush(WriteMode::None));
+        let outcome = filled.and_then(|()| self.flush(WriteMode::Inline));
         self.fail_remaining(outcome, commands)
     }
 
@@ -223,7 +223,7 @@ impl Store {
     }
 
     /// Whether a frame waits to be written by [`Self::run`].
-    pub(super) fn keeps_frame(&self) -> bool {
+    pub(super) fn has_pending_frame(&self) -> bool {
         self.building.count > 0
     }
 
@@ -245,14 +245,14 @@ impl Store {
         &mut self,
         commands: &mut impl Iterator<Item = Command>,
     ) -> Result<(), StorageError> {
-        if self.keeps_frame() {
+        if self.has_pending_frame() {
             self.flush(WriteMode::MayBlock)?;
         }
         self.fill(commands)?;
         self.flush(WriteMode::MayBlock)?;
         if std::mem::take(&mut self.compaction_due) {
             // Padding does not count as garbage here, or every entry of a lone client would be written twice.
-            self.compact(SEGMENTS_KEPT, |segment| segment.entries)?;
+            self.compact(SEGMENTS_KEPT, |segment| segment.entry_bytes)?;
         }
         if self.shared.shrink_due.swap(false, Ordering::AcqRel) {
             self.shrink()?;
@@ -276,7 +276,7 @@ impl Store {
                         self.put_entry(&group, entry)?;
                     }
                 }
-                Command::Note {
+                Command::Metadata {
                     group,
                     record,
                     dropped,
@@ -321,7 +321,7 @@ impl Store {
         Ok(())
     }
 
-    fn seal(&self) -> Seal {
+    fn checksum_seed(&self) -> Seal {
         Seal {
             nonce: self.manifest.nonce,
             sequence: self.current,
@@ -338,12 +338,12 @@ impl Store {
         }
         if !self.building.sealed {
             if !self.fits(self.buffer.len()) {
-                if mode == WriteMode::None {
+                if mode == WriteMode::Inline {
                     return Ok(false);
                 }
                 self.begin_segment(self.buffer.len())?;
             }
-            let seal = self.seal();
+            let seal = self.checksum_seed();
             frame::finish(&mut self.buffer, 0, seal, self.lsn, self.building.count);
             self.fill_block();
             self.building.sealed = true;
@@ -391,7 +391,7 @@ impl Store {
                 length: u32::try_from(length).unwrap_or(u32::MAX),
             };
             let mut index = group.index.lock();
-            let placed = index.place(position, location);
+            let placed = index.set_location(position, location);
             index.evict(self.options.cache_bytes_per_group);
             drop(index);
             if let Ok(before) = placed {
@@ -412,7 +412,7 @@ impl Store {
 
     fn add_live(&mut self, sequence: u64, bytes: u64) {
         if let Some(segment) = self.segments.get_mut(&sequence) {
-            segment.entries += bytes;
+            segment.entry_bytes += bytes;
             segment.live += bytes;
         }
     }
@@ -425,8 +425,8 @@ impl Store {
     }
 
     /// Whether the current segment has its first frame, which a power failure may have torn.
-    fn lists_groups(&self) -> bool {
-        self.tail > HEAD
+    fn has_first_frame(&self) -> bool {
+        self.tail > SEGMENT_HEAD_BYTES
     }
 
     fn fits(&self, bytes: usize) -> bool {
@@ -435,8 +435,8 @@ impl Store {
             .get(&self.current)
             .map_or(0, |segment| segment.length);
         // Leave space for the end-of-log marker.
-        let end = self.tail + self.in_blocks(bytes) + self.in_blocks(HEADER);
-        self.tail >= HEAD && end as u64 <= room
+        let end = self.tail + self.in_blocks(bytes) + self.in_blocks(FRAME_HEADER_BYTES);
+        self.tail >= SEGMENT_HEAD_BYTES && end as u64 <= room
     }
 
     /// Returns false if the disk is full and `mode` forbids waiting.
@@ -448,12 +448,14 @@ impl Store {
         let attempt = || segment.file.write_durably_at(at as u64, &self.buffer);
         let written = match mode {
             WriteMode::MayBlock => self.retry_while_full(attempt),
-            WriteMode::None => attempt(),
+            WriteMode::Inline => attempt(),
         };
-        if mode == WriteMode::None && written.as_ref().is_err_and(is_disk_full) {
+        if mode == WriteMode::Inline && written.as_ref().is_err_and(is_disk_full) {
             return Ok(false);
         }
-        written.map_err(|error| failed("write", &*self.disk, &slot_name(segment.slot))(error))?;
+        written.map_err(|error| {
+            failed("write", &*self.disk, &segment_file_name(segment.slot))(error)
+        })?;
         if let Some(begun) = begun {
             self.shared.note_write(begun.elapsed());
         }
@@ -518,16 +520,19 @@ impl Store {
         }
         frame::finish(&mut self.buffer, start, seal, self.lsn, count);
         self.fill_block();
-        let needed = HEAD + self.buffer.len() + self.in_blocks(bytes) + self.in_blocks(HEADER);
+        let needed = SEGMENT_HEAD_BYTES
+            + self.buffer.len()
+            + self.in_blocks(bytes)
+            + self.in_blocks(FRAME_HEADER_BYTES);
         let length = (self.options.segment_bytes).max((needed as u64).next_multiple_of(4096));
         let taken = self.retry_while_full(|| self.spares.take(&*self.disk, length));
         let Spare { slot, file, length } =
             taken.map_err(failed("extend raft log in", &*self.disk, ""))?;
 
         if let Some(ended) = self.segments.get_mut(&self.current) {
-            ended.frames = self.tail as u64;
+            ended.written_bytes = self.tail as u64;
         }
-        if self.lists_groups() {
+        if self.has_first_frame() {
             self.release();
         }
         self.write_manifest(sequence, slot, length)?;
@@ -542,15 +547,15 @@ impl Store {
                 slot,
                 file,
                 length,
-                frames: 0,
-                entries: 0,
+                written_bytes: 0,
+                entry_bytes: 0,
                 live: 0,
             },
         );
         self.current = sequence;
         self.write_head(length)?;
-        self.write_synced(HEAD, WriteMode::MayBlock)?;
-        self.tail = HEAD + self.buffer.len();
+        self.write_synced(SEGMENT_HEAD_BYTES, WriteMode::MayBlock)?;
+        self.tail = SEGMENT_HEAD_BYTES + self.buffer.len();
         self.lsn += count;
         self.buffer = pending;
         self.marked = false;
@@ -566,7 +571,7 @@ impl Store {
     fn write_head(&mut self, length: u64) -> Result<(), StorageError> {
         let head = Head {
             store: self.options.store.0,
-            seal: self.seal(),
+            seal: self.checksum_seed(),
             lsn: self.lsn,
             length,
             block: self.options.block_bytes,
@@ -630,7 +635,7 @@ impl Store {
     /// See [`super::LogEngine::shrink`].
     fn shrink(&mut self) -> Result<(), StorageError> {
         self.release();
-        self.compact(1, |segment| segment.frames.max(segment.entries))?;
+        self.compact(1, |segment| segment.written_bytes.max(segment.entry_bytes))?;
         let spare_bytes = SPARES_MIN * self.options.segment_bytes;
         if (!self.released.is_empty() || self.spares.bytes() > spare_bytes)
             && let Some(&Segment { slot, length, .. }) = self.segments.get(&self.current)
@@ -640,7 +645,7 @@ impl Store {
             self.spares.trim(&*self.disk, spare_bytes);
         }
         // Repeated shrinks can keep the log thread from going idle and writing the end marker.
-        self.mark();
+        self.write_end_marker();
         Ok(())
     }
 
@@ -691,17 +696,17 @@ impl Store {
     }
 
     /// Writes the end-of-log marker without syncing. Called when the log is idle.
-    pub(super) fn mark(&mut self) {
+    pub(super) fn write_end_marker(&mut self) {
         // One long entry has grown the buffer to as much as twice its length.
-        if self.buffer.capacity() > FRAME_BYTES && !self.keeps_frame() {
+        if self.buffer.capacity() > FRAME_BYTES && !self.has_pending_frame() {
             self.buffer = Vec::new();
         }
         if self.marked {
             return;
         }
         if let Some(segment) = self.segments.get(&self.current) {
-            let mut mark = Vec::with_capacity(self.in_blocks(HEADER));
-            frame::mark(&mut mark, self.seal(), self.lsn);
+            let mut mark = Vec::with_capacity(self.in_blocks(FRAME_HEADER_BYTES));
+            frame::put_end_marker(&mut mark, self.checksum_seed(), self.lsn);
             mark.resize(self.in_blocks(mark.len()), 0);
             // Best effort: if this write fails, the next frame's will too and report the error.
             self.marked = segment.file.write_at(self.tail as u64, &mark).is_ok();

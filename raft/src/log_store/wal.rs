@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::disk::Disk;
 use super::engine::{Done, GroupLog, LogEngine, LogStats};
 use super::file::FileDisk;
-use super::index::{Dropped, GroupIndex};
+use super::index::{BytesBySegment, GroupIndex};
 use super::manifest::{self, Manifest};
 use super::record::{GroupMeta, Record};
 use super::recover::{Recovered, recover};
@@ -267,7 +267,7 @@ fn write_inline(shared: &Shared, writer: &Mutex<Writer>, limit_ns: u64) {
 
 /// Writes the queue unless that may be slow; false if work remains for the log thread.
 fn try_write(shared: &Shared, writer: &mut Writer) -> bool {
-    if writer.store.keeps_frame() {
+    if writer.store.has_pending_frame() {
         return false;
     }
     let batch = {
@@ -348,9 +348,10 @@ fn write_and_mark(shared: &Shared, writer: &mut Writer) -> bool {
 
 /// Writes the end-of-log marker unless writes are pending.
 fn mark_end(shared: &Shared, writer: &mut Writer) {
-    let nothing_waits = !shared.pending.load(Ordering::Acquire) && !writer.store.keeps_frame();
+    let nothing_waits =
+        !shared.pending.load(Ordering::Acquire) && !writer.store.has_pending_frame();
     if nothing_waits && shared.failed.get().is_none() {
-        writer.store.mark();
+        writer.store.write_end_marker();
     }
 }
 
@@ -386,9 +387,9 @@ impl LogEngine for RaftLog {
         groups.insert(group, Arc::clone(&opened));
         // Queued under the `groups` lock, so it precedes the group's other records. It becomes durable with
         // the first of them.
-        let (record, dropped) = (Record::Group(meta), Dropped::new());
+        let (record, dropped) = (Record::Group(meta), BytesBySegment::new());
         self.shared.push(
-            Command::Note {
+            Command::Metadata {
                 group,
                 record,
                 dropped,
@@ -414,7 +415,7 @@ impl LogEngine for RaftLog {
         let dropped = removed.index.lock().clear();
         let record = Record::Remove;
         self.shared.push(
-            Command::Note {
+            Command::Metadata {
                 group,
                 record,
                 dropped,

@@ -5,5 +5,5 @@ mod receive;
 mod spool;
 
 pub(crate) use data::SnapshotData;
-pub(crate) use receive::{Install, Received, Slot, Staging};
+pub(crate) use receive::{Install, Received, SpoolSlot, Staging};
 pub use spool::{MemorySpool, SnapshotSpool};

@@ -15,16 +15,16 @@ use crate::transport::{SnapshotChunk, Vote};
 use crate::state_machine::SpooledSnapshot;
 
 /// The spooled chunks of a transfer; empty until the first arrives.
-pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Box<dyn SpooledSnapshot>>>>;
+pub(crate) type SpoolSlot = Arc<tokio::sync::Mutex<Option<Box<dyn SpooledSnapshot>>>>;
 
 /// How to handle a received chunk.
 pub(crate) enum Received {
     /// Append it to this slot.
-    Append(Slot),
+    Append(SpoolSlot),
     /// It is a duplicate.
     Duplicate,
     /// It was the last one, which is empty.
-    Complete(Slot),
+    Complete(SpoolSlot),
     /// It was the last one of a snapshot that is being installed.
     Installing(Install),
     /// It is out of sequence or corrupt.
@@ -70,7 +70,7 @@ struct Transfer {
     from: Peer,
     id: u64,
     next: u64,
-    slot: Slot,
+    slot: SpoolSlot,
 }
 
 impl Staging {
@@ -93,7 +93,7 @@ impl Staging {
                 from,
                 id: chunk.transfer,
                 next: 0,
-                slot: Slot::default(),
+                slot: SpoolSlot::default(),
             });
         }
         let Some(transfer) = &mut self.current else {
@@ -117,7 +117,7 @@ impl Staging {
     }
 
     /// Aborts the transfer that owns `slot`.
-    pub(crate) fn give_up(&mut self, slot: &Slot) {
+    pub(crate) fn give_up(&mut self, slot: &SpoolSlot) {
         self.current
             .take_if(|current| Arc::ptr_eq(&current.slot, slot));
     }

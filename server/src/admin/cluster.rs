@@ -88,7 +88,7 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
         });
         rows.push(vec![
             range.descriptor.range.to_string(),
-            named.map_or_else(|| key(&span.start), |named| shortened(&named.start)),
+            named.map_or_else(|| hex_key(&span.start), |named| shortened(&named.start)),
             named.map_or_else(|| end(&span.end), |named| shortened(&named.end)),
             range.leader.place.node.to_string(),
             members.collect::<Vec<_>>().join(", "),
@@ -125,7 +125,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
 }
 
 /// Name, type, help and value of the metrics aggregated over a node's ranges.
-fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
+fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
     let (now, ever) = (node.store.range_metrics(), node.store.host().counts());
     let count = |count: usize| count as u64;
     [
@@ -200,7 +200,7 @@ fn figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11]
 }
 
 /// Metrics of the node's data files.
-fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 2] {
+fn file_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 2] {
     let StoredBytes { rows, history } = node.store.file_bytes();
     [
         (
@@ -218,7 +218,7 @@ fn file_figures(node: &Node) -> [(&'static str, &'static str, &'static str, u64)
 }
 
 /// Metrics of the cluster's health as seen by this node.
-fn health_figures(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
+fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'static str, u64); 3] {
     [
         (
             "nodes_silent",
@@ -245,8 +245,8 @@ type Figure = fn(&ClassStats) -> u64;
 /// Appends the cluster metrics in Prometheus' text format.
 pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
     let node = monitor.db().node();
-    let figures = figures(node).into_iter().chain(file_figures(node));
-    for (name, kind, help, value) in figures.chain(health_figures(&monitor.diagnosis())) {
+    let figures = range_metrics(node).into_iter().chain(file_metrics(node));
+    for (name, kind, help, value) in figures.chain(health_metrics(&monitor.diagnosis())) {
         let _ = write!(
             to,
             "# HELP pontoon_{name} {help}\n# TYPE pontoon_{name} {kind}\npontoon_{name} {value}\n"
@@ -299,12 +299,12 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
 fn end(of_range: &[u8]) -> String {
     match of_range == keys::user_span().end {
         true => "end".to_owned(),
-        false => key(of_range),
+        false => hex_key(of_range),
     }
 }
 
 /// A key in hexadecimal, truncated if it is long.
-pub(crate) fn key(key: &[u8]) -> String {
+pub(crate) fn hex_key(key: &[u8]) -> String {
     const SHOWN: usize = 24;
     let mut text = String::new();
     for byte in key.iter().take(SHOWN) {

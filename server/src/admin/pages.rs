@@ -44,14 +44,18 @@ pub(crate) struct NodeFacts {
 /// An HTTP response.
 pub(super) struct Page {
     pub(super) status: &'static str,
-    pub(super) kind: &'static str,
+    pub(super) content_type: &'static str,
     pub(super) body: String,
 }
 
 impl Page {
     pub(super) fn text(status: &'static str, body: impl Into<String>) -> Self {
         let (kind, body) = ("text/plain", body.into());
-        Self { status, kind, body }
+        Self {
+            status,
+            content_type: kind,
+            body,
+        }
     }
 }
 
@@ -61,11 +65,11 @@ pub(super) async fn page(target: &str, phase: &Phase) -> Page {
     match (path, phase) {
         ("/health", Phase::Serving(facts)) => health(query, &facts.monitor).await,
         ("/metrics", Phase::Serving(facts)) => Page {
-            kind: "text/plain; version=0.0.4",
+            content_type: "text/plain; version=0.0.4",
             ..Page::text(OK, metrics(facts))
         },
         ("/", Phase::Serving(facts)) => Page {
-            kind: "text/html; charset=utf-8",
+            content_type: "text/html; charset=utf-8",
             ..Page::text(OK, status_page(facts))
         },
         ("/cluster", Phase::Serving(facts)) => Page::text(OK, cluster::page(&facts.monitor)),

@@ -6,7 +6,7 @@ use pontoon_kv::cluster::{Overview, RangeReport, ReplicaId};
 use pontoon_kv::{NodeId, Span};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::cluster::{key, stuck, table};
+use super::cluster::{hex_key, stuck, table};
 
 /// Maximum characters of a key in a listing.
 const KEY_MAX: usize = 40;
@@ -16,8 +16,8 @@ const TABLES_MAX: usize = 3;
 /// A span whose tables are not known.
 pub(crate) fn unnamed(span: &Span) -> NamedSpan {
     NamedSpan {
-        start: key(&span.start),
-        end: key(&span.end),
+        start: hex_key(&span.start),
+        end: hex_key(&span.end),
         tables: Vec::new(),
     }
 }

@@ -1,6 +1,6 @@
 //! The allocator, and the thread that has it return freed memory to the system.
 //!
-//! Statements are granted memory by what the process holds ([`room`]), so freed memory must not linger.
+//! Statements are granted memory by what the process holds ([`memory_limit`]), so freed memory must not linger.
 //! mimalloc's functions that set options and purge are not safe code, hence the detours here.
 //!
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
@@ -23,7 +23,7 @@ const PURGE_EVERY: Duration = Duration::from_millis(200);
 
 /// Sets what the process may use.
 pub(crate) fn limit(bytes: usize) {
-    memory_limit::limit(bytes);
+    memory_limit::set_limit(bytes);
     huge_pages::limit(bytes);
 }
 

@@ -132,9 +132,9 @@ impl Authority {
             node,
             cluster: self.cluster,
         };
-        let names = vec![name.own(), name.common()];
+        let names = vec![name.unique(), name.cluster_wide()];
         let mut params = CertificateParams::new(names).map_err(failed)?;
-        params.distinguished_name = distinguished_name(&name.own());
+        params.distinguished_name = distinguished_name(&name.unique());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,

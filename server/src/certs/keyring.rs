@@ -67,7 +67,7 @@ pub(crate) struct LoadedCertificate {
 
 impl std::fmt::Debug for LoadedCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Held")
+        f.debug_struct("LoadedCertificate")
             .field("name", &self.name)
             .finish_non_exhaustive()
     }

@@ -22,16 +22,16 @@ pub(crate) struct NodeName {
 
 impl NodeName {
     /// The node's unique name.
-    pub(super) fn own(self) -> String {
+    pub(super) fn unique(self) -> String {
         format!("{}.{:016x}.pontoon", self.node, self.cluster)
     }
 
     /// The name that all nodes of the cluster have.
-    pub(super) fn common(self) -> String {
+    pub(super) fn cluster_wide(self) -> String {
         format!("node.{:016x}.pontoon", self.cluster)
     }
 
-    /// Parses the output of [`Self::own`].
+    /// Parses the output of [`Self::unique`].
     fn parse(name: &str) -> Option<Self> {
         let (node, rest) = name.strip_prefix('n')?.split_once('.')?;
         let cluster = rest.strip_suffix(".pontoon")?;
@@ -40,7 +40,7 @@ impl NodeName {
             cluster: u64::from_str_radix(cluster, 16).ok()?,
         };
         // Accept only the canonical spelling, since names are also compared elsewhere.
-        (read.own() == name).then_some(read)
+        (read.unique() == name).then_some(read)
     }
 
     /// The node that a certificate names. Does not verify the certificate.
@@ -52,8 +52,8 @@ impl NodeName {
     /// The name that the server's certificate must match: the node's, or the cluster-wide one for node id 0.
     pub(crate) fn expected(self) -> Option<ServerName<'static>> {
         let name = match self.node {
-            NodeId(0) => self.common(),
-            _ => self.own(),
+            NodeId(0) => self.cluster_wide(),
+            _ => self.unique(),
         };
         ServerName::try_from(name).ok()
     }
@@ -70,9 +70,9 @@ mod tests {
                 node: NodeId(node),
                 cluster,
             };
-            assert_eq!(NodeName::parse(&name.own()), Some(name));
+            assert_eq!(NodeName::parse(&name.unique()), Some(name));
             assert!(name.expected().is_some());
-            assert_eq!(NodeName::parse(&name.common()), None);
+            assert_eq!(NodeName::parse(&name.cluster_wide()), None);
         }
         for other in [
             "n03.00000000deadbeef.pontoon",

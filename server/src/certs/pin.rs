@@ -81,7 +81,7 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let authority = intermediates.iter().find(|shown| self.token.is_of(shown));
+        let authority = intermediates.iter().find(|shown| self.token.pins(shown));
         let Some(authority) = authority else {
             self.saw_other_authority.store(true, Ordering::Relaxed);
             return Err(CertificateError::UnknownIssuer.into());

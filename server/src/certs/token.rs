@@ -44,7 +44,7 @@ impl JoinToken {
     }
 
     /// Whether this is the authority of the cluster that the token is for.
-    pub(crate) fn is_of(&self, authority: &CertificateDer<'_>) -> bool {
+    pub(crate) fn pins(&self, authority: &CertificateDer<'_>) -> bool {
         self.fingerprint == sha256(authority)
     }
 
@@ -135,8 +135,8 @@ mod tests {
         assert_eq!(text.len(), 3 + 1 + 64 + 1 + 40);
         assert_eq!(text.parse(), Ok(token.clone()));
         assert_eq!(format!(" {text}\n").parse(), Ok(token.clone()));
-        assert!(token.is_of(&authority));
-        assert!(!token.is_of(&CertificateDer::from(vec![1, 2, 4])));
+        assert!(token.pins(&authority));
+        assert!(!token.pins(&CertificateDer::from(vec![1, 2, 4])));
         assert_ne!(JoinToken::generate(&authority).unwrap(), token);
         for cut in 0..text.len() {
             let error = text[..cut].parse::<JoinToken>().unwrap_err();

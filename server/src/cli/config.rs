@@ -6,7 +6,7 @@ use pontoon_kv::cluster::Roles;
 
 use super::args::{NodeArguments, Role};
 use super::config_file::File;
-use crate::node::{NodeConfig, PeerMode, Sessions, share_open_files};
+use crate::node::{NodeConfig, PeerMode, SessionLimit, share_open_files};
 
 const SESSIONS_MAX_DEFAULT: usize = 20_000;
 const FORGET_DEAD_AFTER_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -15,8 +15,8 @@ impl NodeConfig {
     /// The requested session limit, capped by the open file limit.
     pub(crate) fn sessions_max(&self) -> usize {
         let wanted = match self.sessions_wanted {
-            Sessions::Chosen(wanted) => wanted,
-            Sessions::Default => SESSIONS_MAX_DEFAULT,
+            SessionLimit::Chosen(wanted) => wanted,
+            SessionLimit::Default => SESSIONS_MAX_DEFAULT,
         };
         wanted.min(self.files.sessions)
     }
@@ -91,7 +91,7 @@ impl NodeConfig {
             sessions_wanted: args
                 .max_connections
                 .or(file.max_connections)
-                .map_or(Sessions::Default, Sessions::Chosen),
+                .map_or(SessionLimit::Default, SessionLimit::Chosen),
             files: share_open_files(nodes),
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),
             column_cache_bytes: args.column_cache_bytes.or(file.column_cache_bytes),

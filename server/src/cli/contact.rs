@@ -229,7 +229,7 @@ impl Contact {
 }
 
 /// Parses `n2` or `2`.
-pub(super) fn number(text: &str) -> Result<NodeId, Failure> {
+pub(super) fn parse_node_id(text: &str) -> Result<NodeId, Failure> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map(NodeId).map_err(|_| {
         Failure::Usage(format!(

@@ -6,7 +6,7 @@ use pontoon_kv::cluster::{Answer, Call, NodeState, NodeStatus};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
-use super::contact::{Contact, POLL_INTERVAL, block_on, number, print_flushed};
+use super::contact::{Contact, POLL_INTERVAL, block_on, parse_node_id, print_flushed};
 use crate::admin::cluster;
 use crate::certs::JoinToken;
 use crate::node::Failure;
@@ -17,26 +17,26 @@ pub(super) fn run(command: &NodeCommand) -> Result<(), Failure> {
 }
 
 async fn execute(command: &NodeCommand) -> Result<(), Failure> {
-    let asked = Contact::new(&command.contact)?;
+    let contact = Contact::new(&command.contact)?;
     match &command.what {
-        NodeAction::Ls => match asked.fetch_overview().await {
+        NodeAction::Ls => match contact.fetch_overview().await {
             Err(Failure::NoMajority(found)) => {
                 print_flushed(&cluster::nodes(&found.view));
                 return Err(Failure::NoMajority(found));
             }
             overview => print_flushed(&cluster::nodes(&overview?.view)),
         },
-        NodeAction::Status => asked.status().await?,
-        NodeAction::Token { ttl } => asked.token(*ttl).await?,
-        NodeAction::Drain => match asked.ask(Call::Drain).await? {
+        NodeAction::Status => contact.status().await?,
+        NodeAction::Token { ttl } => contact.token(*ttl).await?,
+        NodeAction::Drain => match contact.ask(Call::Drain).await? {
             Answer::Drained(0) => print_flushed("the node leads nothing any more\n"),
             Answer::Drained(left) => print_flushed(&format!(
                 "the node leads {left} ranges yet: no other member of them is there to lead\n"
             )),
-            _ => return Err(asked.unexpected_response()),
+            _ => return Err(contact.unexpected_response()),
         },
-        NodeAction::Decommission { node } => asked.decommission(number(node)?).await?,
-        NodeAction::Recommission { node } => asked.recommission(number(node)?).await?,
+        NodeAction::Decommission { node } => contact.decommission(parse_node_id(node)?).await?,
+        NodeAction::Recommission { node } => contact.recommission(parse_node_id(node)?).await?,
     }
     Ok(())
 }
@@ -127,17 +127,17 @@ impl Contact {
         self.ask(Call::SetNodeState { node, state }).await?;
         let mut last_printed = String::new();
         loop {
-            let overview = self.fetch_ranges().await?;
+            let overview = self.fetch_full_overview().await?;
             let known = |status: &&NodeStatus| status.row.place.node == node;
             // A new coordinator's overview is incomplete at first. Until it is complete, the node must not be
             // assumed empty.
             let is_whole = overview.gaps().is_empty();
             let status = overview.view.nodes.iter().find(known);
             let Some(status) = status.filter(|_| is_whole) else {
-                let now = "not all nodes and ranges are reported yet\n";
-                if now != last_printed {
-                    print_flushed(now);
-                    now.clone_into(&mut last_printed);
+                let progress_line = "not all nodes and ranges are reported yet\n";
+                if progress_line != last_printed {
+                    print_flushed(progress_line);
+                    progress_line.clone_into(&mut last_printed);
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
@@ -147,19 +147,19 @@ impl Contact {
             if member == 0 && (status.replicas == 0 || !status.alive) {
                 break;
             }
-            let mut now = format!(
+            let mut progress_line = format!(
                 "{node} holds {} replicas, is a member of {member} ranges and leads {}\n",
                 status.replicas, status.leads
             );
             if !overview.stuck.is_empty() {
-                now.push_str(&cluster::stuck(&overview.stuck));
-                now.push_str(&format!(
+                progress_line.push_str(&cluster::stuck(&overview.stuck));
+                progress_line.push_str(&format!(
                     "Add a node that can hold them, or take this back: pontoon node recommission {node}\n"
                 ));
             }
-            if now != last_printed {
-                print_flushed(&now);
-                last_printed = now;
+            if progress_line != last_printed {
+                print_flushed(&progress_line);
+                last_printed = progress_line;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -10,7 +10,7 @@ use pontoon_kv::cluster::{Answer, Call, OperatorAction, OperatorRequest, Overvie
 use pontoon_kv::{NodeId, Span, placement};
 use pontoon_sql::pg_catalog::NamedSpan;
 
-use super::contact::{Contact, POLL_INTERVAL, block_on, number, print_flushed};
+use super::contact::{Contact, POLL_INTERVAL, block_on, parse_node_id, print_flushed};
 use super::range_args::{RangeAction, RangeCommand, Splittable};
 use crate::admin::ranges;
 use crate::node::Failure;
@@ -29,12 +29,12 @@ pub(super) fn run(command: &RangeCommand) -> Result<(), Failure> {
 }
 
 async fn execute(command: &RangeCommand) -> Result<(), Failure> {
-    let asked = Contact::new(&command.contact)?;
+    let contact = Contact::new(&command.contact)?;
     match &command.what {
-        RangeAction::Ls { table } => asked.list_ranges(table.as_deref()).await,
-        RangeAction::Status { range } => asked.show_range(*range).await,
+        RangeAction::Ls { table } => contact.list_ranges(table.as_deref()).await,
+        RangeAction::Status { range } => contact.show_range(*range).await,
         RangeAction::Split { of, at } => {
-            asked.reshape(statement(of, "SPLIT AT", at)).await?;
+            contact.reshape(statement(of, "SPLIT AT", at)).await?;
             print_flushed(&format!(
                 "ranges begin there from now on: {}\n",
                 at.join("; ")
@@ -42,18 +42,22 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             Ok(())
         }
         RangeAction::Unsplit { of, all: true, .. } => {
-            asked.reshape(statement(of, "UNSPLIT ALL", &[])).await
+            contact.reshape(statement(of, "UNSPLIT ALL", &[])).await
         }
-        RangeAction::Unsplit { of, at, .. } => asked.reshape(statement(of, "UNSPLIT AT", at)).await,
-        RangeAction::Merge { range } => asked.merge(*range).await,
+        RangeAction::Unsplit { of, at, .. } => {
+            contact.reshape(statement(of, "UNSPLIT AT", at)).await
+        }
+        RangeAction::Merge { range } => contact.merge(*range).await,
         RangeAction::Move { range, from, to } => {
-            asked.move_replica(*range, number(from)?, number(to)?).await
+            contact
+                .move_replica(*range, parse_node_id(from)?, parse_node_id(to)?)
+                .await
         }
         RangeAction::Lead { range, node } => {
-            let node = number(node)?;
-            let overview = asked.fetch_ranges().await?;
+            let node = parse_node_id(node)?;
+            let overview = contact.fetch_full_overview().await?;
             let report = find(&overview, *range)?;
-            asked
+            contact
                 .request_change(&overview, report, OperatorAction::Lead(node))
                 .await?;
             print_flushed(&format!("{node} leads range {range}\n"));
@@ -91,18 +95,21 @@ impl Contact {
     /// Resolves spans to readable bounds and table names. On failure, returns raw keys and the reason.
     pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
         let operation = Operation::Name(spans.clone());
-        let unknown = match self.operate(operation, NAMES_TIME_MAX).await {
+        let naming_error = match self.operate(operation, NAMES_TIME_MAX).await {
             Ok(OperationResult::Named(named)) if named.len() == spans.len() => {
                 return (named, None);
             }
             Ok(_) => "it sent an unexpected response".to_owned(),
             Err(reason) => reason,
         };
-        (spans.iter().map(ranges::unnamed).collect(), Some(unknown))
+        (
+            spans.iter().map(ranges::unnamed).collect(),
+            Some(naming_error),
+        )
     }
 
     /// Fetches the cluster overview, retrying briefly while ranges are missing from it.
-    pub(super) async fn fetch_ranges(&self) -> Result<Overview, Failure> {
+    pub(super) async fn fetch_full_overview(&self) -> Result<Overview, Failure> {
         for _ in 1..POLLS_MAX {
             let overview = self.fetch_overview().await?;
             if overview.gaps().is_empty() {
@@ -114,13 +121,13 @@ impl Contact {
     }
 
     async fn list_ranges(&self, table: Option<&str>) -> Result<(), Failure> {
-        let overview = self.fetch_ranges().await?;
+        let overview = self.fetch_full_overview().await?;
         let gaps = overview.gaps();
         let spans = overview.ranges.iter();
         let spans = spans.map(|range| range.descriptor.span.clone());
-        let (mut named, unknown) = self.names(spans.chain(gaps).collect()).await;
+        let (mut named, naming_error) = self.names(spans.chain(gaps).collect()).await;
         let missing = named.split_off(overview.ranges.len());
-        match (table, &unknown) {
+        match (table, &naming_error) {
             (Some(_), Some(reason)) => {
                 let message = format!("the node does not say where tables are: {reason}");
                 return Err(Failure::Usage(message));
@@ -153,7 +160,7 @@ impl Contact {
     }
 
     async fn show_range(&self, range: u64) -> Result<(), Failure> {
-        let overview = self.fetch_ranges().await?;
+        let overview = self.fetch_full_overview().await?;
         let report = find(&overview, range)?;
         let (named, _) = self.names(vec![report.descriptor.span.clone()]).await;
         let named = named.first().ok_or_else(|| self.unexpected_response())?;
@@ -183,7 +190,7 @@ impl Contact {
     }
 
     async fn merge(&self, range: u64) -> Result<(), Failure> {
-        let overview = self.fetch_ranges().await?;
+        let overview = self.fetch_full_overview().await?;
         let right = find(&overview, range)?;
         let start = &right.descriptor.span.start;
         let mut ranges = overview.ranges.iter();
@@ -203,7 +210,7 @@ impl Contact {
 
     /// Moves a replica and prints the progress.
     async fn move_replica(&self, range: u64, from: NodeId, to: NodeId) -> Result<(), Failure> {
-        let overview = self.fetch_ranges().await?;
+        let overview = self.fetch_full_overview().await?;
         let report = find(&overview, range)?;
         let wanted = OperatorAction::Move { from, to };
         self.request_change(&overview, report, wanted).await?;
@@ -214,10 +221,10 @@ impl Contact {
                 if placement::is_fulfilled(report, (from, to)) {
                     break;
                 }
-                let now = ranges::progress(report, to);
-                if now != last_printed {
-                    print_flushed(&now);
-                    last_printed = now;
+                let progress_line = ranges::progress(report, to);
+                if progress_line != last_printed {
+                    print_flushed(&progress_line);
+                    last_printed = progress_line;
                 }
                 if !overview.moves.iter().any(|begun| begun.range == range) {
                     return Err(Failure::Usage(format!(

@@ -80,12 +80,12 @@ async fn serve(
             _ => PeerMode::Insecure,
         };
     }
-    let first = BoundNode::take(config.clone(), data_dir, is_demo).await?;
+    let first = BoundNode::bind(config.clone(), data_dir, is_demo).await?;
     let mut all = Vec::new();
     for number in 2..=nodes {
         let config = demo::joining(&config, first.rpc_address());
         let data_dir = data_dir.join(format!("node{number}"));
-        all.push(BoundNode::take(config, &data_dir, true).await?);
+        all.push(BoundNode::bind(config, &data_dir, true).await?);
     }
     all.insert(0, first);
     // Start concurrently: after a restart, the first node needs the others for a quorum.

@@ -25,20 +25,20 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
         if command.json || !command.topics.iter().any(|topic| topic == "nodes") {
             return follow(command).await;
         }
-        let asked = Contact::new(&command.contact)?;
+        let contact = Contact::new(&command.contact)?;
         tokio::select! {
             ended = follow(command) => ended,
-            never = print_health(&asked) => match never {},
+            never = print_health(&contact) => match never {},
         }
     })
 }
 
 /// Prints changes of the cluster's health to standard error. Node rows do not show health: they hold the
 /// state that the operator has requested.
-async fn print_health(asked: &Contact) -> Infallible {
+async fn print_health(contact: &Contact) -> Infallible {
     let mut printed = None;
     loop {
-        if let Some(found) = asked.diagnosis().await {
+        if let Some(found) = contact.diagnosis().await {
             let problem = (!found.is_healthy()).then(|| found.sentence());
             if problem != printed {
                 // Ignore a closed standard error.
@@ -53,7 +53,7 @@ async fn print_health(asked: &Contact) -> Infallible {
 /// How a stream has ended.
 enum End {
     /// Standard output is closed.
-    Unread,
+    StdoutClosed,
     /// The stream failed.
     Broken(Status),
 }
@@ -62,17 +62,17 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
     let keyring = keyring(&command.contact)?;
     let credentials = keyring.map_or(Credentials::Insecure, Credentials::Member);
     let mut since = command.since;
-    let mut told_at = Instant::now();
+    let mut progressed_at = Instant::now();
     loop {
         let before = since;
         let status = match follow_once(command, &credentials, &mut since).await {
-            End::Unread => return Ok(()),
+            End::StdoutClosed => return Ok(()),
             End::Broken(status) => status,
         };
         if since != before {
-            told_at = Instant::now();
+            progressed_at = Instant::now();
         }
-        if status.code() != Code::Unavailable || told_at.elapsed() > TIMEOUT {
+        if status.code() != Code::Unavailable || progressed_at.elapsed() > TIMEOUT {
             let host = &command.contact.host;
             let reason = status.message();
             return Err(Failure::Usage(format!(
@@ -111,7 +111,7 @@ async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &
             .and_then(|()| out.flush())
             .is_err()
         {
-            return End::Unread;
+            return End::StdoutClosed;
         }
     }
 }
@@ -145,7 +145,7 @@ fn as_text(page: &Response) -> String {
         let revision = page.revision;
         format!("{revision} what changed since is not known any more, this is what there is:\n")
     });
-    let line = |event: &Event| format!("{} {}\n", event.revision, words(event));
+    let line = |event: &Event| format!("{} {}\n", event.revision, describe_event(event));
     // Decommissioned nodes keep their rows only so that they can be refused.
     let is_past = |event: &&Event| {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
@@ -155,7 +155,7 @@ fn as_text(page: &Response) -> String {
     compacted.into_iter().chain(lines).collect()
 }
 
-fn words(event: &Event) -> String {
+fn describe_event(event: &Event) -> String {
     let row = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
     let (value, old) = (row(&event.value), row(&event.old));
     // Topic names are plural.

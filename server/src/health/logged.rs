@@ -1,4 +1,4 @@
-//! [`Logged`]: decides which changes of the diagnosis are logged.
+//! [`LogDebouncer`]: decides which changes of the diagnosis are logged.
 //!
 //! Unresponsive nodes, lost quorums and the first full disk are logged at once. Under-replication and disk
 //! state flap during rebalancing and compaction, so other changes must persist for several rounds. Full
@@ -26,7 +26,7 @@ struct Kind {
 
 /// The last logged state, with the history for debouncing.
 #[derive(Debug, Default)]
-pub(super) struct Logged {
+pub(super) struct LogDebouncer {
     last_logged: Kind,
     /// The latest state and the number of consecutive rounds that found it.
     found: (Kind, u32),
@@ -34,7 +34,7 @@ pub(super) struct Logged {
     recent: Vec<(bool, u32)>,
 }
 
-impl Logged {
+impl LogDebouncer {
     /// Whether the last line names a full disk.
     pub(super) fn names_full_disk(&self) -> bool {
         !self.last_logged.full.is_empty()
@@ -85,7 +85,7 @@ mod tests {
 
     /// A letter for each round: `f` and `g` a full disk, `s` a silent node. Returns `!` for each line.
     fn lines(rounds: &str) -> String {
-        let mut logged = Logged::default();
+        let mut logged = LogDebouncer::default();
         let round = |state: char| {
             let mut diagnosis = Diagnosis::default();
             diagnosis.full.extend((state == 'f').then_some(NodeId(1)));

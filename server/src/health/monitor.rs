@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::logged::Logged;
+use super::logged::LogDebouncer;
 use super::silence::SuspectNodes;
 use crate::diagnosis::Diagnosis;
 use crate::rpc::{Network, Obstacle};
@@ -32,7 +32,7 @@ pub(crate) type EngineSlot = Arc<OnceLock<Weak<Engine>>>;
 /// The health of the cluster as this node sees it.
 pub(crate) struct Monitor {
     db: Db,
-    found: Mutex<Diagnosis>,
+    last_diagnosis: Mutex<Diagnosis>,
     removed: watch::Sender<bool>,
 }
 
@@ -47,7 +47,7 @@ impl Monitor {
     ) -> Arc<Self> {
         let monitor = Arc::new(Self {
             db: db.clone(),
-            found: Mutex::new(Diagnosis {
+            last_diagnosis: Mutex::new(Diagnosis {
                 has_coordinator: network.is_none(),
                 ..Diagnosis::default()
             }),
@@ -63,7 +63,7 @@ impl Monitor {
             forget_after,
             began: Instant::now(),
             silences: SuspectNodes::default(),
-            logged: Logged::default(),
+            logged: LogDebouncer::default(),
             coordinator: None,
         };
         tokio::spawn(async move {
@@ -82,7 +82,7 @@ impl Monitor {
 
     /// The last round's diagnosis, with the current view and disk state.
     pub(crate) fn diagnosis(&self) -> Diagnosis {
-        let mut diagnosis = self.found.lock().clone();
+        let mut diagnosis = self.last_diagnosis.lock().clone();
         diagnosis.node = self.db.node().id();
         diagnosis.view = self.db.node().router.view();
         self.note_disks(&mut diagnosis);
@@ -110,7 +110,7 @@ struct Rounds {
     forget_after: Duration,
     began: Instant,
     silences: SuspectNodes,
-    logged: Logged,
+    logged: LogDebouncer,
     /// The coordinator of the last round that had one.
     coordinator: Option<NodeId>,
 }
@@ -123,10 +123,10 @@ impl Rounds {
                 return;
             }
             let silent = self.silences.silent(self.began.elapsed());
-            let before = self.monitor.found.lock().clone();
+            let before = self.monitor.last_diagnosis.lock().clone();
             let found = self.diagnose(&silent, &before).await;
             self.log_changes(&found);
-            *self.monitor.found.lock() = found;
+            *self.monitor.last_diagnosis.lock() = found;
             self.forget(&silent);
             tokio::time::sleep(INTERVAL).await;
         }

@@ -17,7 +17,7 @@ use crate::node::{NodeConfig, PeerMode};
 pub(crate) struct BoundNode {
     pub(super) config: NodeConfig,
     pub(super) data_dir: PathBuf,
-    pub(super) taken: DataDir,
+    pub(super) dir_lock: DataDir,
     pub(super) sql: Option<TcpListener>,
     pub(super) admin: TcpListener,
     pub(super) peers: Option<Peers>,
@@ -27,12 +27,12 @@ pub(crate) struct BoundNode {
 impl BoundNode {
     /// Locks the directory and binds the ports. With `other_ports`, a default port that is in use is replaced
     /// by a free one.
-    pub(crate) async fn take(
+    pub(crate) async fn bind(
         config: NodeConfig,
         data_dir: &Path,
         other_ports: bool,
     ) -> Result<Self, Failure> {
-        let taken = DataDir::take(data_dir)?;
+        let taken = DataDir::lock(data_dir)?;
         let (admin, admin_by_user) = &config.listen_admin;
         let (rpc, rpc_by_user) = &config.listen_rpc;
         let sql = match &config.listen_sql {
@@ -63,7 +63,7 @@ impl BoundNode {
         Ok(Self {
             config,
             data_dir: data_dir.to_path_buf(),
-            taken,
+            dir_lock: taken,
             sql,
             admin,
             peers,

@@ -48,7 +48,7 @@ pub(crate) struct NodeConfig {
     /// Certificate and key.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
     /// The requested limit on concurrent sessions.
-    pub(crate) sessions_wanted: Sessions,
+    pub(crate) sessions_wanted: SessionLimit,
     /// The node's file descriptor budget.
     pub(crate) files: FileShares,
     /// Bytes of the disk that writes leave free; `None`: by the size of the file system.
@@ -69,7 +69,7 @@ pub(crate) struct NodeConfig {
 
 /// How many sessions a node is to serve at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Sessions {
+pub(crate) enum SessionLimit {
     /// By `--max-connections`.
     Chosen(usize),
     /// As many as the limit of open files allows, up to a default.

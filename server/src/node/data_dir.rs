@@ -19,7 +19,7 @@ pub(crate) struct DataDir {
 
 impl DataDir {
     /// Creates the directory if necessary, locks it and checks its format.
-    pub(crate) fn take(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn lock(path: &Path) -> Result<Self, Failure> {
         let fail = |reason: String, advice| Failure::DataDir {
             path: PathBuf::from(path),
             reason,
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     fn refusal(path: &Path) -> String {
-        DataDir::take(path)
+        DataDir::lock(path)
             .err()
             .map(|e| e.to_string())
             .unwrap_or_default()
@@ -132,7 +132,7 @@ mod tests {
     fn one_process_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
-        let held = DataDir::take(&path).ok().unwrap();
+        let held = DataDir::lock(&path).ok().unwrap();
         assert!(refusal(&path).contains("another pontoon process uses it"));
         drop(held);
         assert_eq!(refusal(&path), "");
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn other_versions_and_other_files() {
         let dir = tempfile::tempdir().unwrap();
-        drop(DataDir::take(dir.path()).ok().unwrap());
+        drop(DataDir::lock(dir.path()).ok().unwrap());
         fs::write(dir.path().join("FORMAT"), "pontoon data format 9\n").unwrap();
         assert!(refusal(dir.path()).contains("format 9"));
         let other = tempfile::tempdir().unwrap();

@@ -83,7 +83,7 @@ impl JoinClient for ByToken {
                 }) => {
                     let [certificate, authority] =
                         [certificate, authority].map(|der| CertificateDer::from(der.to_vec()));
-                    keep(&token, &directory, &keyring, certificate, authority)
+                    install_certificate(&token, &directory, &keyring, certificate, authority)
                         .map_err(NotJoined::Permanent)?;
                     Ok(joined)
                 }
@@ -112,14 +112,14 @@ fn prepare(token: &JoinToken, directory: &CertDir) -> Result<(Arc<Pin>, Bytes), 
 }
 
 /// Verifies, saves and installs the issued certificate.
-fn keep(
+fn install_certificate(
     token: &JoinToken,
     directory: &CertDir,
     keyring: &Keyring,
     certificate: CertificateDer<'static>,
     authority: CertificateDer<'static>,
 ) -> Result<(), String> {
-    if !token.is_of(&authority) {
+    if !token.pins(&authority) {
         return Err("the cluster has sent another authority than that of the token".into());
     }
     // Verify before saving: the next start depends on these files.

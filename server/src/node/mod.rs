@@ -12,7 +12,7 @@ mod peers;
 mod start;
 
 pub(crate) use bound::BoundNode;
-pub(crate) use config::{LogFormat, NodeConfig, PeerMode, Sessions};
+pub(crate) use config::{LogFormat, NodeConfig, PeerMode, SessionLimit};
 pub(crate) use failure::Failure;
 pub(crate) use limits::{FileShares, share_open_files};
 pub(crate) use start::Node;

@@ -98,7 +98,7 @@ impl Peers {
             keeps_locality: self.keeps_locality,
             join: self.join.clone(),
             rejoin: self.rejoin,
-            joining: Arc::clone(&self.joining),
+            join_client: Arc::clone(&self.joining),
             transport: Arc::new(self.network.clone()),
             peers: Arc::new(self.network.clone()),
             view_cache: Arc::clone(&self.view_cache),
@@ -217,7 +217,7 @@ impl Certificates {
         let loaded_cert = self.keyring.loaded_cert();
         if let (Some(token), Some(loaded_cert)) = (&config.join_token, &loaded_cert)
             && !config.join.is_empty()
-            && !token.is_of(loaded_cert.authority())
+            && !token.pins(loaded_cert.authority())
         {
             return Err(Failure::Foreign {
                 path: data_dir.to_path_buf(),
@@ -337,7 +337,7 @@ impl Handler for RpcDispatcher {
                     engine?.name_spans(&spans).await.map(OperationResult::Named)
                 }
                 Operation::Reshape(statement) => engine?
-                    .reshape(&statement)
+                    .split_or_unsplit(&statement)
                     .await
                     .map(OperationResult::Reshaped),
                 Operation::Diagnose => {

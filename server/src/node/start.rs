@@ -28,7 +28,7 @@ use crate::admin::{Phase, http};
 use crate::allocator;
 use crate::health::{EngineSlot, Monitor};
 use crate::metrics::Metrics;
-use crate::node::{NodeConfig, Sessions};
+use crate::node::{NodeConfig, SessionLimit};
 use crate::pgwire::starting::refuse_all;
 use crate::pgwire::tls;
 
@@ -57,7 +57,7 @@ impl Node {
         let BoundNode {
             config,
             data_dir,
-            taken,
+            dir_lock: taken,
             sql,
             admin,
             peers,
@@ -73,12 +73,18 @@ impl Node {
             warn_of_limits(config, address(sql)?);
         }
 
-        let (shutdown, watched) = watch::channel(false);
-        let (shutdown_peers, peers_watched) = watch::channel(false);
+        let (shutdown, shutdown_rx) = watch::channel(false);
+        let (shutdown_peers, shutdown_peers_rx) = watch::channel(false);
         let (phase, phases) = watch::channel(Phase::Opening(config.join.clone()));
-        tokio::spawn(http::serve(admin, phases.clone(), watched.clone()));
+        tokio::spawn(http::serve(admin, phases.clone(), shutdown_rx.clone()));
         let network = peers.as_ref().map(Peers::network);
-        let opening = open(config, data_dir, peers, &phase, [&watched, &peers_watched]);
+        let opening = open(
+            config,
+            data_dir,
+            peers,
+            &phase,
+            [&shutdown_rx, &shutdown_peers_rx],
+        );
         let (monitor, engine) = match &sql {
             None => opening.await?,
             Some(sql) => {
@@ -90,7 +96,7 @@ impl Node {
             }
         };
         let metrics = Arc::new(Metrics::new());
-        let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, watched.clone());
+        let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
         phase.send_replace(Phase::Serving(Arc::new(NodeFacts {
             sql_address: clients.as_ref().map(Clients::address),
@@ -288,7 +294,7 @@ async fn close_store(db: &Db) {
 /// Warns about settings that may refuse clients unexpectedly.
 fn warn_of_limits(config: &NodeConfig, sql: SocketAddr) {
     let limit = config.sessions_max();
-    if let Sessions::Chosen(wanted) = config.sessions_wanted
+    if let SessionLimit::Chosen(wanted) = config.sessions_wanted
         && limit < wanted
     {
         tracing::warn!(

@@ -1,6 +1,6 @@
 //! Admission control for SQL connections.
 //!
-//! Every connection uses a file descriptor, so it holds a slot ("place") from `accept` on: first a startup
+//! Every connection uses a file descriptor, so it holds a slot from `accept` on: first a startup
 //! slot, then a session slot. Both pools are sized when the node starts.
 //!
 //! - A client that connects and sends nothing cannot lock others out: when all startup slots are taken, the
@@ -37,13 +37,13 @@ pub(crate) struct Admission {
     /// Startup slots.
     starting: Arc<Semaphore>,
     /// Connections in startup slots, oldest first.
-    oldest: Mutex<VecDeque<Arc<Starting>>>,
+    startup_queue: Mutex<VecDeque<Arc<Starting>>>,
     ordinary: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
     /// Idle sessions in reserved slots, ordered by when they became idle.
     idle: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
     /// Breaks ties between sessions that became idle at the same instant.
-    last: AtomicU64,
+    idle_sequence: AtomicU64,
 }
 
 /// A connection that has not started a session yet.
@@ -73,17 +73,17 @@ impl Admission {
         let reserved = RESERVED_SESSIONS.min(sessions_max / RESERVED_PART);
         Self {
             starting: places(starting_max.max(1)),
-            oldest: Mutex::default(),
+            startup_queue: Mutex::default(),
             ordinary: places(sessions_max - reserved),
             reserved: places(reserved),
             idle: Mutex::default(),
-            last: AtomicU64::new(0),
+            idle_sequence: AtomicU64::new(0),
         }
     }
 
     /// Acquires a startup slot. If none is free, evicts the oldest starting connection after its grace
     /// period.
-    pub(crate) async fn starting(self: &Arc<Self>) -> Option<StartupSlot> {
+    pub(crate) async fn startup_slot(self: &Arc<Self>) -> Option<StartupSlot> {
         let permit = match Arc::clone(&self.starting).try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => self.close_oldest().await?,
@@ -92,7 +92,7 @@ impl Admission {
             since: Instant::now(),
             close: Notify::new(),
         });
-        self.oldest.lock().push_back(Arc::clone(&connection));
+        self.startup_queue.lock().push_back(Arc::clone(&connection));
         Some(StartupSlot {
             admission: Arc::clone(self),
             connection,
@@ -104,7 +104,7 @@ impl Admission {
     async fn close_oldest(&self) -> Option<OwnedSemaphorePermit> {
         let freed = Arc::clone(&self.starting).acquire_owned();
         let mut freed = std::pin::pin!(freed);
-        let oldest = self.oldest.lock().front().cloned();
+        let oldest = self.startup_queue.lock().front().cloned();
         if let Some(oldest) = oldest {
             let due = oldest.since + STARTING_TIME_MIN;
             match tokio::time::timeout_at(due, freed.as_mut()).await {
@@ -172,7 +172,7 @@ impl StartupSlot {
 
 impl Drop for StartupSlot {
     fn drop(&mut self) {
-        let mut oldest = self.admission.oldest.lock();
+        let mut oldest = self.admission.startup_queue.lock();
         oldest.retain(|other| !Arc::ptr_eq(other, &self.connection));
     }
 }
@@ -187,10 +187,10 @@ impl SessionSlot {
         let end = Arc::new(Notify::new());
         let key = (
             Instant::now(),
-            admission.last.fetch_add(1, Ordering::Relaxed),
+            admission.idle_sequence.fetch_add(1, Ordering::Relaxed),
         );
         admission.idle.lock().insert(key, Arc::clone(&end));
-        let _listed = Listed { admission, key };
+        let _listed = IdleGuard { admission, key };
         end.notified().await;
     }
 
@@ -201,12 +201,12 @@ impl SessionSlot {
 }
 
 /// Removes a session from the idle list on drop.
-struct Listed<'a> {
+struct IdleGuard<'a> {
     admission: &'a Admission,
     key: (Instant, u64),
 }
 
-impl Drop for Listed<'_> {
+impl Drop for IdleGuard<'_> {
     fn drop(&mut self) {
         self.admission.idle.lock().remove(&self.key);
     }
@@ -269,20 +269,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_oldest_connection_that_starts_nothing_is_closed() {
         let admission = Arc::new(Admission::new(9, 2));
-        let silent = admission.starting().await.unwrap();
+        let silent = admission.startup_slot().await.unwrap();
         let (sender, mut closed) = tokio::sync::mpsc::unbounded_channel();
         tokio::spawn(async move {
             silent.closed().await;
             sender.send(()).unwrap();
         });
-        let quick = admission.starting().await.unwrap();
-        let next = admission.starting().await.unwrap();
+        let quick = admission.startup_slot().await.unwrap();
+        let next = admission.startup_slot().await.unwrap();
         closed.recv().await.unwrap();
         drop(quick);
-        let last = admission.starting().await.unwrap();
+        let last = admission.startup_slot().await.unwrap();
         assert!(closed.try_recv().is_err(), "a place was free");
-        assert_eq!(admission.oldest.lock().len(), 2);
+        assert_eq!(admission.startup_queue.lock().len(), 2);
         drop((next, last));
-        assert!(admission.oldest.lock().is_empty());
+        assert!(admission.startup_queue.lock().is_empty());
     }
 }

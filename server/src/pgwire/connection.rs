@@ -217,7 +217,7 @@ impl<S: Stream> Connection<S> {
             }
             let frame = match frames::take(&mut self.io.input) {
                 Ok(Some(frame)) if is_long(&frame) => {
-                    scheduling::leave().await;
+                    scheduling::move_to_pool().await;
                     frame
                 }
                 Ok(Some(frame)) => frame,

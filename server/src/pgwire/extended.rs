@@ -93,7 +93,8 @@ impl<S: Stream> Connection<S> {
                 let (began, fingerprint) = (Instant::now(), running.fingerprint);
                 let rows = self.resume_portal(name, running, rows_max).await?;
                 if let Some(fingerprint) = fingerprint {
-                    self.session.count_more(fingerprint, began.elapsed(), rows);
+                    self.session
+                        .record_resumed_portal(fingerprint, began.elapsed(), rows);
                 }
                 Ok(())
             }

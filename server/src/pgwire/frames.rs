@@ -72,8 +72,8 @@ pub(crate) struct Frame {
 }
 
 /// Limits of the pipeline lookahead: statements, and bytes per frame.
-const NEXT_MAX: usize = 128;
-const NEXT_BYTES_MAX: usize = 4 << 10;
+const LOOKAHEAD_BINDS_MAX: usize = 128;
+const LOOKAHEAD_FRAME_BYTES_MAX: usize = 4 << 10;
 
 fn violation(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
@@ -136,9 +136,9 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
 /// prepares a statement or ends a transaction.
 pub(crate) fn bound_next(input: &[u8]) -> Vec<Frame> {
     let (mut rest, mut found) = (input, Vec::new());
-    while found.len() < NEXT_MAX
+    while found.len() < LOOKAHEAD_BINDS_MAX
         && let Ok(Some(n)) = frame_bytes(rest)
-        && n <= NEXT_BYTES_MAX
+        && n <= LOOKAHEAD_FRAME_BYTES_MAX
         && let Some((frame, behind)) = rest.split_at_checked(n)
     {
         match frame.first() {
@@ -412,7 +412,10 @@ mod tests {
         }
         let cut = batch(b"BEBE");
         assert_eq!(bound_next(&cut[..cut.len() - 6]).len(), 1);
-        assert_eq!(bound_next(&batch(&[b'B'; 1_000])).len(), NEXT_MAX);
+        assert_eq!(
+            bound_next(&batch(&[b'B'; 1_000])).len(),
+            LOOKAHEAD_BINDS_MAX
+        );
     }
 
     #[test]

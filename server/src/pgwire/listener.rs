@@ -78,7 +78,7 @@ async fn serve(listener: TcpListener, sql_listener: Arc<SqlListener>, alive: mps
         sql_listener.metrics.connections.add();
         configure(&socket);
         let slot = tokio::select! {
-            slot = sql_listener.admission.starting() => slot,
+            slot = sql_listener.admission.startup_slot() => slot,
             _ = shutdown.wait_for(|down| *down) => return,
         };
         let Some(slot) = slot else { return };

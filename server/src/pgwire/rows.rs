@@ -158,8 +158,8 @@ impl RowEncoder {
         let row = row.filter(|r| r.len() == self.columns.len());
         let row = row.ok_or_else(|| SqlError::internal("a row does not fit its description"))?;
         let at = self.begin(out);
-        for (value, &(way, ty)) in row.iter().zip(&self.columns) {
-            datum(value, way, ty, &*self.context, out)?;
+        for (value, &(encoding, ty)) in row.iter().zip(&self.columns) {
+            datum(value, encoding, ty, &*self.context, out)?;
         }
         end(out, at)
     }
@@ -174,12 +174,12 @@ impl RowEncoder {
             return Err(SqlError::internal("a batch does not fit its description"));
         }
         let at = self.begin(out);
-        for ((array, raw), &(way, ty)) in arrays.iter().zip(&self.columns) {
+        for ((array, raw), &(encoding, ty)) in arrays.iter().zip(&self.columns) {
             if raw.is_null(row) {
                 out.extend_from_slice(&(-1i32).to_be_bytes());
                 continue;
             }
-            match (array, way) {
+            match (array, encoding) {
                 (Typed::Utf8(a), ColumnEncoding::Chars) => value(out, a.value(row).as_bytes())?,
                 (Typed::I16(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
                 (Typed::I32(a), ColumnEncoding::IntText) => digits(out, a.value(row))?,
@@ -245,7 +245,7 @@ fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
         return Err(too_large());
     }
     if needed > out.capacity() {
-        let _room = memory_limit::take(needed)?;
+        let _room = memory_limit::reserve(needed)?;
         out.reserve(bytes);
     }
     Ok(())
@@ -273,12 +273,12 @@ fn digits(out: &mut Vec<u8>, n: impl itoa::Integer) -> Result<(), SqlError> {
 
 fn datum(
     d: &Datum,
-    way: ColumnEncoding,
+    encoding: ColumnEncoding,
     ty: PgType,
     context: &dyn EvalContext,
     out: &mut Vec<u8>,
 ) -> Result<(), SqlError> {
-    match (way, d) {
+    match (encoding, d) {
         (_, Datum::Null) => {
             out.extend_from_slice(&(-1i32).to_be_bytes());
             Ok(())

@@ -73,7 +73,7 @@ impl SessionThreads {
         S: FnOnce(TcpStream) -> F + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let slot = self.slot(receiver_of(&socket));
+        let slot = self.slot(incoming_cpu(&socket));
         let socket = match socket.into_std() {
             Ok(socket) => socket,
             Err(error) => {
@@ -92,7 +92,7 @@ impl SessionThreads {
         };
         SessionTask {
             place: Place::SessionThread,
-            thread_slot: Some((slot, Box::pin(session))),
+            slot_and_session: Some((slot, Box::pin(session))),
         }
         .run();
     }
@@ -125,13 +125,13 @@ impl Drop for SessionThreads {
 
 /// The CPU that received a socket's packets (`SO_INCOMING_CPU`).
 #[cfg(target_os = "linux")]
-fn receiver_of(socket: &TcpStream) -> Option<usize> {
+fn incoming_cpu(socket: &TcpStream) -> Option<usize> {
     socket2::SockRef::from(socket).cpu_affinity().ok()
 }
 
 /// Not available on other platforms.
 #[cfg(not(target_os = "linux"))]
-fn receiver_of(_: &TcpStream) -> Option<usize> {
+fn incoming_cpu(_: &TcpStream) -> Option<usize> {
     None
 }
 
@@ -171,13 +171,13 @@ impl Drop for ThreadSlot {
 struct SessionTask {
     place: Place,
     /// `None` when the session has moved.
-    thread_slot: Option<(ThreadSlot, BoxFuture<'static, ()>)>,
+    slot_and_session: Option<(ThreadSlot, BoxFuture<'static, ()>)>,
 }
 
 impl SessionTask {
     /// Starts the task.
     fn run(self) {
-        let Some((slot, _)) = &self.thread_slot else {
+        let Some((slot, _)) = &self.slot_and_session else {
             return;
         };
         match (self.place, slot.thread()) {
@@ -192,7 +192,7 @@ impl Future for SessionTask {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let here = self.place;
-        let Some((_, session)) = &mut self.thread_slot else {
+        let Some((_, session)) = &mut self.slot_and_session else {
             return Poll::Ready(());
         };
         let (polled, moves) = scheduling::poll(here, || session.as_mut().poll(cx));
@@ -201,8 +201,12 @@ impl Future for SessionTask {
                 Place::SessionThread => Place::Pool,
                 Place::Pool => Place::SessionThread,
             };
-            let thread_slot = self.thread_slot.take();
-            Self { place, thread_slot }.run();
+            let thread_slot = self.slot_and_session.take();
+            Self {
+                place,
+                slot_and_session: thread_slot,
+            }
+            .run();
             return Poll::Ready(());
         }
         polled
@@ -231,7 +235,7 @@ mod tests {
     async fn echo(mut socket: TcpStream) {
         while let Ok(number) = socket.read_u8().await {
             if number % 2 == 0 {
-                scheduling::leave().await;
+                scheduling::move_to_pool().await;
             }
             let thread = std::thread::current();
             let is_on_session_thread = thread.name() == Some("pontoon-session");

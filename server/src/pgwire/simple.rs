@@ -15,14 +15,14 @@ use super::out;
 use super::rows::RowEncoder;
 
 /// The end of a statement's answer.
-enum Closing {
+enum Completion {
     /// CommandComplete with this tag.
     Tag(String),
     /// EmptyQueryResponse.
     Empty,
 }
 
-impl Closing {
+impl Completion {
     fn rows(&self) -> u64 {
         match self {
             Self::Tag(tag) => rows_in(tag),
@@ -54,19 +54,19 @@ impl<S: Stream> Connection<S> {
             }
             let began = Instant::now();
             let closing = self.statement(statement, last).await;
-            self.note_end(began, closing.as_ref().ok().map(Closing::rows));
+            self.note_end(began, closing.as_ref().ok().map(Completion::rows));
             let closing = closing?;
             self.side_messages();
             match closing {
-                Closing::Tag(tag) => out::complete(&mut self.io.out, &tag),
-                Closing::Empty => self.io.out.extend_from_slice(out::EMPTY_QUERY),
+                Completion::Tag(tag) => out::complete(&mut self.io.out, &tag),
+                Completion::Empty => self.io.out.extend_from_slice(out::EMPTY_QUERY),
             }
         }
         Ok(())
     }
 
     /// Runs one statement of the string and sends its rows; the last one also commits.
-    async fn statement(&mut self, statement: &Parsed, last: bool) -> Result<Closing, SqlError> {
+    async fn statement(&mut self, statement: &Parsed, last: bool) -> Result<Completion, SqlError> {
         self.metrics.statements.add();
         let outcome = {
             let Self {
@@ -90,7 +90,7 @@ impl<S: Stream> Connection<S> {
         Ok(closing)
     }
 
-    async fn answer(&mut self, outcome: Outcome) -> Result<Closing, SqlError> {
+    async fn answer(&mut self, outcome: Outcome) -> Result<Completion, SqlError> {
         Ok(match outcome {
             Outcome::Rows {
                 columns,
@@ -107,12 +107,12 @@ impl<S: Stream> Connection<S> {
                     fingerprint: None,
                 };
                 let (sent, _) = self.send_rows(&mut running, usize::MAX).await?;
-                Closing::Tag(rows_tag(&running.tag, sent))
+                Completion::Tag(rows_tag(&running.tag, sent))
             }
-            Outcome::Done(tag) => Closing::Tag(tag),
-            Outcome::Empty => Closing::Empty,
-            Outcome::CopyIn(sink) => Closing::Tag(self.copy_in(sink).await?),
-            Outcome::CopyOut(source) => Closing::Tag(self.copy_out(source).await?),
+            Outcome::Done(tag) => Completion::Tag(tag),
+            Outcome::Empty => Completion::Empty,
+            Outcome::CopyIn(sink) => Completion::Tag(self.copy_in(sink).await?),
+            Outcome::CopyOut(source) => Completion::Tag(self.copy_out(source).await?),
         })
     }
 

@@ -35,22 +35,22 @@ const MINOR_MAX: u32 = 2;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
-pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, sql_listener: &SqlListener) {
+pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &SqlListener) {
     let Ok(peer) = socket.peer() else { return };
     let client = Client {
         peer,
-        line: socket.disconnect_probe(),
+        disconnect_probe: socket.disconnect_probe(),
     };
     let mut input = BytesMut::with_capacity(1024);
-    let first = first(&mut socket, &mut input, sql_listener.tls.is_some());
-    match within(&place, first).await {
+    let first = read_opening(&mut socket, &mut input, sql_listener.tls.is_some());
+    match with_startup_timeout(&slot, first).await {
         None => {}
-        Some(First::Packet(packet)) => {
-            session(socket, input, packet, client, place, sql_listener).await
+        Some(ConnectionOpening::Packet(packet)) => {
+            session(socket, input, packet, client, slot, sql_listener).await
         }
-        Some(First::Tls { is_direct }) => {
+        Some(ConnectionOpening::Tls { is_direct }) => {
             let Some(tls) = &sql_listener.tls else { return };
-            scheduling::leave().await;
+            scheduling::move_to_pool().await;
             let secured = async {
                 let mut socket = tls.accept(socket).await.ok()?;
                 if is_direct && socket.get_ref().1.alpn_protocol() != Some(tls::PROTOCOL) {
@@ -59,8 +59,8 @@ pub(crate) async fn serve(mut socket: Socket, place: StartupSlot, sql_listener: 
                 let packet = packet(&mut socket, &mut input).await?;
                 Some((socket, packet))
             };
-            if let Some((socket, packet)) = within(&place, secured).await {
-                Box::pin(session(socket, input, packet, client, place, sql_listener)).await;
+            if let Some((socket, packet)) = with_startup_timeout(&slot, secured).await {
+                Box::pin(session(socket, input, packet, client, slot, sql_listener)).await;
             }
         }
     }
@@ -74,10 +74,10 @@ pub(super) async fn refuse(
 ) -> Option<()> {
     let (mut input, mut answer) = (BytesMut::new(), Vec::new());
     out::error(&mut answer, &error);
-    match first(&mut socket, &mut input, tls.is_some()).await? {
-        First::Packet(Packet { code: CANCEL, .. }) => None,
-        First::Packet(_) => socket.write_all(&answer).await.ok(),
-        First::Tls { .. } => {
+    match read_opening(&mut socket, &mut input, tls.is_some()).await? {
+        ConnectionOpening::Packet(Packet { code: CANCEL, .. }) => None,
+        ConnectionOpening::Packet(_) => socket.write_all(&answer).await.ok(),
+        ConnectionOpening::Tls { .. } => {
             let mut socket = tls?.accept(socket).await.ok()?;
             packet(&mut socket, &mut input).await?;
             socket.write_all(&answer).await.ok()?;
@@ -87,14 +87,17 @@ pub(super) async fn refuse(
 }
 
 /// Runs a start-up step; `None` on timeout or if the connection is evicted.
-async fn within<T>(place: &StartupSlot, step: impl Future<Output = Option<T>>) -> Option<T> {
+async fn with_startup_timeout<T>(
+    slot: &StartupSlot,
+    step: impl Future<Output = Option<T>>,
+) -> Option<T> {
     tokio::select! {
         done = tokio::time::timeout(AUTHENTICATION_TIME_MAX, step) => done.ok()?,
-        () = place.closed() => None,
+        () = slot.closed() => None,
     }
 }
 
-enum First {
+enum ConnectionOpening {
     /// A start-up or cancel packet.
     Packet(Packet),
     /// The client speaks TLS from here on.
@@ -110,16 +113,24 @@ struct Packet {
 }
 
 /// Reads the start of a connection: a packet or a TLS handshake.
-async fn first(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
+async fn read_opening(
+    socket: &mut Socket,
+    input: &mut BytesMut,
+    has_tls: bool,
+) -> Option<ConnectionOpening> {
     let mut byte = [0];
     if has_tls && socket.peek(&mut byte).await.ok()? == 1 && byte == [TLS_HANDSHAKE] {
-        return Some(First::Tls { is_direct: true });
+        return Some(ConnectionOpening::Tls { is_direct: true });
     }
     negotiate(socket, input, has_tls).await
 }
 
 /// Answers encryption requests until TLS starts or another packet arrives.
-async fn negotiate(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> Option<First> {
+async fn negotiate(
+    socket: &mut Socket,
+    input: &mut BytesMut,
+    has_tls: bool,
+) -> Option<ConnectionOpening> {
     for _ in 0..3 {
         let packet = packet(socket, input).await?;
         match packet.code {
@@ -131,11 +142,11 @@ async fn negotiate(socket: &mut Socket, input: &mut BytesMut, has_tls: bool) -> 
                 }
                 socket.write_all(answer).await.ok()?;
                 if has_tls {
-                    return Some(First::Tls { is_direct: false });
+                    return Some(ConnectionOpening::Tls { is_direct: false });
                 }
             }
             GSSENC => socket.write_all(b"N").await.ok()?,
-            _ => return Some(First::Packet(packet)),
+            _ => return Some(ConnectionOpening::Packet(packet)),
         }
     }
     None
@@ -169,7 +180,7 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
 /// The other end of a connection.
 struct Client {
     peer: SocketAddr,
-    line: DisconnectProbe,
+    disconnect_probe: DisconnectProbe,
 }
 
 /// A parsed start-up packet.
@@ -192,7 +203,10 @@ async fn session<S: Stream>(
     starting: StartupSlot,
     sql_listener: &SqlListener,
 ) {
-    let Client { peer, line } = client;
+    let Client {
+        peer,
+        disconnect_probe,
+    } = client;
     if packet.code == CANCEL {
         if let Some((pid, secret)) = packet.body.split_first_chunk::<4>() {
             sql_listener
@@ -211,11 +225,11 @@ async fn session<S: Stream>(
         Err(e) => Err(e),
     };
     match opened {
-        Ok((session, secret, place)) => {
+        Ok((session, secret, slot)) => {
             drop(starting);
             sql_listener.metrics.sessions_started.add();
-            let connection = Connection::new(io, session, place, Arc::clone(&sql_listener.metrics));
-            let hung_up = Box::new(move || line.is_hung_up());
+            let connection = Connection::new(io, session, slot, Arc::clone(&sql_listener.metrics));
+            let hung_up = Box::new(move || disconnect_probe.is_hung_up());
             connection.cancel.watch_client(hung_up);
             let registration =
                 sql_listener
@@ -264,7 +278,7 @@ async fn open(
             format!("role \"{user}\" does not exist"),
         ));
     }
-    let place = sql_listener.admission.session(user == "postgres").await?;
+    let slot = sql_listener.admission.session(user == "postgres").await?;
     if negotiate {
         let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
         out::negotiate(answer, (3 << 16) | minor, &unknown);
@@ -284,7 +298,7 @@ async fn open(
     let mut secret = vec![0; if minor >= 2 { 32 } else { 4 }];
     rand::rng().fill_bytes(&mut secret);
     out::backend_key(answer, pid, &secret);
-    Ok((session, secret, place))
+    Ok((session, secret, slot))
 }
 
 fn read_startup(packet: &Packet) -> Result<Startup, SqlError> {

@@ -129,7 +129,7 @@ impl Exchange {
     }
 
     /// Decodes a frame of responses and completes their calls.
-    pub(super) fn answer(&self, mut frame: Bytes) -> Result<(), Malformed> {
+    pub(super) fn complete_calls(&self, mut frame: Bytes) -> Result<(), Malformed> {
         let bytes = frame.len();
         let mut answers = Vec::new();
         while let Some(answer) = message::decode::<Answer>(&mut frame)? {
@@ -190,7 +190,7 @@ impl Exchange {
     }
 
     /// Why new calls are rejected, if they are.
-    pub(super) fn down(&self) -> Option<Arc<str>> {
+    pub(super) fn down_reason(&self) -> Option<Arc<str>> {
         self.waiting.lock().down.clone()
     }
 

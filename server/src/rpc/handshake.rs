@@ -193,10 +193,10 @@ pub(super) fn check_proof(
     let name = match proof {
         PeerAuthentication::Node(name) => name,
         // Without a certificate or a node id, the caller may only ask to join.
-        PeerAuthentication::Nothing if hello.from.0 == 0 => {
+        PeerAuthentication::NoCertificate if hello.from.0 == 0 => {
             return Ok(AccessLevel::Unauthenticated);
         }
-        PeerAuthentication::Nothing => {
+        PeerAuthentication::NoCertificate => {
             return Err(Status::unauthenticated(format!(
                 "the caller says that it is {}, and shows no certificate",
                 hello.from
@@ -222,13 +222,13 @@ pub(super) fn check_proof(
         )));
     }
     if view_cache.is_gone(name.node) {
-        return Err(gone(name.node));
+        return Err(decommissioned_status(name.node));
     }
     Ok(AccessLevel::Member)
 }
 
 /// The status returned to a decommissioned node.
-pub(super) fn gone(node: NodeId) -> Status {
+pub(super) fn decommissioned_status(node: NodeId) -> Status {
     let status = Status::permission_denied(format!("{node} has left the cluster for good"));
     Obstacle::Removed.mark(status)
 }

@@ -148,7 +148,7 @@ impl Link {
             Stage::Down { until, reason } if Instant::now() < *until => {
                 Err(Broken::Unsent(Arc::clone(reason)))
             }
-            Stage::Live(exchange) => exchange.down().map_or(Ok(()), |reason| {
+            Stage::Live(exchange) => exchange.down_reason().map_or(Ok(()), |reason| {
                 // A reconnect is in progress but overdue.
                 Err(Broken::Unsent(reason))
             }),
@@ -270,7 +270,7 @@ impl Link {
                 Err(status) => return End::Broken(explain(&status)),
             };
             self.failures.store(0, Ordering::Relaxed);
-            if exchange.answer(frame).is_err() {
+            if exchange.complete_calls(frame).is_err() {
                 tracing::warn!(
                     "an answer of {} cannot be read; check that all nodes run the same release",
                     self.target
@@ -317,7 +317,7 @@ impl Link {
         let request = codec::request(metadata, exchange.frames());
         let opening = async {
             let ready = poll_fn(|cx| channel.poll_ready(cx)).await;
-            ready.map_err(|error| chain(&error))?;
+            ready.map_err(|error| error_chain(&error))?;
             let response = channel.call(request).await;
             let response = response.map_err(|error| Status::from_error(error.into()));
             let opened = response.and_then(FrameReader::of_response);
@@ -344,12 +344,12 @@ fn explain(status: &Status) -> String {
             _,
         )
         | (_, None) => status.message().to_owned(),
-        (_, Some(source)) => chain(source),
+        (_, Some(source)) => error_chain(source),
     }
 }
 
 /// Formats an error with its source chain.
-pub(super) fn chain(error: &dyn Error) -> String {
+pub(super) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! frame   = message, message, ...
-//! message = length (u32, little endian), postcard of (number of the request, question or answer)
+//! message = length (u32, little endian), postcard of (request id, request or response)
 //! ```
 //!
 //! Add new variants at the end; changing existing ones requires a new [`super::handshake::PROTOCOL`].

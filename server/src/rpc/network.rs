@@ -32,7 +32,7 @@ pub(crate) struct Network {
 }
 
 struct Inner {
-    here: LinkContext,
+    link_context: LinkContext,
     links: RwLock<HashMap<(Target, Class), Arc<Link>>>,
     /// The next request id.
     next: AtomicU64,
@@ -54,7 +54,7 @@ impl Network {
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
-                here: LinkContext {
+                link_context: LinkContext {
                     view_cache,
                     identity,
                     idle_after,
@@ -110,12 +110,12 @@ impl Network {
 
     /// The local node's identity.
     pub(super) fn identity(&self) -> &Arc<Identity> {
-        &self.inner.here.identity
+        &self.inner.link_context.identity
     }
 
     /// The cached cluster view, for node addresses.
     pub(super) fn view_cache(&self) -> &Arc<ViewCache> {
-        &self.inner.here.view_cache
+        &self.inner.link_context.view_cache
     }
 
     /// Relays another node's request.
@@ -161,7 +161,7 @@ impl Inner {
         let mut links = self.links.write();
         let target = key.0.clone();
         Arc::clone(links.entry(key).or_insert_with(|| {
-            let (here, counters) = (self.here.clone(), self.counters(class));
+            let (here, counters) = (self.link_context.clone(), self.counters(class));
             Arc::new(Link::new(target, class, here, counters))
         }))
     }
@@ -174,12 +174,12 @@ impl Inner {
         class: Class,
         rpc_request: RpcRequest,
     ) -> Result<Answer, Broken> {
-        let around = match target {
+        let target_node = match target {
             Target::Node(node) => Some(node),
             Target::Address(_) => None,
         };
         let link = self.link(target, class);
-        match (link.check(), around) {
+        match (link.check(), target_node) {
             (Err(down), Some(node)) if link.may_relay() => {
                 let asked = self.send_via_relay(node, &link, class, rpc_request).await;
                 asked.unwrap_or(Err(down))
@@ -197,17 +197,17 @@ impl Inner {
         class: Class,
         rpc_request: RpcRequest,
     ) -> Option<Result<Answer, Broken>> {
-        let here = self.here.identity.node();
-        let others = self.here.view_cache.alive().into_iter();
+        let here = self.link_context.identity.node();
+        let others = self.link_context.view_cache.alive().into_iter();
         let others = others.filter(|node| *node != to && *node != here);
-        let ways = others.map(|node| self.link(Target::Node(node), class));
-        let ways: Vec<_> = ways.filter(|way| way.check().is_ok()).collect();
+        let relays = others.map(|node| self.link(Target::Node(node), class));
+        let relays: Vec<_> = relays.filter(|relay| relay.check().is_ok()).collect();
         // Rotate among the relays: some may be partitioned from the target too.
         let turn = usize::try_from(self.next.load(Ordering::Relaxed)).unwrap_or_default();
-        let way = ways.get(turn.checked_rem(ways.len())?)?;
+        let relay = relays.get(turn.checked_rem(relays.len())?)?;
         let rpc_request = Box::new(rpc_request);
         match self
-            .send_direct(way, RpcRequest::Relay { to, rpc_request })
+            .send_direct(relay, RpcRequest::Relay { to, rpc_request })
             .await
         {
             Ok(Answer::Relayed(answer)) => Some(Ok(*answer)),

@@ -49,7 +49,7 @@ struct State<T> {
     ended: bool,
     status: Option<Status>,
     /// Wakes the stream when there is something to send.
-    stream: Option<Waker>,
+    stream_waker: Option<Waker>,
     /// Wakes the task that waits for queue capacity.
     capacity_waker: Option<Waker>,
 }
@@ -64,7 +64,7 @@ impl<T> Outbox<T> {
                 bytes: 0,
                 ended: false,
                 status: None,
-                stream: None,
+                stream_waker: None,
                 capacity_waker: None,
             }),
         })
@@ -97,7 +97,7 @@ impl<T> Outbox<T> {
         }
         state.bytes = state.bytes.saturating_add(message.len());
         state.queue.push_back((tag, message));
-        let waker = state.stream.take();
+        let waker = state.stream_waker.take();
         drop(state);
         wake(waker);
         Ok(())
@@ -120,7 +120,7 @@ impl<T> Outbox<T> {
     pub(super) fn open(&self) {
         let mut state = self.state.lock();
         state.open = true;
-        let waker = state.stream.take();
+        let waker = state.stream_waker.take();
         drop(state);
         wake(waker);
     }
@@ -133,7 +133,7 @@ impl<T> Outbox<T> {
             state.status = status;
         }
         state.bytes = 0;
-        let (queue, stream) = (std::mem::take(&mut state.queue), state.stream.take());
+        let (queue, stream) = (std::mem::take(&mut state.queue), state.stream_waker.take());
         let capacity_waker = state.capacity_waker.take();
         // Unlock first: a tag's destructor may re-enter the outbox.
         drop(state);
@@ -148,7 +148,7 @@ impl<T> Outbox<T> {
             return Poll::Ready(state.status.take().map(Err));
         }
         if !state.open || state.queue.is_empty() {
-            state.stream = Some(cx.waker().clone());
+            state.stream_waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
         let mut batch = Vec::with_capacity(state.queue.len().min(FRAME_MESSAGES));

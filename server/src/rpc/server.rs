@@ -167,9 +167,9 @@ impl NodeService {
         let hello = Hello::read(metadata)?;
         // Authenticate first: later errors reveal this node's identity.
         let proof = caller.map_or(PeerAuthentication::Plain, |caller| caller.proof);
-        let standing = handshake::check_proof(&hello, proof, identity, view_cache)?;
+        let access_level = handshake::check_proof(&hello, proof, identity, view_cache)?;
         hello.check(identity)?;
-        Ok((hello, standing))
+        Ok((hello, access_level))
     }
 
     /// Accepts or rejects an incoming stream.
@@ -177,7 +177,7 @@ impl NodeService {
         let (head, body) = request.into_parts();
         let caller = head.extensions.get::<Caller>().copied();
         let metadata = MetadataMap::from_headers(head.headers);
-        let (hello, standing) = match self.check(&metadata, caller) {
+        let (hello, access_level) = match self.check(&metadata, caller) {
             Ok(checked) => checked,
             Err(status) => {
                 let from = caller.and_then(|caller| caller.address);
@@ -192,7 +192,7 @@ impl NodeService {
             self.0
                 .network
                 .view_cache()
-                .note(hello.from, hello.rpc.clone());
+                .set_address(hello.from, hello.rpc.clone());
         }
         let outbox = Outbox::new(true);
         let answers = Batches(Arc::clone(&outbox)).map(|batch| {
@@ -201,16 +201,16 @@ impl NodeService {
             Ok(Frame(messages.collect()))
         });
         let conversation = AcceptedStream {
-            sql_listener: Arc::clone(&self.0),
+            rpc_listener: Arc::clone(&self.0),
             hello,
-            standing,
+            access_level,
             outbox,
             in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)),
             bytes_in_flight: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
             ended: watch::Sender::new(false),
         };
-        let questions = FrameReader::new(body, self.frame_bytes_max(caller));
-        tokio::spawn(conversation.run(questions));
+        let requests = FrameReader::new(body, self.frame_bytes_max(caller));
+        tokio::spawn(conversation.run(requests));
         codec::response(answers)
     }
 }
@@ -225,9 +225,9 @@ struct InFlight {
 
 /// A stream that has been accepted.
 struct AcceptedStream {
-    sql_listener: Arc<RpcListener>,
+    rpc_listener: Arc<RpcListener>,
     hello: Hello,
-    standing: AccessLevel,
+    access_level: AccessLevel,
     outbox: Answers,
     in_flight: Arc<Semaphore>,
     bytes_in_flight: Arc<Semaphore>,
@@ -236,11 +236,11 @@ struct AcceptedStream {
 }
 
 impl AcceptedStream {
-    async fn run(self, mut questions: FrameReader) {
+    async fn run(self, mut requests: FrameReader) {
         let status = tokio::select! {
-            status = self.listen(&mut questions) => status,
-            () = self.wait_for_decommission() => Some(handshake::gone(self.hello.from)),
-            () = wait_for(self.sql_listener.shutdown.clone()) => {
+            status = self.listen(&mut requests) => status,
+            () = self.wait_for_decommission() => Some(handshake::decommissioned_status(self.hello.from)),
+            () = wait_for(self.rpc_listener.shutdown.clone()) => {
                 self.finish().await;
                 Some(Status::unavailable("the node shuts down"))
             }
@@ -250,11 +250,11 @@ impl AcceptedStream {
 
     /// Completes when the caller is decommissioned; never in an insecure cluster.
     async fn wait_for_decommission(&self) {
-        if let Credentials::Insecure = self.sql_listener.network.identity().credentials() {
+        if let Credentials::Insecure = self.rpc_listener.network.identity().credentials() {
             return future::pending().await;
         }
         while !self
-            .sql_listener
+            .rpc_listener
             .network
             .view_cache()
             .is_gone(self.hello.from)
@@ -264,9 +264,9 @@ impl AcceptedStream {
     }
 
     /// Reads and dispatches requests until the stream ends.
-    async fn listen(&self, questions: &mut FrameReader) -> Option<Status> {
+    async fn listen(&self, requests: &mut FrameReader) -> Option<Status> {
         loop {
-            let mut frame = match questions.next().await {
+            let mut frame = match requests.next().await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return None,
                 Err(status) => {
@@ -289,26 +289,26 @@ impl AcceptedStream {
                     }
                 };
                 let joins = matches!(&rpc_request, RpcRequest::Call(Call::JoinByToken { .. }));
-                if self.standing == AccessLevel::Unauthenticated && !joins {
+                if self.access_level == AccessLevel::Unauthenticated && !joins {
                     return Some(Status::unauthenticated(
                         "the caller shows no certificate of this cluster",
                     ));
                 }
                 self.outbox.wait_for_capacity().await;
                 let bytes = before.saturating_sub(frame.len());
-                self.answer(id, rpc_request, self.begin(bytes).await?);
+                self.answer(id, rpc_request, self.acquire_permits(bytes).await?);
             }
         }
     }
 
     /// Acquires the in-flight permits for a request. Never `None`, since the semaphores are never closed.
-    async fn begin(&self, bytes: usize) -> Option<InFlight> {
+    async fn acquire_permits(&self, bytes: usize) -> Option<InFlight> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let all_bytes = Arc::clone(&self.bytes_in_flight);
-        let rpc_request = Arc::clone(&self.in_flight).acquire_owned().await;
+        let request_permit = Arc::clone(&self.in_flight).acquire_owned().await;
         let bytes = all_bytes.acquire_many_owned(bytes.min(IN_FLIGHT_BYTES_MAX));
         Some(InFlight {
-            _request_permit: rpc_request.ok()?,
+            _request_permit: request_permit.ok()?,
             _bytes: bytes.await.ok()?,
         })
     }
@@ -319,12 +319,12 @@ impl AcceptedStream {
             id,
             in_flight: Some(in_flight),
         };
-        let (sql_listener, class) = (Arc::clone(&self.sql_listener), self.hello.class);
+        let (rpc_listener, class) = (Arc::clone(&self.rpc_listener), self.hello.class);
         let ended = self.ended.subscribe();
         tokio::spawn(async move {
             let RpcListener {
                 handler, network, ..
-            } = &*sql_listener;
+            } = &*rpc_listener;
             // The handler is called inside the task, so that a panic ends only this task.
             reply.send(&match rpc_request {
                 RpcRequest::Raft(envelope) => Answer::Raft(handler.raft(envelope).await),

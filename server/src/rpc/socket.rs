@@ -85,7 +85,7 @@ pub(super) async fn connect(
     let connected = endpoint
         .connect_with_connector(SingleUseConnector(Some(socket)))
         .await;
-    Ok(connected.map_err(|error| super::link::chain(error.source().unwrap_or(&error)))?)
+    Ok(connected.map_err(|error| super::link::error_chain(error.source().unwrap_or(&error)))?)
 }
 
 async fn dial(
@@ -264,7 +264,7 @@ pub(super) enum PeerAuthentication {
     /// It speaks no TLS.
     Plain,
     /// It has no certificate.
-    Nothing,
+    NoCertificate,
     /// It is authenticated as this node by a certificate of the cluster's CA.
     Node(NodeName),
 }
@@ -291,7 +291,7 @@ impl Connected for Socket {
                 let name = shown.and_then(NodeName::of);
                 (
                     socket,
-                    name.map_or(PeerAuthentication::Nothing, PeerAuthentication::Node),
+                    name.map_or(PeerAuthentication::NoCertificate, PeerAuthentication::Node),
                 )
             }
         };

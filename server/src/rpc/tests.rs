@@ -205,14 +205,14 @@ impl Drop for Served {
 
 fn network(peer: &str) -> Network {
     let view_cache = ViewCache::default();
-    view_cache.note(PEER, peer.into());
+    view_cache.set_address(PEER, peer.into());
     Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)))
 }
 
 /// [`network`] with a custom identity.
 pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
     let view_cache = ViewCache::default();
-    view_cache.note(PEER, peer.into());
+    view_cache.set_address(PEER, peer.into());
     Network::new(Arc::new(view_cache), Arc::new(identity))
 }
 
@@ -284,7 +284,7 @@ async fn a_question_takes_a_way_around() {
     const THIRD: NodeId = NodeId(3);
     let mut peer = Served::peer();
     let third = Served::start("127.0.0.1:0", CLUSTER, THIRD);
-    third.view_cache.note(PEER, peer.address.clone());
+    third.view_cache.set_address(PEER, peer.address.clone());
     let view_cache = ViewCache::default();
     let mut status = NodeStatus {
         row: NodeRow::default(),
@@ -300,9 +300,9 @@ async fn a_question_takes_a_way_around() {
         nodes: vec![status],
         ..View::default()
     });
-    view_cache.note(THIRD, third.address.clone());
+    view_cache.set_address(THIRD, third.address.clone());
     // A closed port.
-    view_cache.note(PEER, "127.0.0.1:1".into());
+    view_cache.set_address(PEER, "127.0.0.1:1".into());
     let network = Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)));
     now_at_last(&network).await;
     let sent = async {
@@ -520,7 +520,7 @@ async fn a_new_node_connects_and_learns_its_id() {
     );
 
     identity.set(CLUSTER, ME);
-    view_cache.note(PEER, peer.address.clone());
+    view_cache.set_address(PEER, peer.address.clone());
     now_at_last(&network).await;
 }
 
@@ -528,7 +528,7 @@ async fn a_new_node_connects_and_learns_its_id() {
 async fn a_caller_sends_its_address() {
     let peer = Served::peer();
     let view_cache = Arc::new(ViewCache::default());
-    view_cache.note(PEER, peer.address.clone());
+    view_cache.set_address(PEER, peer.address.clone());
     // The address of a node that has not joined is not recorded.
     for (cluster, told) in [(0, None), (CLUSTER, Some("elsewhere:7".to_owned()))] {
         let identity = Identity::at("elsewhere:7".to_owned(), Credentials::Insecure);
@@ -782,7 +782,7 @@ async fn a_node_that_comes_back_is_found_again() {
 async fn unused_connections_are_closed() {
     let peer = Served::peer();
     let view_cache = ViewCache::default();
-    view_cache.note(PEER, peer.address.clone());
+    view_cache.set_address(PEER, peer.address.clone());
     let identity = Arc::new(Identity::new(CLUSTER, ME));
     let soon = Duration::from_millis(100);
     let network = Network::closing_after(Arc::new(view_cache), identity, soon);

@@ -2,8 +2,8 @@
 
 use sqlparser::ast::OrderByExpr;
 
-use super::call::Parts;
-use super::coerce::comparable;
+use super::call::CallParts;
+use super::coerce::trimmed_for_comparison;
 use super::context::Binder;
 use super::names::{Clause, Level};
 use super::position_of;
@@ -67,7 +67,7 @@ impl Binder<'_> {
         position: usize,
     ) -> Result<SortKey, SqlError> {
         self.require_ordering(expr.ty(), position)?;
-        let expr = comparable(expr);
+        let expr = trimmed_for_comparison(expr);
         let descending = options.asc == Some(false);
         Ok(SortKey {
             expr,
@@ -111,7 +111,7 @@ impl Binder<'_> {
     /// Binds an aggregate call and returns a reference to the aggregation's output column.
     pub(crate) fn aggregate_call(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let position = parts.position;
@@ -132,7 +132,7 @@ impl Binder<'_> {
                 return refuse(format!("aggregate functions are not allowed in {what}"));
             }
         }
-        if owner.collected.borrow().aggregates_any(&columns) {
+        if owner.collected.borrow().has_aggregate_among(&columns) {
             let at = parts
                 .args
                 .iter()
@@ -164,7 +164,7 @@ impl Binder<'_> {
 
     fn aggregate_parts(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<(AggCall, Vec<super::tree::ColId>), SqlError> {
         let position = parts.position;
@@ -173,14 +173,14 @@ impl Binder<'_> {
         let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
         let mut positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         // PostgreSQL's order of errors: arguments, WITHIN GROUP, FILTER, the function, ORDER BY.
-        let mut order = self.unresolved_order(parts.within, level)?;
+        let mut order = self.unresolved_order(parts.within_group, level)?;
         let filter = level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
         let direct = args.len();
         if ordered_set {
             for key in &order {
                 args.push(self.copy(&key.expr)?);
             }
-            positions.extend(parts.within.iter().map(|k| position_of(&k.expr)));
+            positions.extend(parts.within_group.iter().map(|k| position_of(&k.expr)));
         }
         let (found, args, ty) =
             self.resolve_aggregate(&parts.name, args, &positions, parts.variadic, position)?;
@@ -193,7 +193,7 @@ impl Binder<'_> {
         }
         let mut args = args;
         if parts.distinct {
-            args = args.into_iter().map(comparable).collect();
+            args = args.into_iter().map(trimmed_for_comparison).collect();
             for (a, p) in args.iter().zip(&positions) {
                 self.require_equality(a.ty(), *p)?;
             }
@@ -237,31 +237,35 @@ impl Binder<'_> {
     }
 
     /// Checks that WITHIN GROUP, ORDER BY, DISTINCT and `*` fit the kind of aggregate.
-    fn check_call_form(&mut self, parts: &Parts<'_>, level: &Level<'_>) -> Result<(), SqlError> {
+    fn check_call_form(
+        &mut self,
+        parts: &CallParts<'_>,
+        level: &Level<'_>,
+    ) -> Result<(), SqlError> {
         let position = parts.position;
         let wrong =
             |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(position);
         let ordered_set = is_ordered_set(&parts.name);
-        if ordered_set && parts.within.is_empty() {
+        if ordered_set && parts.within_group.is_empty() {
             return Err(wrong(format!(
                 "WITHIN GROUP is required for ordered-set aggregate {}",
                 parts.name
             )));
         }
-        if !parts.order.is_empty() && !parts.within.is_empty() {
+        if !parts.order.is_empty() && !parts.within_group.is_empty() {
             let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
         }
-        if parts.distinct && !parts.within.is_empty() {
+        if parts.distinct && !parts.within_group.is_empty() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
                 "cannot use DISTINCT with WITHIN GROUP",
             )
             .at(position));
         }
-        if !ordered_set && !parts.within.is_empty() {
+        if !ordered_set && !parts.within_group.is_empty() {
             let args = self.bind_all(&parts.args, level)?;
-            let keys = self.plain_order(parts.within, level)?;
+            let keys = self.plain_order(parts.within_group, level)?;
             let types: Vec<Oid> = args
                 .iter()
                 .chain(keys.iter().map(|k| &k.expr))
@@ -286,7 +290,7 @@ impl Binder<'_> {
     /// The condition of FILTER, if the call has one.
     pub(crate) fn call_filter(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Option<Expr>, SqlError> {
         let Some(filter) = parts.filter else {
@@ -316,14 +320,14 @@ impl Binder<'_> {
         ) {
             return Err(no_function(name, &types, position, self));
         }
-        let (args, ty) = self.arguments(name, &found, args, positions, position)?;
+        let (args, ty) = self.coerce_arguments(name, &found, args, positions, position)?;
         Ok((found, args, ty))
     }
 
     /// GROUPING(...)
     pub(crate) fn grouping(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         /// The result has a bit for each argument.

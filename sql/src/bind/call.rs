@@ -18,7 +18,7 @@ use crate::types::registry::{FunctionBody, registry};
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// The clauses of a call; each is either consumed or rejected.
-pub(crate) struct Parts<'q> {
+pub(crate) struct CallParts<'q> {
     pub(crate) name: String,
     pub(crate) position: usize,
     pub(crate) args: Vec<&'q Ast>,
@@ -27,7 +27,7 @@ pub(crate) struct Parts<'q> {
     pub(crate) named: bool,
     pub(crate) distinct: bool,
     pub(crate) order: &'q [OrderByExpr],
-    pub(crate) within: &'q [OrderByExpr],
+    pub(crate) within_group: &'q [OrderByExpr],
     pub(crate) filter: Option<&'q Ast>,
     pub(crate) over: Option<&'q sqlparser::ast::WindowType>,
 }
@@ -97,7 +97,7 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
     }
 }
 
-pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<Parts<'q>, SqlError> {
+pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
     let AstFunction {
         name,
         uses_odbc_syntax: _,
@@ -112,7 +112,7 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<Parts<'q>, SqlError> {
     if null_treatment.is_some() {
         return Err(SqlError::unsupported("IGNORE NULLS").at(position));
     }
-    let mut out = Parts {
+    let mut out = CallParts {
         name,
         position,
         args: Vec::new(),
@@ -121,7 +121,7 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<Parts<'q>, SqlError> {
         named: false,
         distinct: false,
         order: &[],
-        within: within_group,
+        within_group,
         filter: filter.as_deref(),
         over: over.as_ref(),
     };
@@ -174,7 +174,7 @@ static ZERO: std::sync::LazyLock<Ast> = std::sync::LazyLock::new(|| {
 });
 
 /// Stores a named argument at its parameter's position.
-fn push_named<'q>(name: &str, e: &'q Ast, out: &mut Parts<'q>) -> Result<(), SqlError> {
+fn push_named<'q>(name: &str, e: &'q Ast, out: &mut CallParts<'q>) -> Result<(), SqlError> {
     let missing = || {
         SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
@@ -208,7 +208,7 @@ fn push_named<'q>(name: &str, e: &'q Ast, out: &mut Parts<'q>) -> Result<(), Sql
     Ok(())
 }
 
-fn push_argument<'q>(a: &'q FunctionArg, out: &mut Parts<'q>) -> Result<(), SqlError> {
+fn push_argument<'q>(a: &'q FunctionArg, out: &mut CallParts<'q>) -> Result<(), SqlError> {
     match a {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(_)) if out.named => {
             return Err(SqlError::new(
@@ -258,7 +258,7 @@ impl Binder<'_> {
             match parts.name.as_str() {
                 "coalesce" => {
                     let args = self.bind_all(&parts.args, level)?;
-                    refuse_sets(&args, "COALESCE", level, parts.position)?;
+                    refuse_set_returning(&args, "COALESCE", level, parts.position)?;
                     let (args, ty) = self.unify(args, "COALESCE", parts.position)?;
                     return Ok(Expr::Coalesce(args, ty));
                 }
@@ -292,7 +292,7 @@ impl Binder<'_> {
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Window { .. }))
         {
-            if !parts.within.is_empty() {
+            if !parts.within_group.is_empty() {
                 return Err(
                     SqlError::unsupported("a hypothetical-set aggregate").at(parts.position)
                 );
@@ -309,7 +309,7 @@ impl Binder<'_> {
         if parts.distinct && !functions.is_empty() {
             return Err(not_aggregate("DISTINCT"));
         }
-        if !parts.within.is_empty() && !functions.is_empty() {
+        if !parts.within_group.is_empty() && !functions.is_empty() {
             return Err(not_aggregate("WITHIN GROUP"));
         }
         if !parts.order.is_empty() && !functions.is_empty() {
@@ -354,7 +354,8 @@ impl Binder<'_> {
                 self.coerce(arg, PgType::new(target), Context::Explicit, at)
             }
             ResolvedCall::Function(found) => {
-                let (mut args, ty) = self.arguments(name, &found, args, positions, position)?;
+                let (mut args, ty) =
+                    self.coerce_arguments(name, &found, args, positions, position)?;
                 if variadic {
                     args = expand_variadic(args, position)?;
                 }
@@ -384,7 +385,7 @@ impl Binder<'_> {
                         };
                         {
                             let collected = level.collected.borrow();
-                            let same = collected.sets.iter().find(|(f, a, _)| {
+                            let same = collected.set_calls.iter().find(|(f, a, _)| {
                                 *f == found.function
                                     && a.len() == args.len()
                                     && a.iter().zip(&args).all(|(x, y)| super::same::same(x, y))
@@ -396,14 +397,14 @@ impl Binder<'_> {
                         }
                         let column = self.new_column(name, ty);
                         if columns.len() > 1 {
-                            let fields = self.set_fields(found.function, columns, &args);
+                            let fields = self.result_fields(found.function, columns, &args);
                             self.records.insert(column.id, fields);
                         }
                         let out = Expr::Column(column.id, ty);
                         level
                             .collected
                             .borrow_mut()
-                            .sets
+                            .set_calls
                             .push((found.function, args, column));
                         Ok(out)
                     }
@@ -482,7 +483,7 @@ impl Binder<'_> {
 
     fn greatest_or_least(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let greatest = parts.name == "greatest";
@@ -498,7 +499,7 @@ impl Binder<'_> {
         })
     }
 
-    fn nullif(&mut self, parts: &Parts<'_>, level: &Level<'_>) -> Result<Expr, SqlError> {
+    fn nullif(&mut self, parts: &CallParts<'_>, level: &Level<'_>) -> Result<Expr, SqlError> {
         let [a, b] = parts.args.as_slice() else {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -572,15 +573,15 @@ fn expand_variadic(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, Sq
 }
 
 /// Rejects set-returning functions in conditional expressions, since they are evaluated unconditionally.
-pub(crate) fn refuse_sets(
+pub(crate) fn refuse_set_returning(
     args: &[Expr],
     what: &str,
     level: &Level<'_>,
     position: usize,
 ) -> Result<(), SqlError> {
     let collected = level.collected.borrow();
-    let is_set = |id| collected.sets.iter().any(|(_, _, c)| c.id == id);
-    if collected.sets.is_empty() || !args.iter().any(|e| e.columns().into_iter().any(is_set)) {
+    let is_set = |id| collected.set_calls.iter().any(|(_, _, c)| c.id == id);
+    if collected.set_calls.is_empty() || !args.iter().any(|e| e.columns().into_iter().any(is_set)) {
         return Ok(());
     }
     Err(SqlError::new(

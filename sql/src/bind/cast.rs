@@ -27,7 +27,7 @@ fn written_name(ty: &DataType) -> Option<&ObjectName> {
 }
 
 /// Whether a cast to this type reads the keys of a stored constant.
-fn reads_keys(ty: &DataType) -> bool {
+fn is_stored_constant_cast(ty: &DataType) -> bool {
     let first = written_name(ty)
         .filter(|name| name.0.len() > 1)
         .and_then(|name| name.0.first()?.as_ident());
@@ -51,7 +51,7 @@ impl Binder<'_> {
             return self.array(&array.elem, Some(element), position_of(expr), level);
         }
         match self.expr(expr, level)? {
-            Expr::Const(Datum::Text(text), _) if reads_keys(ty) => {
+            Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
                 let value = reference::parse_value(&text, target, self.cx.eval)?;
                 reference::check_value(&value, self.cx.eval)?;
                 Ok(Expr::Const(value, target))
@@ -84,7 +84,7 @@ impl Binder<'_> {
         };
         self.named_types.insert(element);
         if let Some(name) =
-            written_name(ty).filter(|_| self.view_edits.is_some() && !reads_keys(ty))
+            written_name(ty).filter(|_| self.view_edits.is_some() && !is_stored_constant_cast(ty))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             let stored = reference::type_name(PgType::new(type_named(name, self)?));

@@ -123,10 +123,10 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
         return pathway(f, t, context).map(|k| CastKind::Array(Box::new(k)));
     }
     // I/O conversion: an assignment cast to a string, an explicit cast from a string.
-    if context >= Context::Assignment && category(to) == 'S' && known(from) {
+    if context >= Context::Assignment && category(to) == 'S' && has_text_io(from) {
         return Some(CastKind::InOut);
     }
-    if context >= Context::Explicit && category(from) == 'S' && known(to) {
+    if context >= Context::Explicit && category(from) == 'S' && has_text_io(to) {
         return Some(CastKind::InOut);
     }
     None
@@ -142,7 +142,7 @@ fn trimming_cast(kind: CastKind) -> CastKind {
     }
 }
 
-fn known(oid: Oid) -> bool {
+fn has_text_io(oid: Oid) -> bool {
     matches!(oid, Oid::RECORD | Oid::VOID)
         || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
 }
@@ -175,12 +175,12 @@ impl Binder<'_> {
                 None => e,
             });
         }
-        let typed = match comparable(e) {
+        let typed = match trimmed_for_comparison(e) {
             Expr::Const(datum, ty) if ty.oid == Oid::UNKNOWN => {
                 return self.literal(datum, target, explicit, position);
             }
             Expr::Param(i, ty) if ty.oid == Oid::UNKNOWN && target.oid != Oid::UNKNOWN => {
-                self.parameter_type(i, target.oid, position)?;
+                self.infer_parameter_type(i, target.oid, position)?;
                 Expr::Param(i, PgType::new(target.oid))
             }
             e if from.oid == target.oid => e,
@@ -330,7 +330,7 @@ impl Binder<'_> {
         }
     }
 
-    fn parameter_type(&mut self, i: usize, ty: Oid, position: usize) -> Result<(), SqlError> {
+    fn infer_parameter_type(&mut self, i: usize, ty: Oid, position: usize) -> Result<(), SqlError> {
         match self.params.get_mut(i) {
             Some(slot @ None) => {
                 *slot = Some(ty);
@@ -460,8 +460,8 @@ fn in_out(e: Expr, ty: PgType) -> Expr {
     }
 }
 
-/// Trims the trailing blanks of an `KEEPS_BLANKS_TYPMOD` expression for comparison.
-pub(crate) fn comparable(e: Expr) -> Expr {
+/// Trims the trailing blanks of a `KEEPS_BLANKS_TYPMOD` expression for comparison.
+pub(crate) fn trimmed_for_comparison(e: Expr) -> Expr {
     match e.ty() {
         ty if ty.typmod == KEEPS_BLANKS_TYPMOD => in_out(e, PgType::new(ty.oid)),
         _ => e,

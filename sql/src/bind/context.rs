@@ -61,17 +61,17 @@ pub struct Binder<'a> {
     /// The statement locks rows somewhere.
     pub(crate) takes_locks: bool,
     /// Id of the most recent FROM clause.
-    pub(crate) queries: u32,
+    pub(crate) last_from_id: u32,
     /// Replacements to apply to SQL text before it is stored: start, end, text.
     pub(crate) view_edits: Option<Vec<(usize, usize, String)>>,
     /// The `regclass` literals of stored text: relation, literal and position.
-    pub(crate) named_relations: Vec<(Oid, String, usize)>,
+    pub(crate) regclass_literals: Vec<(Oid, String, usize)>,
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
     /// The statement has an unfolded call of a long-running function (`Function::is_long`).
-    pub(crate) is_long: Cell<bool>,
+    pub(crate) has_long_call: Cell<bool>,
     /// How many views are being expanded.
-    pub(crate) views: usize,
+    pub(crate) view_depth: usize,
     /// Counts copies and view expansions against their limits.
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
@@ -81,9 +81,9 @@ pub struct Binder<'a> {
     /// Marker columns that show whether an outer join matched a row.
     pub(crate) presences: Presences,
     /// Tables and views referenced, directly or indirectly; `None` if one of them exposes the catalog.
-    pub(crate) named: RefCell<Option<BTreeSet<Oid>>>,
+    pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
     /// The indexes of the primary keys that let a column stay out of GROUP BY.
-    pub(crate) grouped_keys: BTreeSet<Oid>,
+    pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
     pub(crate) named_types: BTreeSet<Oid>,
     /// The string literals of a view's query, with their positions.
@@ -105,7 +105,7 @@ impl<'a> Binder<'a> {
             next_column: 0,
             next_subquery: 0,
             next_cte: 0,
-            grouped_keys: BTreeSet::new(),
+            grouped_primary_keys: BTreeSet::new(),
             named_types: BTreeSet::new(),
             strings: Vec::new(),
             params: cx.params.iter().map(known).collect(),
@@ -113,17 +113,17 @@ impl<'a> Binder<'a> {
             fold: true,
             locked: LockedItems::default(),
             takes_locks: false,
-            queries: 0,
+            last_from_id: 0,
             view_edits: None,
-            named_relations: Vec::new(),
+            regclass_literals: Vec::new(),
             steps: InterruptCounter::default(),
-            is_long: Cell::new(false),
-            views: 0,
+            has_long_call: Cell::new(false),
+            view_depth: 0,
             size: super::size::TreeSize::default(),
             records: HashMap::new(),
             table_oids: TableOids::default(),
             presences: Presences::default(),
-            named: RefCell::new(Some(BTreeSet::new())),
+            referenced_tables: RefCell::new(Some(BTreeSet::new())),
         }
     }
 

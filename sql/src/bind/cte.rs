@@ -203,14 +203,14 @@ impl Binder<'_> {
         parent: Option<&Level<'_>>,
     ) -> Result<(), SqlError> {
         let name = &alias.name;
-        let first = self.set_arm(left, parent, true)?;
+        let first = self.bind_set_operand(left, parent, true)?;
         let columns = named_columns(alias, &first)?;
         let slot = self.ctes.len() - 1;
         if let Some(e) = self.ctes.get_mut(slot) {
             e.columns = Some(columns.clone());
             e.uses = 0;
         }
-        let mut second = self.set_arm(right, parent, false)?;
+        let mut second = self.bind_set_operand(right, parent, false)?;
         if second.columns.len() != first.columns.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -282,8 +282,9 @@ impl Binder<'_> {
             if uses == 0 {
                 continue;
             }
-            let once = entry.recursive.is_none() && !entry.materialized && !is_volatile_rel(&query);
-            if uses == 1 && once {
+            let can_inline =
+                entry.recursive.is_none() && !entry.materialized && !is_volatile_rel(&query);
+            if uses == 1 && can_inline {
                 let mut query = Some(query);
                 every_rel_mut(&mut rel, &mut |r| match r {
                     Rel::CteRef { cte, columns } if *cte == entry.id => {
@@ -317,7 +318,7 @@ impl Binder<'_> {
     }
 
     /// One side of a set operation.
-    pub(crate) fn set_arm(
+    pub(crate) fn bind_set_operand(
         &mut self,
         body: &SetExpr,
         parent: Option<&Level<'_>>,

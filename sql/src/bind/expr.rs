@@ -4,7 +4,7 @@ use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, Expr as Ast, Subscript, UnaryOperator, Value, ValueWithSpan,
 };
 
-use super::coerce::{Context, array_of, category, comparable, element_of};
+use super::coerce::{Context, array_of, category, element_of, trimmed_for_comparison};
 use super::context::Binder;
 use super::names::Level;
 use super::position::strip_parens;
@@ -66,12 +66,12 @@ impl Binder<'_> {
                 let arg = Box::new(self.resolve_unknown(arg)?);
                 Ok(Expr::IsNull { arg, negated })
             }
-            Ast::IsTrue(x) => self.is_bool(x, Some(true), false, "IS TRUE", level),
-            Ast::IsNotTrue(x) => self.is_bool(x, Some(true), true, "IS NOT TRUE", level),
-            Ast::IsFalse(x) => self.is_bool(x, Some(false), false, "IS FALSE", level),
-            Ast::IsNotFalse(x) => self.is_bool(x, Some(false), true, "IS NOT FALSE", level),
-            Ast::IsUnknown(x) => self.is_bool(x, None, false, "IS UNKNOWN", level),
-            Ast::IsNotUnknown(x) => self.is_bool(x, None, true, "IS NOT UNKNOWN", level),
+            Ast::IsTrue(x) => self.boolean_test(x, Some(true), false, "IS TRUE", level),
+            Ast::IsNotTrue(x) => self.boolean_test(x, Some(true), true, "IS NOT TRUE", level),
+            Ast::IsFalse(x) => self.boolean_test(x, Some(false), false, "IS FALSE", level),
+            Ast::IsNotFalse(x) => self.boolean_test(x, Some(false), true, "IS NOT FALSE", level),
+            Ast::IsUnknown(x) => self.boolean_test(x, None, false, "IS UNKNOWN", level),
+            Ast::IsNotUnknown(x) => self.boolean_test(x, None, true, "IS NOT UNKNOWN", level),
             Ast::IsDistinctFrom(a, b) => self.distinct(a, b, false, level),
             Ast::IsNotDistinctFrom(a, b) => self.distinct(a, b, true, level),
             Ast::InList {
@@ -256,7 +256,7 @@ impl Binder<'_> {
         })
     }
 
-    fn is_bool(
+    fn boolean_test(
         &mut self,
         e: &Ast,
         value: Option<bool>,
@@ -412,7 +412,7 @@ impl Binder<'_> {
         }
         let at = position_of(whole);
         for operands in [&tests, &results] {
-            super::call::refuse_sets(operands, "CASE", level, at)?;
+            super::call::refuse_set_returning(operands, "CASE", level, at)?;
         }
         let (mut results, ty) = self.unify(results, "CASE", at)?;
         let otherwise = if has_else {
@@ -478,7 +478,10 @@ impl Binder<'_> {
             }
             None => {
                 let (out, ty) = self.unify(bound, "ARRAY", at)?;
-                (out.into_iter().map(comparable).collect(), ty.oid)
+                (
+                    out.into_iter().map(trimmed_for_comparison).collect(),
+                    ty.oid,
+                )
             }
         };
         match array_of(element) {
@@ -542,7 +545,7 @@ impl Binder<'_> {
         if ty == Oid::NAME
             && let [Subscript::Index { index }] = subscripts
         {
-            return self.letter(array, index, at, level);
+            return self.name_subscript(array, index, at, level);
         }
         let element = element_of(ty).or(match ty {
             Oid::INT2VECTOR => Some(Oid::INT2),
@@ -628,7 +631,7 @@ impl Binder<'_> {
     }
 
     /// `name[i]`: a name is a zero-based array of characters.
-    fn letter(
+    fn name_subscript(
         &mut self,
         name: Expr,
         index: &Ast,

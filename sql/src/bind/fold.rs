@@ -48,7 +48,7 @@ pub(crate) fn rel(tree: &mut Rel) {
         parts_mut(tree, &mut expr, &mut rel);
         drop_sets(tree, &sets);
         if let Rel::Filter { input, predicate } = tree
-            && known(predicate) == Some(Some(true))
+            && constant_bool(predicate) == Some(Some(true))
         {
             *tree = std::mem::replace(&mut **input, Rel::Unit);
         }
@@ -109,7 +109,7 @@ fn is_null(e: &Expr) -> bool {
 }
 
 /// The value of a constant boolean.
-fn known(e: &Expr) -> Option<Option<bool>> {
+fn constant_bool(e: &Expr) -> Option<Option<bool>> {
     match e {
         Expr::Const(Datum::Bool(b), _) => Some(Some(*b)),
         Expr::Const(Datum::Null, _) => Some(None),
@@ -130,7 +130,7 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
         Expr::Cast { arg, ty, .. } if is_null(arg) => Some(Expr::Const(Datum::Null, *ty)),
         Expr::And(items) => junction(items, false),
         Expr::Or(items) => junction(items, true),
-        Expr::Not(arg) => known(arg).map(|value| boolean(value.map(|b| !b))),
+        Expr::Not(arg) => constant_bool(arg).map(|value| boolean(value.map(|b| !b))),
         Expr::IsNull { arg, negated } => match &**arg {
             Expr::Const(Datum::Null, _) => Some(boolean(Some(!*negated))),
             // A row that is not NULL may consist of NULLs.
@@ -141,7 +141,7 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
             arg,
             value,
             negated,
-        } => known(arg).map(|found| boolean(Some((found == *value) != *negated))),
+        } => constant_bool(arg).map(|found| boolean(Some((found == *value) != *negated))),
         Expr::Case {
             whens,
             otherwise,
@@ -154,11 +154,14 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
 
 /// Simplifies AND (`decides` is false) or OR (`decides` is true).
 fn junction(items: &mut Vec<Expr>, decides: bool) -> Option<Expr> {
-    if items.iter().any(|i| known(i) == Some(Some(decides))) {
+    if items
+        .iter()
+        .any(|i| constant_bool(i) == Some(Some(decides)))
+    {
         return Some(boolean(Some(decides)));
     }
     let mut null = false;
-    items.retain(|i| match known(i) {
+    items.retain(|i| match constant_bool(i) {
         Some(Some(_)) => false,
         // Keep only one NULL.
         Some(None) => !std::mem::replace(&mut null, true),
@@ -177,10 +180,10 @@ fn case(
     otherwise: &mut Option<Box<Expr>>,
     ty: PgType,
 ) -> Option<Expr> {
-    whens.retain(|(condition, _)| !matches!(known(condition), Some(None | Some(false))));
+    whens.retain(|(condition, _)| !matches!(constant_bool(condition), Some(None | Some(false))));
     let always = whens
         .iter()
-        .position(|(condition, _)| known(condition) == Some(Some(true)));
+        .position(|(condition, _)| constant_bool(condition) == Some(Some(true)));
     if let Some(at) = always {
         let taken = whens.drain(at..).next();
         *otherwise = taken.map(|(_, result)| Box::new(result));

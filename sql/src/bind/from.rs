@@ -29,7 +29,7 @@ pub(crate) enum Relation {
 }
 
 /// A bound FROM item and its namespace.
-pub(super) type Item = (Rel, Namespace);
+pub(super) type BoundFromItem = (Rel, Namespace);
 
 /// Splits a name into its schema, if any, and its last part.
 pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), SqlError> {
@@ -48,8 +48,8 @@ pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), Sq
 /// The enclosing level that is visible to a non-LATERAL query.
 fn non_lateral_level<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
     let mut at = level;
-    let query = level.lateral;
-    while query.is_some() && at.lateral == query {
+    let query = level.lateral_from_id;
+    while query.is_some() && at.lateral_from_id == query {
         at = at.parent?;
     }
     Some(at)
@@ -61,9 +61,9 @@ impl Binder<'_> {
         &mut self,
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
-    ) -> Result<Item, SqlError> {
-        self.queries += 1;
-        self.items_of(self.queries, items, parent)
+    ) -> Result<BoundFromItem, SqlError> {
+        self.last_from_id += 1;
+        self.items_of(self.last_from_id, items, parent)
     }
 
     /// The other tables of an UPDATE or DELETE, joined.
@@ -71,12 +71,12 @@ impl Binder<'_> {
         &mut self,
         target: &Namespace,
         items: &[TableWithJoins],
-    ) -> Result<Item, SqlError> {
-        self.queries += 1;
+    ) -> Result<BoundFromItem, SqlError> {
+        self.last_from_id += 1;
         let mut level = Level::new(target.clone(), None);
-        level.lateral = Some(self.queries);
+        level.lateral_from_id = Some(self.last_from_id);
         level.forbidden = Some(Forbidden::Target);
-        self.items_of(self.queries, items, Some(&level))
+        self.items_of(self.last_from_id, items, Some(&level))
     }
 
     fn items_of(
@@ -84,9 +84,9 @@ impl Binder<'_> {
         query: u32,
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<BoundFromItem, SqlError> {
         self.count_chain(items.iter().map(|item| 1 + item.joins.len()).sum())?;
-        let mut acc: Option<Item> = None;
+        let mut acc: Option<BoundFromItem> = None;
         for item in items {
             self.steps.steps(items.len())?;
             let (left_rel, left_ns) = match acc.take() {
@@ -94,7 +94,7 @@ impl Binder<'_> {
                 None => (None, Namespace::default()),
             };
             let mut lateral = Level::new(left_ns.clone(), parent);
-            lateral.lateral = Some(query);
+            lateral.lateral_from_id = Some(query);
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (rel, ns) = self.joined(item, &lateral)?;
             acc = Some(match left_rel {
@@ -116,7 +116,11 @@ impl Binder<'_> {
         Ok(acc.unwrap_or((Rel::Unit, Namespace::default())))
     }
 
-    fn joined(&mut self, item: &TableWithJoins, outer: &Level<'_>) -> Result<Item, SqlError> {
+    fn joined(
+        &mut self,
+        item: &TableWithJoins,
+        outer: &Level<'_>,
+    ) -> Result<BoundFromItem, SqlError> {
         let TableWithJoins { relation, joins } = item;
         let (mut rel, mut ns) = self.factor(relation, outer)?;
         for join in joins {
@@ -129,7 +133,7 @@ impl Binder<'_> {
                 _ => return Err(SqlError::unsupported("this kind of join")),
             };
             let mut lateral = Level::new(ns.clone(), Some(outer));
-            lateral.lateral = outer.lateral;
+            lateral.lateral_from_id = outer.lateral_from_id;
             let keeps_right = matches!(kind, JoinKind::Right | JoinKind::Full);
             lateral.forbidden = keeps_right.then_some(Forbidden::OuterJoin);
             lateral.clause.set(Clause::Plain("functions in FROM"));
@@ -279,7 +283,11 @@ impl Binder<'_> {
         Ok((on, ns))
     }
 
-    fn factor(&mut self, factor: &TableFactor, outer: &Level<'_>) -> Result<Item, SqlError> {
+    fn factor(
+        &mut self,
+        factor: &TableFactor,
+        outer: &Level<'_>,
+    ) -> Result<BoundFromItem, SqlError> {
         crate::parse::depth::with_stack(|| match factor {
             TableFactor::Table {
                 name,
@@ -318,7 +326,7 @@ impl Binder<'_> {
                         origin: *origin,
                     })
                     .collect();
-                let ns = named(String::new(), None, columns, alias.as_ref(), false)?;
+                let ns = aliased_namespace(String::new(), None, columns, alias.as_ref(), false)?;
                 Ok((bound.rel, ns.with_keys(bound.keys)))
             }
             TableFactor::Function {
@@ -343,7 +351,8 @@ impl Binder<'_> {
                     None => Ok((rel, ns)),
                     Some(a) => {
                         let keys = ns.tables.into_iter().flat_map(|t| t.keys).collect();
-                        let ns = named(String::new(), None, ns.columns, Some(a), false)?;
+                        let ns =
+                            aliased_namespace(String::new(), None, ns.columns, Some(a), false)?;
                         Ok((rel, ns.with_keys(keys)))
                     }
                 }
@@ -369,13 +378,13 @@ impl Binder<'_> {
         }
         let lookup = |schema: &str| -> Option<Result<Relation, SqlError>> {
             if let Some(v) = (self.cx.virtual_table)(schema, &table.value) {
-                *self.named.borrow_mut() = None;
+                *self.referenced_tables.borrow_mut() = None;
                 return Some(Ok(Relation::Virtual(v)));
             }
             let schema_oid = catalog.schema_named(schema)?;
             let oid = catalog.relation_in(schema_oid, &table.value)?;
             if let Some(t) = catalog.tables.get(&oid) {
-                if let Some(named) = self.named.borrow_mut().as_mut() {
+                if let Some(named) = self.referenced_tables.borrow_mut().as_mut() {
                     named.insert(oid);
                 }
                 return Some(Ok(Relation::Table(Arc::clone(t))));
@@ -425,7 +434,7 @@ impl Binder<'_> {
         &mut self,
         name: &ObjectName,
         alias: Option<&TableAlias>,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<BoundFromItem, SqlError> {
         let (schema, table) = name_parts(name)?;
         let at = char_position(table.span.start);
         if schema.is_none()
@@ -433,7 +442,7 @@ impl Binder<'_> {
         {
             return Ok((
                 rel,
-                named(table.value.clone(), None, columns, alias, false)?,
+                aliased_namespace(table.value.clone(), None, columns, alias, false)?,
             ));
         }
         let relation = self.relation(name)?;
@@ -471,7 +480,7 @@ impl Binder<'_> {
                         origin: i16::try_from(i + 1).ok().map(|n| (v.oid, n)),
                     })
                     .collect();
-                let mut ns = named(
+                let mut ns = aliased_namespace(
                     v.name.to_owned(),
                     Some(v.schema.to_owned()),
                     named_columns,
@@ -486,7 +495,7 @@ impl Binder<'_> {
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
             Relation::Table(t) => {
                 let (rel, named_table) = self.scan(&t, !self.locked.is_empty());
-                let mut ns = named(
+                let mut ns = aliased_namespace(
                     t.name.clone(),
                     Some(t.schema_name.clone()),
                     named_table.columns,
@@ -561,20 +570,24 @@ impl Binder<'_> {
     }
 
     /// Expands a view to its query.
-    fn view(&mut self, t: &Arc<TableDesc>, alias: Option<&TableAlias>) -> Result<Item, SqlError> {
+    fn view(
+        &mut self,
+        t: &Arc<TableDesc>,
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
         let Some(text) = &t.view else {
             return Err(SqlError::internal("a view without a query"));
         };
-        if self.views >= VIEWS_MAX {
+        if self.view_depth >= VIEWS_MAX {
             return Err(crate::parse::depth::too_deep());
         }
         self.count_view()?;
         let query = crate::parse::query_text(text)?;
         let ctes = std::mem::take(&mut self.ctes);
         let view_edits = self.view_edits.take();
-        self.views += 1;
+        self.view_depth += 1;
         let bound = self.item_query(&query, alias.map_or(&t.name, |a| &a.name.value), None);
-        self.views -= 1;
+        self.view_depth -= 1;
         self.view_edits = view_edits;
         self.ctes = ctes;
         let bound = bound.map_err(|mut e| {
@@ -590,7 +603,7 @@ impl Binder<'_> {
                 origin: Some((t.oid, desc.attnum)),
             });
         }
-        let ns = named(
+        let ns = aliased_namespace(
             t.name.clone(),
             Some(t.schema_name.clone()),
             columns,
@@ -622,7 +635,7 @@ fn relabelled(e: Expr, ty: PgType) -> Expr {
 }
 
 /// One table of FROM under its alias.
-pub(super) fn named(
+pub(super) fn aliased_namespace(
     name: String,
     schema: Option<String>,
     mut columns: Vec<NamedColumn>,

@@ -9,7 +9,7 @@ use sqlparser::ast::{
 
 use super::call::function_name;
 use super::context::Binder;
-use super::from::{Item, name_parts, named};
+use super::from::{BoundFromItem, aliased_namespace, name_parts};
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::ResolvedCall;
@@ -25,7 +25,7 @@ impl Binder<'_> {
         function: &str,
         ordinality: bool,
         alias: Option<&TableAlias>,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<BoundFromItem, SqlError> {
         let label = alias_name(alias).unwrap_or(function).to_owned();
         let column = self.new_column(label.as_str(), value.ty());
         let mut columns = vec![NamedColumn {
@@ -44,7 +44,7 @@ impl Binder<'_> {
             });
             exprs.push((Expr::Const(Datum::Int8(1), ty), c));
         }
-        let ns = named(function.to_owned(), None, columns, alias, !ordinality)?;
+        let ns = aliased_namespace(function.to_owned(), None, columns, alias, !ordinality)?;
         Ok((
             Rel::Project {
                 input: Box::new(Rel::Unit),
@@ -61,7 +61,7 @@ impl Binder<'_> {
         ordinality: bool,
         alias: Option<&TableAlias>,
         outer: &Level<'_>,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<BoundFromItem, SqlError> {
         let (_, ident) = name_parts(name)?;
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
@@ -114,7 +114,7 @@ impl Binder<'_> {
         }
         let positions: Vec<usize> = asts.iter().map(|e| position_of(e)).collect();
         let bound = self.bind_all(&asts, outer)?;
-        let (rel, columns, scalar) = self.set_function(
+        let (rel, columns, scalar) = self.function_scan(
             &function_name,
             bound,
             &positions,
@@ -122,11 +122,11 @@ impl Binder<'_> {
             alias,
             position,
         )?;
-        let ns = named(label, None, columns, alias, scalar && !ordinality)?;
+        let ns = aliased_namespace(label, None, columns, alias, scalar && !ordinality)?;
         Ok((rel, ns))
     }
 
-    fn set_function(
+    fn function_scan(
         &mut self,
         name: &str,
         args: Vec<Expr>,
@@ -139,7 +139,7 @@ impl Binder<'_> {
         let ResolvedCall::Function(found) = self.function(name, &types, false, position)? else {
             return Err(super::resolve::no_function(name, &types, position, self));
         };
-        let (args, ty) = self.arguments(name, &found, args, positions, position)?;
+        let (args, ty) = self.coerce_arguments(name, &found, args, positions, position)?;
         let FunctionBody::Set {
             columns: declared, ..
         } = &found.function.body
@@ -158,7 +158,7 @@ impl Binder<'_> {
             };
             vec![self.new_column(label, ty)]
         } else {
-            let fields = self.set_fields(found.function, declared, &args);
+            let fields = self.result_fields(found.function, declared, &args);
             fields
                 .iter()
                 .map(|(n, t)| self.new_column(Arc::clone(n), *t))
@@ -191,11 +191,11 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
         outer: &Level<'_>,
         position: usize,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<BoundFromItem, SqlError> {
         let mut acc: Option<(Rel, Vec<NamedColumn>, Expr)> = None;
         for e in asts {
             let bound = self.expr(e, outer)?;
-            let (rel, mut columns, _) = self.set_function(
+            let (rel, mut columns, _) = self.function_scan(
                 "unnest",
                 vec![bound],
                 &[position_of(e)],
@@ -235,7 +235,7 @@ impl Binder<'_> {
         }
         Ok((
             rel,
-            named("unnest".to_owned(), None, columns, alias, false)?,
+            aliased_namespace("unnest".to_owned(), None, columns, alias, false)?,
         ))
     }
 }

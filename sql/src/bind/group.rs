@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use sqlparser::ast::Expr as Ast;
 
-use super::coerce::comparable;
+use super::coerce::trimmed_for_comparison;
 use super::context::Binder;
 use super::names::{Clause, CollectedCalls, Level};
 use super::position::strip_parens;
 use super::position_of;
 use super::query::output_position;
 use super::same::same;
-use super::select::Item;
+use super::select::TargetEntry;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::{children_mut, every_expr_mut, window_mut};
 use crate::error::{SqlError, SqlState};
@@ -27,7 +27,7 @@ pub(crate) struct Grouping {
     sets: Option<Vec<Vec<usize>>>,
     /// With grouping sets: maps an output position to its grouping key. A set without the key yields NULL
     /// there, even for a constant or if an equal column is in the set.
-    listed: BTreeMap<usize, usize>,
+    key_by_output: BTreeMap<usize, usize>,
 }
 
 impl Grouping {
@@ -50,7 +50,7 @@ impl Grouping {
 
     /// The grouping key column for this output position.
     fn listed_column(&self, item: usize) -> Option<Expr> {
-        let (_, column) = self.keys.get(*self.listed.get(&item)?)?;
+        let (_, column) = self.keys.get(*self.key_by_output.get(&item)?)?;
         Some(Expr::Column(column.id, column.ty))
     }
 }
@@ -82,7 +82,7 @@ impl Binder<'_> {
     pub(crate) fn group_by(
         &mut self,
         exprs: &[Ast],
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         level: &Level<'_>,
     ) -> Result<Grouping, SqlError> {
         let mut out = Grouping::default();
@@ -104,7 +104,7 @@ impl Binder<'_> {
     fn group_item(
         &mut self,
         e: &Ast,
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         level: &Level<'_>,
         out: &mut Grouping,
     ) -> Result<Vec<Vec<usize>>, SqlError> {
@@ -187,7 +187,7 @@ impl Binder<'_> {
     fn group_keys(
         &mut self,
         e: &Ast,
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         level: &Level<'_>,
         out: &mut Grouping,
     ) -> Result<Vec<usize>, SqlError> {
@@ -208,13 +208,14 @@ impl Binder<'_> {
             .as_ref()
             .and_then(|_| item.or_else(|| items.iter().position(|item| same(&item.expr, &bound))));
         let known = match item {
-            Some(item) => out.listed.get(&item).copied(),
+            Some(item) => out.key_by_output.get(&item).copied(),
             None => out.keys.iter().position(|(k, _)| same(k, &bound)),
         };
         if let Some(key) = known {
             return Ok(vec![key]);
         }
-        out.listed.extend(item.map(|item| (item, out.keys.len())));
+        out.key_by_output
+            .extend(item.map(|item| (item, out.keys.len())));
         let column = self.new_column("key", bound.ty());
         out.keys.push((bound, column));
         Ok(vec![out.keys.len() - 1])
@@ -224,11 +225,11 @@ impl Binder<'_> {
     fn group_expr(
         &mut self,
         e: &Ast,
-        items: &[Item],
+        items: &[TargetEntry],
         level: &Level<'_>,
     ) -> Result<(Expr, Option<usize>), SqlError> {
         let at = position_of(e);
-        let mut listed = |(position, item): (usize, &Item)| {
+        let mut listed = |(position, item): (usize, &TargetEntry)| {
             let collected = level.collected.borrow();
             let columns = item.expr.columns();
             let refuse = |what: &str| {
@@ -267,7 +268,7 @@ impl Binder<'_> {
             // An input column takes precedence over an output name.
             let own = level.ns.columns.iter().any(|c| *c.name == name.value);
             if !own {
-                let mut found: Option<(usize, &Item)> = None;
+                let mut found: Option<(usize, &TargetEntry)> = None;
                 for (i, item) in items
                     .iter()
                     .enumerate()
@@ -295,12 +296,12 @@ impl Binder<'_> {
 
     /// Replaces grouped expressions with their key columns everywhere above the aggregation.
     #[expect(clippy::too_many_arguments, reason = "all clauses above the grouping")]
-    pub(crate) fn regroup(
+    pub(crate) fn substitute_group_keys(
         &mut self,
         level: &Level<'_>,
         grouping: &mut Grouping,
         collected: &mut CollectedCalls,
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         order: &mut [(SortKey, usize)],
         on: &mut [Expr],
         having: Option<&mut Expr>,
@@ -343,7 +344,7 @@ impl Binder<'_> {
         for (call, _) in &mut collected.windows {
             window_mut(call, &mut |e| f(self, e));
         }
-        for (_, args, _) in &mut collected.sets {
+        for (_, args, _) in &mut collected.set_calls {
             args.iter_mut().for_each(|e| f(self, e));
         }
         match error {
@@ -371,8 +372,8 @@ impl Binder<'_> {
                 return Ok(());
             }
             if let Some(index) = Self::grouped_key(*id, level, grouping) {
-                if self.views == 0 {
-                    self.grouped_keys.insert(index);
+                if self.view_depth == 0 {
+                    self.grouped_primary_keys.insert(index);
                 }
                 let column = self.new_column("dependent", *ty);
                 let key = Expr::Column(*id, *ty);
@@ -449,7 +450,10 @@ impl Binder<'_> {
         }
         Ok(Rel::Aggregate {
             input: Box::new(input),
-            keys: keys.into_iter().map(|(e, c)| (comparable(e), c)).collect(),
+            keys: keys
+                .into_iter()
+                .map(|(e, c)| (trimmed_for_comparison(e), c))
+                .collect(),
             sets,
             grouping: groupings,
             calls: std::mem::take(&mut collected.aggregates),

@@ -95,7 +95,7 @@ impl Binder<'_> {
                 Some(NonBlock::Nowait) => LockWait::NoWait,
                 Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
             };
-            for (table, key) in self.pass_keys(covered(clause, level)?, exprs) {
+            for (table, key) in self.project_keys(covered(clause, level)?, exprs) {
                 let key = key.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
                 locks.push(RowLock {
                     table,
@@ -107,11 +107,11 @@ impl Binder<'_> {
         }
         self.takes_locks |= !locks.is_empty();
         let locked = level.ns.tables.iter().filter(|_| tail.is_locked);
-        Ok((locks, self.pass_keys(locked.collect(), exprs)))
+        Ok((locks, self.project_keys(locked.collect(), exprs)))
     }
 
     /// Adds the keys of these items to a select list.
-    fn pass_keys(
+    fn project_keys(
         &mut self,
         items: Vec<&NamedTable>,
         exprs: &mut Vec<(Expr, Column)>,

@@ -130,14 +130,14 @@ pub(crate) enum Clause {
 pub(crate) struct CollectedCalls {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
     pub(crate) windows: Vec<(WindowCall, Column)>,
-    pub(crate) sets: Vec<(&'static Function, Vec<Expr>, Column)>,
+    pub(crate) set_calls: Vec<(&'static Function, Vec<Expr>, Column)>,
     /// GROUPING(...) calls: their arguments, their column and their position in the text.
     pub(crate) groupings: Vec<(Vec<Expr>, Column, usize)>,
 }
 
 impl CollectedCalls {
     /// Whether one of the columns is the result of an aggregate or of GROUPING.
-    pub(crate) fn aggregates_any(&self, columns: &[ColId]) -> bool {
+    pub(crate) fn has_aggregate_among(&self, columns: &[ColId]) -> bool {
         let aggregates = self.aggregates.iter().map(|(_, column)| column);
         let groupings = self.groupings.iter().map(|(_, column, _)| column);
         aggregates.chain(groupings).any(|c| columns.contains(&c.id))
@@ -165,12 +165,12 @@ pub(crate) struct Level<'p> {
     /// The first reference to each column, for error messages.
     pub(crate) first_references: RefCell<Vec<(ColId, String, usize)>>,
     /// The first error in a window definition; PostgreSQL checks these after all other clauses.
-    pub(crate) in_window: RefCell<Option<SqlError>>,
+    pub(crate) window_error: RefCell<Option<SqlError>>,
     /// Whether a column was resolved here (for LATERAL).
     pub(crate) used: Cell<bool>,
     /// Id of the FROM clause, if this level only exposes names to its LATERAL items and is not a real query
     /// level.
-    pub(crate) lateral: Option<u32>,
+    pub(crate) lateral_from_id: Option<u32>,
     pub(crate) forbidden: Option<Forbidden>,
 }
 
@@ -200,9 +200,9 @@ impl<'p> Level<'p> {
             windows: &[],
             own,
             first_references: RefCell::default(),
-            in_window: RefCell::default(),
+            window_error: RefCell::default(),
             used: Cell::new(false),
-            lateral: None,
+            lateral_from_id: None,
             forbidden: None,
         }
     }
@@ -218,7 +218,7 @@ impl<'p> Level<'p> {
         let mut levels = std::iter::successors(Some(self), |level| level.parent);
         let owner = levels.find(|level| {
             columns.iter().any(|id| level.owns(*id))
-                || level.collected.borrow().aggregates_any(columns)
+                || level.collected.borrow().has_aggregate_among(columns)
         });
         owner.unwrap_or(self)
     }
@@ -261,7 +261,7 @@ impl<'p> Level<'p> {
             }
         }
         match found {
-            Some(c) => Ok(Some(self.take(c, position))),
+            Some(c) => Ok(Some(self.use_column(c, position))),
             None if name == TABLEOID => self.table_oid(position),
             None => Ok(None),
         }
@@ -272,14 +272,14 @@ impl<'p> Level<'p> {
         match (oids.next(), oids.next()) {
             (Some(one), None) => {
                 one.mark_used();
-                Ok(Some(self.take(&one.column, position)))
+                Ok(Some(self.use_column(&one.column, position)))
             }
             (Some(_), Some(_)) => Err(ambiguous(TABLEOID, position)),
             (None, _) => Ok(None),
         }
     }
 
-    fn take(&self, c: &NamedColumn, position: usize) -> Expr {
+    fn use_column(&self, c: &NamedColumn, position: usize) -> Expr {
         self.used.set(true);
         for id in c.expr.columns() {
             self.first_references
@@ -334,10 +334,14 @@ impl<'p> Level<'p> {
 
     fn whole_row(&self, t: &NamedTable, position: usize) -> Expr {
         if let (true, [one]) = (t.scalar, t.columns.as_slice()) {
-            return self.take(one, position);
+            return self.use_column(one, position);
         }
         let names = t.columns.iter().map(|c| Arc::clone(&c.name)).collect();
-        let items = t.columns.iter().map(|c| self.take(c, position)).collect();
+        let items = t
+            .columns
+            .iter()
+            .map(|c| self.use_column(c, position))
+            .collect();
         let row = Expr::Row(items, Some(names));
         match &t.presence {
             Some(presence) => presence.guard(row),
@@ -364,12 +368,12 @@ impl<'p> Level<'p> {
             if let Some(t) = l.table(schema, &table.value).map_err(|e| e.at(position))? {
                 let mut found = t.columns.iter().filter(|c| *c.name == column.value);
                 return match (found.next(), found.next()) {
-                    (Some(c), None) => Ok(l.take(c, position)),
+                    (Some(c), None) => Ok(l.use_column(c, position)),
                     (Some(_), Some(_)) => Err(ambiguous(&column.value, position)),
                     (None, _) => match &t.table_oid {
                         Some(oid) if column.value == TABLEOID => {
                             oid.mark_used();
-                            Ok(l.take(&oid.column, position))
+                            Ok(l.use_column(&oid.column, position))
                         }
                         Some(_) if is_system(&column.value) => Err(SqlError::unsupported(format!(
                             "system column \"{}\"",
@@ -410,7 +414,7 @@ impl<'p> Level<'p> {
         .at(position)
     }
 
-    /// The table that `alias.*` names.
+    /// The columns that `alias.*` expands to.
     pub(crate) fn star(
         &self,
         schema: Option<&str>,
@@ -418,7 +422,7 @@ impl<'p> Level<'p> {
     ) -> Result<Vec<NamedColumn>, SqlError> {
         let (level, table) = self.starred(schema, alias)?;
         for column in &table.columns {
-            let _ = level.take(column, char_position(alias.span.start));
+            let _ = level.use_column(column, char_position(alias.span.start));
         }
         Ok(table.columns.clone())
     }

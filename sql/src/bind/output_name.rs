@@ -9,7 +9,7 @@ use super::tree::Expr as Bound;
 /// The fallback column name.
 const UNNAMED: &str = "?column?";
 /// Placeholder for the name of a subquery column that comes from `*`; no identifier contains NUL.
-const OF_COLUMN: &str = "\0";
+const STAR_PLACEHOLDER: &str = "\0";
 
 /// Derives the column name of an expression.
 pub(crate) fn of(e: &Expr) -> String {
@@ -17,10 +17,10 @@ pub(crate) fn of(e: &Expr) -> String {
 }
 
 /// The name, once the expression is bound.
-pub(crate) fn known(name: &str, bound: &Bound) -> Arc<str> {
+pub(crate) fn after_binding(name: &str, bound: &Bound) -> Arc<str> {
     match (name, bound_column(bound)) {
-        (OF_COLUMN, Some(name)) => Arc::clone(name),
-        (OF_COLUMN, None) => Arc::from(UNNAMED),
+        (STAR_PLACEHOLDER, Some(name)) => Arc::clone(name),
+        (STAR_PLACEHOLDER, None) => Arc::from(UNNAMED),
         (name, _) => Arc::from(name),
     }
 }
@@ -79,7 +79,7 @@ fn subquery(q: &Query) -> String {
             SetExpr::Select(s) => match s.projection.first()? {
                 SelectItem::ExprWithAlias { alias, .. } => Some(alias.value.clone()),
                 SelectItem::UnnamedExpr(e) => Some(of(e)),
-                _ => Some(OF_COLUMN.to_owned()),
+                _ => Some(STAR_PLACEHOLDER.to_owned()),
             },
             SetExpr::Query(q) => first(&q.body),
             SetExpr::SetOperation { left, .. } => first(left),

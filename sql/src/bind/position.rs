@@ -54,7 +54,7 @@ pub(crate) fn strip_parens(mut e: &Expr) -> &Expr {
     e
 }
 
-/// Position of a binary operator, from its encoding.
+/// The name and position of a binary operator, as the parser encodes them.
 pub(crate) fn of_operator(parts: &[String]) -> (String, usize) {
     let name = parts.first().cloned().unwrap_or_default();
     let position = parts.get(1).and_then(|p| p.parse().ok()).unwrap_or(0);

@@ -88,7 +88,7 @@ impl Presences {
     }
 
     /// Removes unused marker columns.
-    pub(crate) fn add_reserved_columns(&self, rel: &mut Rel) {
+    pub(crate) fn remove_unused(&self, rel: &mut Rel) {
         if self.0.is_empty() {
             return;
         }
@@ -100,7 +100,7 @@ impl Presences {
                 let mut input = std::mem::replace(&mut **input, Rel::Unit);
                 if reserved.used.load(Ordering::Relaxed) {
                     // The input may have gained columns since the reservation.
-                    self.add_reserved_columns(&mut input);
+                    self.remove_unused(&mut input);
                     *rel = with_constant(input, column.clone());
                     return false;
                 }
@@ -130,13 +130,13 @@ impl super::context::Binder<'_> {
         left: (&mut Rel, &mut Namespace),
         right: (&mut Rel, &mut Namespace),
     ) {
-        let lacking = match kind {
+        let nullable_sides = match kind {
             JoinKind::Inner => [None, None],
             JoinKind::Left => [None, Some(right)],
             JoinKind::Right => [Some(left), None],
             JoinKind::Full => [Some(left), Some(right)],
         };
-        for (side, tables) in lacking.into_iter().flatten() {
+        for (side, tables) in nullable_sides.into_iter().flatten() {
             if tables.tables.iter().all(|t| t.presence.is_some()) {
                 continue;
             }
@@ -148,6 +148,6 @@ impl super::context::Binder<'_> {
     /// Adds the reserved `tableoid` and marker columns that the statement references.
     pub(crate) fn add_reserved_columns(&mut self, rel: &mut Rel) {
         self.table_oids.add_reserved_columns(rel);
-        self.presences.add_reserved_columns(rel);
+        self.presences.remove_unused(rel);
     }
 }

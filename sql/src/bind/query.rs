@@ -41,12 +41,12 @@ pub(crate) struct QueryTail<'q> {
     /// The query is an item of a FROM whose rows are locked.
     pub(crate) is_locked: bool,
     /// FETCH FIRST without a number: one row.
-    pub(crate) one: bool,
+    pub(crate) fetches_one_row: bool,
 }
 
 impl<'q> QueryTail<'q> {
     /// Merges the clauses inside and after a parenthesized query; each may occur only once.
-    fn joined(self, outer: &Self) -> Result<Self, SqlError> {
+    fn merged_with(self, outer: &Self) -> Result<Self, SqlError> {
         let several = |what: &str, at: Option<&Ast>| {
             let message = format!("multiple {what} clauses not allowed");
             Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.map_or(0, position_of)))
@@ -58,8 +58,8 @@ impl<'q> QueryTail<'q> {
             return several("OFFSET", outer.offset);
         }
         let (limited, again) = (
-            self.limit.is_some() || self.one,
-            outer.limit.is_some() || outer.one,
+            self.limit.is_some() || self.fetches_one_row,
+            outer.limit.is_some() || outer.fetches_one_row,
         );
         if limited && again {
             return several("LIMIT", outer.limit);
@@ -83,7 +83,7 @@ impl<'q> QueryTail<'q> {
             ties: self.ties || outer.ties,
             locks: either(self.locks, outer.locks),
             is_locked: self.is_locked || outer.is_locked,
-            one: self.one || outer.one,
+            fetches_one_row: self.fetches_one_row || outer.fetches_one_row,
         })
     }
 
@@ -111,7 +111,7 @@ pub(crate) fn with_exact_columns(rel: Rel, columns: &[Column]) -> Rel {
 
 /// The LIMIT and OFFSET of a query.
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct LimitAndOffset {
     limit: Option<Expr>,
     offset: Option<Expr>,
 }
@@ -121,9 +121,9 @@ pub(crate) fn limit(
     rel: Rel,
     tail: &QueryTail<'_>,
     keys: Vec<SortKey>,
-    counts: Counts,
+    counts: LimitAndOffset,
 ) -> Result<Rel, SqlError> {
-    let Counts { limit, offset } = counts;
+    let LimitAndOffset { limit, offset } = counts;
     let with_ties = if tail.ties {
         if keys.is_empty() {
             return Err(SqlError::new(
@@ -202,7 +202,7 @@ fn tail(q: &Query) -> Result<QueryTail<'_>, SqlError> {
         out.ties = *with_ties;
         match quantity {
             Some(q) => out.limit = Some(q),
-            None => out.one = true,
+            None => out.fetches_one_row = true,
         }
     }
     Ok(out)
@@ -318,7 +318,7 @@ impl Binder<'_> {
         let bound = match body {
             SetExpr::Select(s) => return self.select(s, tail, parent, resolves_unknown),
             SetExpr::Query(inner) => {
-                let tail = self::tail(inner)?.joined(tail)?;
+                let tail = self::tail(inner)?.merged_with(tail)?;
                 return self.query_with(inner, &tail, parent, resolves_unknown);
             }
             SetExpr::SetOperation {
@@ -334,11 +334,11 @@ impl Binder<'_> {
             | SetExpr::Merge(_)
             | SetExpr::Table(_) => return Err(SqlError::unsupported("this form of a query")),
         };
-        self.finish(bound, tail, parent)
+        self.order_and_limit(bound, tail, parent)
     }
 
     /// ORDER BY and LIMIT over output columns.
-    fn finish(
+    fn order_and_limit(
         &mut self,
         mut bound: BoundSubquery,
         tail: &QueryTail<'_>,
@@ -418,30 +418,30 @@ impl Binder<'_> {
                 keys: keys.clone(),
             };
         }
-        let counts = self.counts(tail, None, parent)?;
+        let counts = self.limit_and_offset(tail, None, parent)?;
         bound.rel = limit(bound.rel, tail, keys, counts)?;
         Ok(bound)
     }
 
     /// Binds LIMIT and OFFSET, if any. `own` is the level of the SELECT they apply to.
-    pub(crate) fn counts(
+    pub(crate) fn limit_and_offset(
         &mut self,
         tail: &QueryTail<'_>,
         own: Option<&Level<'_>>,
         parent: Option<&Level<'_>>,
-    ) -> Result<Counts, SqlError> {
-        let offset = self.count(tail.offset, "OFFSET", own, parent)?;
-        let mut limit = self.count(tail.limit, "LIMIT", own, parent)?;
-        if tail.one {
+    ) -> Result<LimitAndOffset, SqlError> {
+        let offset = self.row_count_expr(tail.offset, "OFFSET", own, parent)?;
+        let mut limit = self.row_count_expr(tail.limit, "LIMIT", own, parent)?;
+        if tail.fetches_one_row {
             limit = Some(Expr::Const(
                 crate::types::Datum::Int8(1),
                 PgType::new(Oid::INT8),
             ));
         }
-        Ok(Counts { limit, offset })
+        Ok(LimitAndOffset { limit, offset })
     }
 
-    fn count(
+    fn row_count_expr(
         &mut self,
         e: Option<&Ast>,
         what: &'static str,
@@ -499,8 +499,8 @@ impl Binder<'_> {
             SetQuantifier::Distinct | SetQuantifier::None => false,
             _ => return Err(SqlError::unsupported("UNION BY NAME")),
         };
-        let mut left = with_stack(|| self.set_arm(left, parent, false))?;
-        let mut right = with_stack(|| self.set_arm(right, parent, false))?;
+        let mut left = with_stack(|| self.bind_set_operand(left, parent, false))?;
+        let mut right = with_stack(|| self.bind_set_operand(right, parent, false))?;
         if [&left, &right]
             .iter()
             .any(|arm| matches!(arm.rel, Rel::Lock { .. }))

@@ -286,13 +286,13 @@ impl Binder<'_> {
     fn candidates(
         functions: &[&'static Function],
         nargs: usize,
-        expanded_variadic: bool,
+        has_variadic_keyword: bool,
     ) -> Vec<CandidateMatch> {
         let mut out = Vec::new();
         for function in functions.iter().copied() {
             let fixed = function.args.len();
             if let Some(element) = function.variadic {
-                if expanded_variadic {
+                if has_variadic_keyword {
                     // VARIADIC array: one argument of the array type.
                     if nargs == fixed + 1 {
                         let array = match element {
@@ -321,7 +321,7 @@ impl Binder<'_> {
                 continue;
             }
             let least = fixed.saturating_sub(usize::from(function.defaults));
-            if !expanded_variadic && (least..=fixed).contains(&nargs) {
+            if !has_variadic_keyword && (least..=fixed).contains(&nargs) {
                 let declared = function.args.iter().take(nargs).copied().collect();
                 out.push(CandidateMatch {
                     function,
@@ -406,7 +406,7 @@ impl Binder<'_> {
     }
 
     /// Coerces the arguments to the function's parameter types; also returns the result type.
-    pub(crate) fn arguments(
+    pub(crate) fn coerce_arguments(
         &mut self,
         name: &str,
         found: &CandidateMatch,
@@ -434,8 +434,8 @@ impl Binder<'_> {
         for (i, (arg, target)) in args.into_iter().zip(&targets).enumerate() {
             let at = positions.get(i).copied().unwrap_or(position);
             let keep = *target == Oid::ANY || (*target == Oid::RECORD && arg.ty().oid == *target);
-            let shown = *target == arg.ty().oid && found.function.wants_text_of(arg.ty());
-            let arg = if keep || shown {
+            let passed_as_text = *target == arg.ty().oid && found.function.wants_text_of(arg.ty());
+            let arg = if keep || passed_as_text {
                 self.resolve_unknown(arg)?
             } else {
                 self.coerce(arg, PgType::new(*target), Context::Implicit, at)?
@@ -448,14 +448,17 @@ impl Binder<'_> {
             out.push(arg);
         }
         let result = PgType::made_of(result, out.iter().map(Expr::ty));
-        if let Some(ty) = targets.first().filter(|_| found.function.takes_type()) {
+        if let Some(ty) = targets
+            .first()
+            .filter(|_| found.function.has_type_argument())
+        {
             out.push(Expr::Const(Datum::Oid(*ty), PgType::new(Oid::REGTYPE)));
         }
         Ok((out, result))
     }
 
     /// Names and types of the fields of a set-returning function's rows.
-    pub(crate) fn set_fields(
+    pub(crate) fn result_fields(
         &self,
         function: &Function,
         declared: &[(&'static str, Oid)],
@@ -501,9 +504,9 @@ impl Binder<'_> {
             Some(left) => (vec![left, right], vec![left_at, right_at]),
             None => (vec![right], vec![right_at]),
         };
-        let Ok((args, ty)) = self.arguments(name, &found, args.clone(), &places, at) else {
+        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &places, at) else {
             // Keep input errors of constants; report a failed match as an undefined operator.
-            return match self.arguments(name, &found, args, &places, at) {
+            return match self.coerce_arguments(name, &found, args, &places, at) {
                 Err(e) if e.state == SqlState::UNDEFINED_FUNCTION => {
                     Err(no_operator(name, l, r, at, self))
                 }
@@ -527,7 +530,7 @@ impl Binder<'_> {
             return Expr::Const(done, ty);
         }
         if function.is_long {
-            self.is_long.set(true);
+            self.has_long_call.set(true);
         }
         Expr::Call {
             function,
@@ -569,7 +572,7 @@ impl Binder<'_> {
         self.apply_operator(name, Some(left), right, [position, position, position])
     }
 
-    /// The function of an operator on two values of one type.
+    /// The operator on two values of one type.
     pub(crate) fn type_operator(
         &self,
         name: &str,

@@ -8,14 +8,14 @@ use sqlparser::ast::{
     SelectItemQualifiedWildcardKind,
 };
 
-use super::coerce::comparable;
+use super::coerce::trimmed_for_comparison;
 use super::context::Binder;
 use super::lock::{LockedItems, not_lockable};
 use super::names::{Clause, Level};
 use super::output_name;
 use super::position::strip_parens;
 use super::position_of;
-use super::query::{BoundSubquery, Counts, QueryTail, limit, output_position};
+use super::query::{BoundSubquery, LimitAndOffset, QueryTail, limit, output_position};
 use super::same::same;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::is_volatile;
@@ -28,18 +28,18 @@ use crate::types::{Oid, PgType, RowNames};
 type SetCall = (&'static Function, Vec<Expr>, Column);
 
 /// An output column.
-pub(crate) struct Item {
+pub(crate) struct TargetEntry {
     pub(crate) expr: Expr,
     pub(crate) name: Arc<str>,
     pub(crate) origin: Option<(Oid, i16)>,
     pub(crate) position: usize,
 }
 
-impl Item {
-    /// Coerces an unknown-typed literal to text and trims the trailing blanks of an `KEEPS_BLANKS_TYPMOD` value.
+impl TargetEntry {
+    /// Coerces an unknown-typed literal to text and trims the trailing blanks of a `KEEPS_BLANKS_TYPMOD` value.
     fn resolve_output_type(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
-        self.expr = comparable(binder.resolve_unknown(expr)?);
+        self.expr = trimmed_for_comparison(binder.resolve_unknown(expr)?);
         Ok(())
     }
 }
@@ -52,7 +52,7 @@ fn field_name(names: Option<&RowNames>, index: usize) -> Arc<str> {
 
 /// Checks that ORDER BY is compatible with DISTINCT or DISTINCT ON.
 fn check_order(
-    items: &[Item],
+    items: &[TargetEntry],
     order: &[(SortKey, usize)],
     is_distinct: bool,
     on: &[Expr],
@@ -79,7 +79,7 @@ fn check_order(
 /// Whether the select list is evaluated after ORDER BY and LIMIT, as PostgreSQL does where it is observable:
 /// `nextval` follows the sort order and is not called beyond LIMIT, and the rows of a set-returning function
 /// keep their order.
-fn is_computed_late(items: &[Item], order: &[(SortKey, usize)], sets: &[SetCall]) -> bool {
+fn is_computed_late(items: &[TargetEntry], order: &[(SortKey, usize)], sets: &[SetCall]) -> bool {
     let is_late = |e: &Expr| {
         let columns = e.columns();
         is_volatile(e) || sets.iter().any(|(_, _, set)| columns.contains(&set.id))
@@ -196,8 +196,8 @@ impl Binder<'_> {
             }
         }
         check_order(&items, &order, is_distinct, &on)?;
-        let mut counts = self.counts(tail, Some(&level), parent)?;
-        if let Some(fault) = level.in_window.take() {
+        let mut counts = self.limit_and_offset(tail, Some(&level), parent)?;
+        if let Some(fault) = level.window_error.take() {
             return Err(fault);
         }
         let mut collected = level.collected.take();
@@ -211,11 +211,11 @@ impl Binder<'_> {
                 (grouped, "aggregate functions"),
                 (is_distinct || !on.is_empty(), "DISTINCT clause"),
                 (!collected.windows.is_empty(), "window functions"),
-                (!collected.sets.is_empty(), SET_FUNCTIONS),
+                (!collected.set_calls.is_empty(), SET_FUNCTIONS),
             ])?;
         }
         if grouped {
-            self.regroup(
+            self.substitute_group_keys(
                 &level,
                 &mut grouping,
                 &mut collected,
@@ -236,7 +236,7 @@ impl Binder<'_> {
                 calls: std::mem::take(&mut collected.windows),
             };
         }
-        let sets = std::mem::take(&mut collected.sets);
+        let sets = std::mem::take(&mut collected.set_calls);
         let is_plain = !is_distinct && on.is_empty() && !tail.ties && !tail.has_locks();
         if is_plain && is_computed_late(&items, &order, &sets) {
             if !order.is_empty() {
@@ -258,7 +258,7 @@ impl Binder<'_> {
         projection: &[SelectItem],
         level: &Level<'_>,
         resolves_unknown: bool,
-    ) -> Result<Vec<Item>, SqlError> {
+    ) -> Result<Vec<TargetEntry>, SqlError> {
         let mut out = Vec::with_capacity(projection.len());
         for p in projection {
             match p {
@@ -291,7 +291,7 @@ impl Binder<'_> {
                                 .borrow_mut()
                                 .push((id, c.name.to_string(), 0));
                         }
-                        out.push(Item {
+                        out.push(TargetEntry {
                             expr: c.expr.clone(),
                             name: Arc::clone(&c.name),
                             origin: c.origin,
@@ -312,7 +312,7 @@ impl Binder<'_> {
                     let end = char_position(options.wildcard_token.0.span.end);
                     self.note_star(start, end, &columns, level);
                     for c in columns {
-                        out.push(Item {
+                        out.push(TargetEntry {
                             expr: c.expr,
                             name: c.name,
                             origin: c.origin,
@@ -384,7 +384,7 @@ impl Binder<'_> {
         &mut self,
         e: &Ast,
         level: &Level<'_>,
-        out: &mut Vec<Item>,
+        out: &mut Vec<TargetEntry>,
     ) -> Result<(), SqlError> {
         let position = position_of(e);
         let inner = match e {
@@ -395,7 +395,7 @@ impl Binder<'_> {
             && let Ok(columns) = level.star(None, i)
         {
             for c in columns {
-                out.push(Item {
+                out.push(TargetEntry {
                     expr: c.expr,
                     name: c.name,
                     origin: c.origin,
@@ -408,7 +408,7 @@ impl Binder<'_> {
         if let Expr::Row(items, names) = value {
             for (i, expr) in items.into_iter().enumerate() {
                 let name = field_name(names.as_ref(), i);
-                out.push(Item {
+                out.push(TargetEntry {
                     expr,
                     name,
                     origin: None,
@@ -440,7 +440,7 @@ impl Binder<'_> {
                 index,
                 ty,
             };
-            out.push(Item {
+            out.push(TargetEntry {
                 expr,
                 name,
                 origin: None,
@@ -456,7 +456,7 @@ impl Binder<'_> {
         name: &str,
         level: &Level<'_>,
         resolves_unknown: bool,
-    ) -> Result<Item, SqlError> {
+    ) -> Result<TargetEntry, SqlError> {
         let mut expr = self.expr(e, level)?;
         if resolves_unknown {
             expr = self.resolve_unknown(expr)?;
@@ -471,8 +471,8 @@ impl Binder<'_> {
                 .and_then(|c| c.origin),
             _ => None,
         };
-        Ok(Item {
-            name: output_name::known(name, &expr),
+        Ok(TargetEntry {
+            name: output_name::after_binding(name, &expr),
             expr,
             origin,
             position: position_of(e),
@@ -484,7 +484,7 @@ impl Binder<'_> {
     fn output_expr(
         &mut self,
         e: &Ast,
-        items: &[Item],
+        items: &[TargetEntry],
         level: &Level<'_>,
         clause: &str,
     ) -> Result<Expr, SqlError> {
@@ -494,7 +494,7 @@ impl Binder<'_> {
             return self.copy(&item.expr);
         }
         if let Ast::Identifier(name) = strip_parens(e) {
-            let mut found: Option<&Item> = None;
+            let mut found: Option<&TargetEntry> = None;
             for item in items.iter().filter(|i| *i.name == name.value) {
                 match found {
                     Some(f) if !same(&f.expr, &item.expr) => {
@@ -519,7 +519,7 @@ impl Binder<'_> {
     pub(crate) fn resolve_listed_key(
         &mut self,
         key: Expr,
-        items: &mut [Item],
+        items: &mut [TargetEntry],
     ) -> Result<Expr, SqlError> {
         if key.ty().oid == Oid::UNKNOWN {
             for item in items.iter_mut().filter(|item| same(&item.expr, &key)) {
@@ -532,7 +532,7 @@ impl Binder<'_> {
     fn order_by(
         &mut self,
         keys: &[OrderByExpr],
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         level: &Level<'_>,
     ) -> Result<Vec<(SortKey, usize)>, SqlError> {
         let mut out: Vec<(SortKey, usize)> = Vec::with_capacity(keys.len());
@@ -556,14 +556,14 @@ impl Binder<'_> {
     fn distinct_on(
         &mut self,
         exprs: &[Ast],
-        items: &mut [Item],
+        items: &mut [TargetEntry],
         level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
         exprs
             .iter()
             .map(|e| {
                 let key = self.output_expr(e, items, level, "DISTINCT ON")?;
-                Ok(comparable(self.resolve_listed_key(key, items)?))
+                Ok(trimmed_for_comparison(self.resolve_listed_key(key, items)?))
             })
             .collect()
     }
@@ -573,13 +573,13 @@ impl Binder<'_> {
     fn project(
         &mut self,
         rel: Rel,
-        items: Vec<Item>,
+        items: Vec<TargetEntry>,
         order: Vec<(SortKey, usize)>,
         on: Vec<Expr>,
         is_distinct: bool,
         tail: &QueryTail<'_>,
         level: &Level<'_>,
-        counts: Counts,
+        counts: LimitAndOffset,
     ) -> Result<BoundSubquery, SqlError> {
         let mut exprs: Vec<(Expr, Column)> = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());

@@ -184,7 +184,7 @@ impl Binder<'_> {
     /// Remembers a literal of a view's text that names a relation, as in `nextval('s')`.
     pub(super) fn note_named_relation(&mut self, relation: Oid, name: &str, position: usize) {
         if self.view_edits.is_some() {
-            self.named_relations
+            self.regclass_literals
                 .push((relation, literal_of(name), position));
         }
     }
@@ -225,8 +225,8 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
     binder.query(&query)?;
     let mut view_edits = binder.view_edits.take().unwrap_or_default();
     let mut chars: Vec<char> = sql.chars().collect();
-    let mut needed = binder.grouped_keys;
-    for (oid, written, position) in binder.named_relations {
+    let mut needed = binder.grouped_primary_keys;
+    for (oid, written, position) in binder.regclass_literals {
         if let Some(literal) = qualified_literal(cx.catalog, oid) {
             needed.insert(oid);
             let end = end_of_literal(&chars, &written, position);

@@ -12,7 +12,7 @@ use super::query::BoundSubquery;
 use super::tree::{Expr, Rel, Subquery, SubqueryKind};
 use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
-use crate::types::elements::Elements;
+use crate::types::elements::ElementSetCache;
 use crate::types::registry::Operator;
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
@@ -303,7 +303,7 @@ impl Binder<'_> {
             comparison: op.comparison,
             array: Box::new(array),
             all,
-            elements: Elements::default(),
+            elements: ElementSetCache::default(),
         })
     }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::desc::{IndexDesc, TableDesc};
-use crate::types::elements::Elements;
+use crate::types::elements::ElementSetCache;
 use crate::types::registry::{Comparison, Function};
 use crate::types::{Datum, Oid, PgType, RowNames, serialize};
 
@@ -154,7 +154,7 @@ pub enum Expr {
         all: bool,
         /// Lookup cache of the array's elements.
         #[serde(skip)]
-        elements: Elements,
+        elements: ElementSetCache,
     },
     /// ARRAY[...] with elements of one type.
     Array {
@@ -334,7 +334,7 @@ pub enum Rel {
     /// One row without columns.
     Unit,
     /// A stored table. `columns` are the live (not dropped) columns that the query may use, by
-    /// position in [`TableDesc::columns`]; with `row_id` also the hidden row id.
+    /// position in [`TableDesc::columns`]; for writes and row locks also the hidden row id.
     Scan {
         /// The table.
         table: Arc<TableDesc>,
@@ -465,7 +465,7 @@ pub enum Rel {
         /// The columns of the result.
         columns: Vec<Column>,
     },
-    /// A common table expression that is used more than once or is recursive: binds `name` for
+    /// A common table expression that is used more than once or is recursive: binds `cte` for
     /// [`Rel::CteRef`] in `body`.
     With {
         /// Id of the CTE within the statement.
@@ -712,10 +712,13 @@ impl Rel {
 
     /// The columns that it produces, in order.
     pub fn output(&self) -> Vec<Column> {
-        let seconds = |v: &[(usize, Column)]| v.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>();
+        let without_positions =
+            |v: &[(usize, Column)]| v.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>();
         match self {
             Self::Unit => Vec::new(),
-            Self::Scan { columns, .. } | Self::Virtual { columns, .. } => seconds(columns),
+            Self::Scan { columns, .. } | Self::Virtual { columns, .. } => {
+                without_positions(columns)
+            }
             Self::Values { columns, .. }
             | Self::SetOp { columns, .. }
             | Self::CteRef { columns, .. } => columns.clone(),

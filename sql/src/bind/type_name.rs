@@ -20,7 +20,7 @@ fn invalid(message: String) -> SqlError {
 }
 
 /// A checked number as a typmod.
-fn small(number: i64) -> i32 {
+fn to_typmod(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(-1)
 }
 
@@ -147,7 +147,7 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
                         "TIMESTAMP"
                     }
                 ))),
-                [n] => Ok(small((*n).min(6))),
+                [n] => Ok(to_typmod((*n).min(6))),
                 _ => Err(invalid("invalid type modifier".into())),
             }
         }
@@ -178,7 +178,7 @@ fn length_modifier(oid: Oid, numbers: &[i64]) -> Result<i32, SqlError> {
         [n] if *n > LENGTH_MAX => Err(invalid(format!(
             "length for type {name} cannot exceed {LENGTH_MAX}"
         ))),
-        [n] => Ok(small(*n + 4)),
+        [n] => Ok(to_typmod(*n + 4)),
         _ => Err(invalid("invalid type modifier".into())),
     }
 }
@@ -199,7 +199,7 @@ fn numeric_modifier(numbers: &[i64]) -> Result<i32, SqlError> {
             "NUMERIC scale {scale} must be between -{PRECISION_MAX} and {PRECISION_MAX}"
         )));
     }
-    Ok(small(((precision << 16) | (scale & 0x7ff)) + 4))
+    Ok(to_typmod(((precision << 16) | (scale & 0x7ff)) + 4))
 }
 
 /// `(p)` or fields: precision in the low half (0xFFFF for none), a mask of fields above it.

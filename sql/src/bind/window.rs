@@ -5,8 +5,8 @@ use sqlparser::ast::{
     WindowSpec, WindowType,
 };
 
-use super::call::Parts;
-use super::coerce::{Context, category, comparable};
+use super::call::CallParts;
+use super::coerce::{Context, category, trimmed_for_comparison};
 use super::context::Binder;
 use super::names::{Clause, Level};
 use super::position_of;
@@ -41,7 +41,7 @@ impl Binder<'_> {
     /// Binds a call with OVER and returns a reference to the window operator's output column.
     pub(crate) fn window_call(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &CallParts<'_>,
         over: &WindowType,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
@@ -76,7 +76,7 @@ impl Binder<'_> {
             )
             .at(position));
         }
-        if !parts.within.is_empty() {
+        if !parts.within_group.is_empty() {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!(
@@ -102,7 +102,8 @@ impl Binder<'_> {
             ) {
                 return Err(not_window(parts));
             }
-            let (args, ty) = self.arguments(&parts.name, &found, args, &positions, position)?;
+            let (args, ty) =
+                self.coerce_arguments(&parts.name, &found, args, &positions, position)?;
             if filter.is_some() && matches!(found.function.body, FunctionBody::Window { .. }) {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
@@ -114,7 +115,7 @@ impl Binder<'_> {
                 Err(fault)
                     if fault.state.0.starts_with(b"42") && !is_undefined_window(over, level) =>
                 {
-                    level.in_window.borrow_mut().get_or_insert(fault);
+                    level.window_error.borrow_mut().get_or_insert(fault);
                     Definition::default()
                 }
                 window => window?,
@@ -224,7 +225,7 @@ impl Binder<'_> {
             let bound = self.expr(e, level)?;
             let bound = self.resolve_unknown(bound)?;
             self.require_ordering(bound.ty(), position_of(e))?;
-            out.partition.push(comparable(bound));
+            out.partition.push(trimmed_for_comparison(bound));
         }
         if !order_by.is_empty() {
             out.order = self.plain_order(order_by, level)?;
@@ -255,9 +256,9 @@ impl Binder<'_> {
         if unit == FrameUnit::Groups && order.is_empty() {
             return Err(refuse("GROUPS mode requires an ORDER BY clause"));
         }
-        let start = self.bound(start_bound, unit, order, level)?;
+        let start = self.frame_bound(start_bound, unit, order, level)?;
         let end = match end_bound {
-            Some(b) => self.bound(b, unit, order, level)?,
+            Some(b) => self.frame_bound(b, unit, order, level)?,
             None => FrameBound::CurrentRow,
         };
         match (&start, &end) {
@@ -287,7 +288,7 @@ impl Binder<'_> {
         Ok((unit, start, end))
     }
 
-    fn bound(
+    fn frame_bound(
         &mut self,
         b: &WindowFrameBound,
         unit: FrameUnit,
@@ -395,7 +396,7 @@ fn same_call(a: &WindowCall, b: &WindowCall) -> bool {
         && !a.args.iter().any(super::walk::is_volatile)
 }
 
-fn not_window(parts: &Parts<'_>) -> SqlError {
+fn not_window(parts: &CallParts<'_>) -> SqlError {
     SqlError::new(
         SqlState::WRONG_OBJECT_TYPE,
         format!(

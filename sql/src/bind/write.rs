@@ -96,7 +96,7 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
-                if let Some(named) = self.named.borrow_mut().as_mut()
+                if let Some(named) = self.referenced_tables.borrow_mut().as_mut()
                     && t.has_late_checks()
                 {
                     named.extend(self.cx.catalog.foreign_key_closure(&t));

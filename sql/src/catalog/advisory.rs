@@ -12,7 +12,7 @@ pub(crate) fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
     let mut name = vec![KIND];
     name.extend_from_slice(&lock.class.to_be_bytes());
     name.extend_from_slice(&lock.object.to_be_bytes());
-    name.push(lock.numbers);
+    name.push(lock.key_count);
     if database != POSTGRES_DATABASE {
         name.extend_from_slice(&database.0.to_be_bytes());
     }
@@ -20,7 +20,7 @@ pub(crate) fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
 }
 
 /// Decodes a store key into its advisory lock and database.
-pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
+pub(crate) fn decode_key(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
     let name = pontoon_kv::keys::session_lock_name(key)?;
     let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
     let (object, rest) = rest.split_first_chunk()?;
@@ -29,7 +29,7 @@ pub(crate) fn named(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
     let lock = AdvisoryLock {
         class: u32::from_be_bytes(*class),
         object: u32::from_be_bytes(*object),
-        numbers: *numbers,
+        key_count: *numbers,
     };
     Some((lock, database.unwrap_or(POSTGRES_DATABASE)))
 }

@@ -1,7 +1,7 @@
 //! Caches catalog snapshots by version, and bootstraps the catalog of a new store.
 //!
 //! A transaction depends on the descriptors of the tables that its statements reference: a concurrent change
-//! to one of them invalidates its reads. [`CatalogCache::hold`] extends this to writers at isolation levels
+//! to one of them invalidates its reads. [`CatalogCache::require_unchanged`] extends this to writers at isolation levels
 //! without read validation. Until the timestamp oracle signals a catalog change, nothing is read. After that,
 //! the version row is read, and the descriptors are scanned only if the version is new.
 

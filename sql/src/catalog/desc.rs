@@ -287,7 +287,7 @@ impl TableDesc {
     }
 
     /// Whether writes to this table trigger the end-of-statement or deferred check of a constraint.
-    pub fn checks_late(&self, constraint: Oid) -> bool {
+    pub fn is_constraint_enabled(&self, constraint: Oid) -> bool {
         !self.disabled_constraints.contains(&constraint)
     }
 
@@ -446,7 +446,7 @@ impl Relation {
     }
 
     /// PostgreSQL's name for its kind.
-    pub fn word(&self) -> &'static str {
+    pub fn kind_name(&self) -> &'static str {
         match self {
             Self::Table(t) | Self::View(t) if t.is_materialized() => "materialized view",
             Self::Table(_) => "table",

@@ -60,17 +60,17 @@ impl CatalogSnapshot {
     /// The tables that a write of `table` may read or write for foreign keys, and that table.
     pub fn foreign_key_closure(&self, table: &TableDesc) -> BTreeSet<Oid> {
         let mut written = BTreeSet::from([table.oid]);
-        let (mut tied, mut left) = (written.clone(), vec![table]);
+        let (mut related, mut left) = (written.clone(), vec![table]);
         while let Some(table) = left.pop() {
-            tied.extend(table.foreign_keys.iter().map(|key| key.parent));
+            related.extend(table.foreign_keys.iter().map(|key| key.parent));
             for (child, key) in self.references_to(table) {
-                tied.insert(child.oid);
+                related.insert(child.oid);
                 if (key.on_delete.writes() || key.on_update.writes()) && written.insert(child.oid) {
                     left.push(child);
                 }
             }
         }
-        tied
+        related
     }
 }
 

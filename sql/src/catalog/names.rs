@@ -200,7 +200,7 @@ pub(crate) fn constraint_names(table: &TableDesc) -> Vec<&str> {
 }
 
 /// A possibly qualified name for internal statements.
-pub(crate) fn quoted(schema: &str, name: &str) -> String {
+pub(crate) fn quote_qualified(schema: &str, name: &str) -> String {
     format!("{}.{}", quote(schema), quote(name))
 }
 

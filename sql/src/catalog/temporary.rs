@@ -13,7 +13,7 @@ use super::desc::{CatalogSnapshot, SchemaDesc};
 use super::descriptor::scan_into;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
-use crate::parse::TEMPORARY_NAME;
+use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::types::Oid;
 
 /// OID of the temporary schema, the same in every session.
@@ -45,7 +45,7 @@ pub(crate) fn key(kind: RowKind, oid: Oid) -> Key {
 pub(crate) fn add_schema(snapshot: &mut CatalogSnapshot) {
     let schema = SchemaDesc {
         oid: TEMPORARY,
-        name: TEMPORARY_NAME.to_owned(),
+        name: TEMPORARY_SCHEMA_NAME.to_owned(),
         owner: POSTGRES_ROLE,
         comment: None,
     };

@@ -22,7 +22,7 @@ pub type OfLocks =
 
 /// The source of a virtual table's rows.
 #[derive(Clone, Copy)]
-pub enum Rows {
+pub enum VirtualRowSource {
     /// The catalog and the evaluation context.
     Catalog(OfCatalog),
     /// Also the cluster state, fetched from the coordinator when the table is read.
@@ -44,7 +44,7 @@ pub struct VirtualTable {
     /// Names and types of its columns.
     pub columns: &'static [(&'static str, Oid)],
     /// Computes its rows.
-    pub rows: Rows,
+    pub rows: VirtualRowSource,
 }
 
 impl std::fmt::Debug for VirtualTable {

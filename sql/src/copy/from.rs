@@ -288,7 +288,7 @@ impl CopyIn {
         }
     }
 
-    async fn take(&mut self, piece: Option<&[u8]>) -> Result<(), SqlError> {
+    async fn consume_chunk(&mut self, piece: Option<&[u8]>) -> Result<(), SqlError> {
         self.bounds.check()?;
         if self.options.format == CopyFormat::Binary {
             let mut tuples = Vec::new();
@@ -340,13 +340,13 @@ impl CopySink for CopyIn {
 
     fn data<'a>(&'a mut self, piece: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
         let bounds = self.bounds.clone();
-        Box::pin(async move { bounds.watched(self.take(Some(piece))).await })
+        Box::pin(async move { bounds.watched(self.consume_chunk(Some(piece))).await })
     }
 
     fn done(mut self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>> {
         Box::pin(async move {
             let bounds = self.bounds.clone();
-            bounds.watched(self.take(None)).await?;
+            bounds.watched(self.consume_chunk(None)).await?;
             bounds.run(exec::integrity::finish(&self.context)).await?;
             Ok(format!("COPY {}", self.count))
         })
@@ -411,7 +411,7 @@ pub(crate) fn copied_table(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!(
                     "cannot copy {direction} {} \"{}\"",
-                    other.word(),
+                    other.kind_name(),
                     other.name()
                 ),
             );
@@ -480,8 +480,8 @@ pub(crate) fn copy_in(
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
     runner.shared.catalog.require_unchanged(&context.txn);
-    let tied = catalog.foreign_key_closure(&table).into_iter();
-    let rows: Vec<_> = tied
+    let related = catalog.foreign_key_closure(&table).into_iter();
+    let rows: Vec<_> = related
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();
     context.txn.depend_on(&rows);

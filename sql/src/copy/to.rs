@@ -51,7 +51,7 @@ impl CopyOut {
 }
 
 impl CopyOut {
-    fn first(&self) -> Option<Vec<u8>> {
+    fn header(&self) -> Option<Vec<u8>> {
         match self.options.format {
             CopyFormat::Binary => {
                 let mut header = SIGNATURE.to_vec();
@@ -79,7 +79,7 @@ impl CopyOut {
     }
 
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
-        let _reservation = memory_limit::take(row.iter().map(Datum::shallow_memory).sum())?;
+        let _reservation = memory_limit::reserve(row.iter().map(Datum::shallow_memory).sum())?;
         let mut line = Vec::with_capacity(16 * row.len());
         if self.options.format == CopyFormat::Binary {
             let count = i16::try_from(row.len()).map_err(SqlError::internal)?;
@@ -137,7 +137,7 @@ impl CopySource for CopyOut {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<Vec<Vec<u8>>>, SqlError>> {
         Box::pin(async {
             if !std::mem::replace(&mut self.begun, true)
-                && let Some(first) = self.first()
+                && let Some(first) = self.header()
             {
                 return Ok(Some(vec![first]));
             }

@@ -64,7 +64,7 @@ impl Ddl {
             ObjectKind::Sequence => Some("sequence"),
         };
         if let Some(expected) = expected
-            && relation.word() != expected
+            && relation.kind_name() != expected
         {
             let article = if expected == "index" { "an" } else { "a" };
             return Err(SqlError::new(
@@ -112,7 +112,7 @@ impl Ddl {
             AlterAction::Rename(to) => return self.rename_relation(&relation, to).await,
             AlterAction::SetSchema(to) => return self.set_schema(&relation, to),
             AlterAction::Owner(role) => return check_owner(role),
-            AlterAction::Storage => return Ok(()),
+            AlterAction::Ignored => return Ok(()),
             AlterAction::SetOptions(options) => return self.set_options(&relation, options),
             AlterAction::ResetOptions(options) => return self.reset_options(&relation, options),
             AlterAction::RenameColumn(from, to) => {
@@ -221,11 +221,11 @@ impl Ddl {
         for want in &mut wanted {
             want.column = place;
         }
-        let volatile = match &def.default {
+        let needs_rewrite = match &def.default {
             Some(expr) => !self.set_missing(&mut column, expr)?,
             None => !wanted.is_empty() || def.generated.is_some(),
         };
-        let filled = column.missing.is_some() || volatile;
+        let filled = column.missing.is_some() || needs_rewrite;
         let mut new = TableDesc::clone(table);
         let not_null = std::mem::replace(&mut column.not_null, false);
         new.columns.insert(place, column);
@@ -247,7 +247,7 @@ impl Ddl {
         if let Some(column) = new.columns.get_mut(place) {
             column.not_null = not_null;
         }
-        if volatile {
+        if needs_rewrite {
             let source = self.column_source(&new, place)?;
             self.rewrite(table, new, &[(place, source)]).await?;
         } else {
@@ -280,7 +280,7 @@ impl Ddl {
     async fn check_no_rows(&mut self, table: &TableDesc, def: &ColumnDef) -> Result<(), SqlError> {
         let sql = format!(
             "SELECT 1 FROM {} LIMIT 1",
-            names::quoted(&table.schema_name, &table.name)
+            names::quote_qualified(&table.schema_name, &table.name)
         );
         if self.any_row(&sql).await? {
             let mut error = SqlError::new(

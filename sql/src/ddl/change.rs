@@ -22,7 +22,7 @@ use crate::catalog::rows::{self, DroppedName, RowKind};
 use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
-use crate::parse::{TEMPORARY_NAME, is_temporary};
+use crate::parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
 use crate::types::Oid;
 
 /// Versions of snapshots with uncommitted changes, different on each change.
@@ -91,7 +91,7 @@ impl CatalogChange {
 
     /// Writes a new or changed object. Relations have wrappers that also maintain their names and storage.
     pub(crate) fn put<D: Descriptor>(&mut self, object: D) -> Result<Arc<D>, SqlError> {
-        let row = self.row(D::KIND, object.schema(), object.oid())?;
+        let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
         self.txn.put(row, rows::encode(&object)?)?;
         let object = Arc::new(object);
         D::all_in(&mut self.snapshot).insert(object.oid(), Arc::clone(&object));
@@ -100,13 +100,13 @@ impl CatalogChange {
 
     /// Removes an object.
     pub(crate) fn remove<D: Descriptor>(&mut self, object: &D) -> Result<(), SqlError> {
-        let row = self.row(D::KIND, object.schema(), object.oid())?;
+        let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
         D::all_in(&mut self.snapshot).remove(&object.oid());
         Ok(self.txn.delete(row)?)
     }
 
     /// Returns the key of a descriptor about to be written, and bumps the version.
-    fn row(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
+    fn key_for_write(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
         if schema != TEMPORARY {
             self.touch()?;
             return Ok(self.key(kind, oid));
@@ -166,8 +166,8 @@ impl CatalogChange {
     }
 
     /// Deletes a descriptor row. A built-in object, which exists without a row, gets a `null` row instead.
-    fn remove_row(&self, key: Key, exists_without: bool) -> Result<(), SqlError> {
-        match exists_without {
+    fn remove_row(&self, key: Key, is_built_in: bool) -> Result<(), SqlError> {
+        match is_built_in {
             true => Ok(self.txn.put(key, rows::encode(&None::<()>)?)?),
             false => Ok(self.txn.delete(key)?),
         }
@@ -387,8 +387,8 @@ impl CatalogChange {
     /// Removes a schema.
     pub(crate) fn remove_schema(&mut self, schema: Oid) -> Result<(), SqlError> {
         self.touch()?;
-        let exists_without = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
-        self.remove_row(self.key(RowKind::Schema, schema), exists_without)?;
+        let is_built_in = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
+        self.remove_row(self.key(RowKind::Schema, schema), is_built_in)?;
         self.snapshot.schemas.remove(&schema);
         Ok(())
     }
@@ -454,7 +454,7 @@ pub(crate) fn creation_target(
         .or(search_path.first())
         .is_some_and(|name| is_temporary(name))
     {
-        return Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), relation));
+        return Ok((TEMPORARY, TEMPORARY_SCHEMA_NAME.to_owned(), relation));
     }
     let oid = match &schema {
         Some(schema) => catalog.schema_named(schema).ok_or_else(|| {

@@ -86,7 +86,7 @@ impl Ddl {
         let Some(relation) = self.find(name)? else {
             return Err(self.missing("relation", name));
         };
-        if relation.word() != expected {
+        if relation.kind_name() != expected {
             let article = if expected == "index" { "an" } else { "a" };
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,

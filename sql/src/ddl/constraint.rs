@@ -92,7 +92,7 @@ fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<NewIndex, SqlEr
 
 impl Ddl {
     /// Adds the constraints of a new table, which has no rows to validate.
-    pub(crate) async fn add_first_constraints(
+    pub(crate) async fn add_initial_constraints(
         &mut self,
         table: &mut TableDesc,
         constraints: &[Constraint],
@@ -108,7 +108,7 @@ impl Ddl {
             match &constraint.kind {
                 ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
                     let new = new_key(table, constraint)?;
-                    self.add_first_key(table, new).await?;
+                    self.add_initial_key(table, new).await?;
                 }
                 ConstraintKind::Check(expr) => {
                     let check = self.new_check(table, constraint, expr).await?;
@@ -130,7 +130,7 @@ impl Ddl {
     }
 
     /// A PRIMARY KEY or UNIQUE constraint of a table that is being created.
-    async fn add_first_key(
+    async fn add_initial_key(
         &mut self,
         table: &mut TableDesc,
         new: NewIndex,
@@ -316,7 +316,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let sql = format!(
             "SELECT 1 FROM {} WHERE NOT ({}) LIMIT 1",
-            names::quoted(&table.schema_name, &table.name),
+            names::quote_qualified(&table.schema_name, &table.name),
             check.expr
         );
         if self.any_row(&sql).await? {
@@ -480,7 +480,7 @@ impl Ddl {
         };
         let sql = format!(
             "SELECT 1 FROM {} WHERE {} IS NULL LIMIT 1",
-            names::quoted(&table.schema_name, &table.name),
+            names::quote_qualified(&table.schema_name, &table.name),
             names::quote(&column.name)
         );
         if self.any_row(&sql).await? {

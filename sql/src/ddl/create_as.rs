@@ -115,7 +115,7 @@ impl Ddl {
     }
 
     async fn query_source(&mut self) -> Result<QuerySource, SqlError> {
-        let past = self.runner.in_the_past().await?;
+        let past = self.runner.source_runner().await?;
         Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.snapshot_so_far())))
     }
 

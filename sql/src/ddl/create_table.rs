@@ -210,7 +210,8 @@ impl Ddl {
             }
         }
         self.add_sequences(&mut table, wanted).await?;
-        self.add_first_constraints(&mut table, &constraints).await?;
+        self.add_initial_constraints(&mut table, &constraints)
+            .await?;
         let table = self.change.put_table(table)?;
         for constraint in &constraints {
             if let ConstraintKind::ForeignKey(def) = &constraint.kind {

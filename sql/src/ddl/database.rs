@@ -16,7 +16,7 @@ use crate::catalog::rows;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
 use crate::settings::values::Settings;
-use crate::settings::variables::{self, set_text};
+use crate::settings::variables::{self, join_set_values};
 use crate::types::Oid;
 
 /// The name of the template that CREATE DATABASE copies.
@@ -80,7 +80,7 @@ fn set_variable(
     name: &str,
     values: Option<&[SetValue]>,
 ) -> Result<(), SqlError> {
-    let value = values.map_or(Ok(None), |values| set_text(name, values))?;
+    let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
     Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
     let name = variables::find(name).map_or(name, |variable| variable.name);
     match (
@@ -178,7 +178,7 @@ impl Ddl {
     }
 
     /// Applies an option of CREATE DATABASE. There is one encoding and one locale.
-    fn set_first_option(
+    fn set_create_option(
         &mut self,
         database: &mut DatabaseDesc,
         option: &DatabaseOption,
@@ -226,7 +226,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let mut database = DatabaseDesc::new(self.new_oid().await?, name);
         for option in options {
-            self.set_first_option(&mut database, option)?;
+            self.set_create_option(&mut database, option)?;
         }
         let template = self.catalog().databases.named(template_name(options));
         let template = template.map_err(|e| SqlError::new(e.state, format!("template {e}")))?;

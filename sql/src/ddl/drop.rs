@@ -98,7 +98,7 @@ impl Ddl {
         if_exists: bool,
     ) -> Result<Option<Relation>, SqlError> {
         match self.find(name)? {
-            Some(relation) if relation.word() == word => Ok(Some(relation)),
+            Some(relation) if relation.kind_name() == word => Ok(Some(relation)),
             Some(other) => {
                 let article = if word == "index" { "an" } else { "a" };
                 Err(SqlError::new(
@@ -107,9 +107,13 @@ impl Ddl {
                 )
                 .with_hint(format!(
                     "Use DROP {} to remove {} {}.",
-                    other.word().to_uppercase(),
-                    if other.word() == "index" { "an" } else { "a" },
-                    other.word()
+                    other.kind_name().to_uppercase(),
+                    if other.kind_name() == "index" {
+                        "an"
+                    } else {
+                        "a"
+                    },
+                    other.kind_name()
                 )))
             }
             None => {
@@ -160,7 +164,7 @@ impl Ddl {
         let mut i = 0;
         while let Some(relation) = queue.get(i).cloned() {
             i += 1;
-            let on = format!("{} {}", relation.word(), self.display_name(&relation));
+            let on = format!("{} {}", relation.kind_name(), self.display_name(&relation));
             if let Relation::Sequence(sequence) = &relation {
                 for table in self.catalog().tables.values() {
                     for (_, column) in table.live_columns() {
@@ -180,7 +184,11 @@ impl Ddl {
                 }
             }
             if let Relation::Table(table) = &relation {
-                queue.extend(self.owned_by(table.oid).into_iter().map(Relation::Sequence));
+                queue.extend(
+                    self.owned_sequences(table.oid)
+                        .into_iter()
+                        .map(Relation::Sequence),
+                );
                 for (child, key) in self.catalog().references_to(table) {
                     if !gone.contains(&child.oid) {
                         lines.push((self.constraint_text(child, &key.name), on.clone()));
@@ -191,7 +199,7 @@ impl Ddl {
                 if gone.insert(view.oid) {
                     let view = Relation::View(view);
                     lines.push((
-                        format!("{} {}", view.word(), self.display_name(&view)),
+                        format!("{} {}", view.kind_name(), self.display_name(&view)),
                         on.clone(),
                     ));
                     views.push(view.oid());
@@ -232,7 +240,7 @@ impl Ddl {
         if !lines.is_empty() && !cascade {
             let dropped: Vec<_> = roots
                 .iter()
-                .map(|root| format!("{} {}", root.word(), self.display_name(root)))
+                .map(|root| format!("{} {}", root.kind_name(), self.display_name(root)))
                 .collect();
             return Err(refuse_drop(&dropped, lines));
         }
@@ -300,7 +308,7 @@ impl Ddl {
         position: usize,
         cascade: bool,
     ) -> Result<(), SqlError> {
-        let mut owned = self.owned_by(table.oid);
+        let mut owned = self.owned_sequences(table.oid);
         owned.retain(|sequence| sequence.owned_by == Some((table.oid, position)));
         let mut new = TableDesc::clone(table);
         let Some(column) = new.columns.get_mut(position).filter(|_| !owned.is_empty()) else {
@@ -351,7 +359,7 @@ impl Ddl {
             .collect();
         let mut what: Vec<String> = roots
             .iter()
-            .map(|r| format!("{} {}", r.word(), self.display_name(r)))
+            .map(|r| format!("{} {}", r.kind_name(), self.display_name(r)))
             .collect();
         let (lines, views) = self.dependents(&roots);
         what.extend(lines.into_iter().map(|(line, _)| line));
@@ -375,7 +383,7 @@ impl Ddl {
                     self.remove_foreign_key(child, key)?;
                 }
                 self.change.remove_table(&table)?;
-                for sequence in self.owned_by(oid) {
+                for sequence in self.owned_sequences(oid) {
                     self.remove_relation(sequence.oid)?;
                 }
                 Ok(())
@@ -392,7 +400,7 @@ impl Ddl {
     }
 
     /// The sequences that the columns of a table own.
-    pub(super) fn owned_by(&self, table: Oid) -> Vec<Arc<SequenceDesc>> {
+    pub(super) fn owned_sequences(&self, table: Oid) -> Vec<Arc<SequenceDesc>> {
         let sequences = self.catalog().sequences.values();
         let owned = sequences.filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table));
         owned.map(Arc::clone).collect()
@@ -456,7 +464,7 @@ impl Ddl {
         own.extend(
             inside
                 .iter()
-                .map(|r| format!("{} {}", r.word(), self.display_name(r))),
+                .map(|r| format!("{} {}", r.kind_name(), self.display_name(r))),
         );
         if !own.is_empty() && !cascade {
             let dropped = format!("schema {shown}");

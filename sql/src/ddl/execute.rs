@@ -14,7 +14,7 @@ use crate::parse::statement::{Name, SchemaChange};
 use crate::types::Oid;
 
 /// The result of a schema change.
-pub(crate) struct Done {
+pub(crate) struct DdlResult {
     pub(crate) tag: String,
     /// The catalog as the transaction sees it from now on, if it changed.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
@@ -46,7 +46,7 @@ pub(crate) async fn execute(
     statement: &SchemaChange,
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
-) -> Result<Done, SqlError> {
+) -> Result<DdlResult, SqlError> {
     let change = match changes_only_temporary(statement, &catalog, &runner.values.search_path) {
         true => CatalogChange::begin_temporary(&runner.txn, &catalog),
         false => CatalogChange::begin(&runner.txn, &catalog).await?,
@@ -76,7 +76,7 @@ pub(crate) async fn execute(
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
     };
-    Ok(Done {
+    Ok(DdlResult {
         tag,
         catalog: ddl.change.finish(),
         notices: ddl.notices,

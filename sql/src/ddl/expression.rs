@@ -91,7 +91,8 @@ pub(crate) fn default_text(
                 .sequences
                 .get(&sequence)
                 .ok_or_else(|| SqlError::internal("a column without its sequence"))?;
-            let name = names::quoted(&sequence.schema_name, &sequence.name).replace('\'', "''");
+            let name =
+                names::quote_qualified(&sequence.schema_name, &sequence.name).replace('\'', "''");
             Ok(Some(format!("nextval('{name}'::regclass)")))
         }
         _ => Ok(column.default.clone()),

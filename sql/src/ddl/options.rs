@@ -26,7 +26,7 @@ enum Kind {
     /// `region=eu,zone=a`.
     Place,
     /// `7 days`.
-    Span,
+    Interval,
 }
 
 /// Maximum replication factor of a table.
@@ -40,7 +40,7 @@ const OF_TABLES: &[(&str, Kind)] = &[
     (REPLICAS, Kind::Replicas),
     (PLACEMENT, Kind::Place),
     (LEADERS, Kind::Place),
-    (RETENTION, Kind::Span),
+    (RETENTION, Kind::Interval),
     ("fillfactor", Kind::Integer(10, 100)),
     ("parallel_workers", Kind::Integer(0, 1_024)),
     ("toast_tuple_target", Kind::Integer(128, 8_160)),
@@ -143,7 +143,7 @@ impl Kind {
                     )),
                 }
             }
-            Self::Span => match retention_ms(value) {
+            Self::Interval => match retention_ms(value) {
                 None => Err(wrong("interval ")),
                 Some(ms) if ms < RETENTION_MIN_MS => Err(wrong("")
                     .with_detail("The history of a table is kept for 10 minutes at least.")),
@@ -244,7 +244,7 @@ fn optionless(relation: &Relation, action: &str) -> SqlError {
     )
     .with_detail(format!(
         "This operation is not supported for {}s.",
-        relation.word()
+        relation.kind_name()
     ))
 }
 
@@ -260,9 +260,9 @@ impl Ddl {
                 check(options, OF_TABLES)?;
                 let mut new = TableDesc::clone(table);
                 new.options = changed(&table.options, options);
-                let ruled = rule_of(&new) != rule_of(table);
+                let rule_changed = rule_of(&new) != rule_of(table);
                 let table = self.change.put_table(new)?;
-                if ruled {
+                if rule_changed {
                     self.warn_if_unplaceable(&table);
                 }
                 Ok(())

@@ -217,7 +217,7 @@ impl Ddl {
                 new.schema = schema;
                 new.schema_name.clone_from(&to.value);
                 self.change.put_table(new)?;
-                for sequence in self.owned_by(table.oid) {
+                for sequence in self.owned_sequences(table.oid) {
                     self.change.check_free(schema, &sequence.name)?;
                     let mut new = SequenceDesc::clone(&sequence);
                     new.schema = schema;

@@ -37,7 +37,7 @@ impl Ddl {
         let sql = format!(
             "SELECT {} FROM {}",
             exprs.join(", "),
-            names::quoted(&old.schema_name, &old.name)
+            names::quote_qualified(&old.schema_name, &old.name)
         );
         let (mut source, columns) = self.runner.stream(&before, &sql).await?;
         let new = self.change.put_table(new)?;

@@ -197,15 +197,19 @@ impl Ddl {
         let Some(sequence) = catalog.sequences.get(&sequence) else {
             return Ok(());
         };
-        let draws = |column: &ColumnDesc| uses_sequence(column, sequence, catalog);
+        let uses_this_sequence = |column: &ColumnDesc| uses_sequence(column, sequence, catalog);
         let mut changed = Vec::new();
         for table in catalog
             .tables
             .values()
-            .filter(|t| t.columns.iter().any(draws))
+            .filter(|t| t.columns.iter().any(uses_this_sequence))
         {
             let mut new = TableDesc::clone(table);
-            for column in new.columns.iter_mut().filter(|column| draws(column)) {
+            for column in new
+                .columns
+                .iter_mut()
+                .filter(|column| uses_this_sequence(column))
+            {
                 change(column, catalog);
             }
             changed.extend((new.columns != table.columns).then_some(new));

@@ -10,7 +10,7 @@ use crate::catalog::temporary::TEMPORARY;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Name, ObjectKind, SchemaChange};
-use crate::parse::{OnCommit, TEMPORARY_NAME};
+use crate::parse::{OnCommit, TEMPORARY_SCHEMA_NAME};
 use crate::types::Oid;
 
 fn invalid(message: &'static str) -> SqlError {
@@ -23,25 +23,26 @@ pub(super) fn changes_only_temporary(
     catalog: &CatalogSnapshot,
     path: &[String],
 ) -> bool {
-    let new =
+    let creates_temporary =
         |name| creation_target(catalog, path, name).is_ok_and(|(schema, ..)| schema == TEMPORARY);
-    let old = |name: &Name| {
+    let is_temporary = |name: &Name| {
         let parts = names::split(catalog, name).ok();
         let found =
             parts.and_then(|(schema, name)| names::find(catalog, path, schema.as_deref(), &name));
         found.is_some_and(|relation| relation.schema() == TEMPORARY)
     };
     match statement {
-        SchemaChange::CreateTable(s) => new(&s.name),
-        SchemaChange::CreateTableAs(s) => new(&s.name),
-        SchemaChange::CreateView(s) => new(&s.name),
-        SchemaChange::CreateSequence(s) => new(&s.name),
-        SchemaChange::CreateIndex(s) => old(&s.table),
-        SchemaChange::AlterTable(s) => old(&s.name),
-        SchemaChange::AlterSequence(s) => old(&s.name),
-        SchemaChange::Truncate(s) => s.tables.iter().all(old),
+        SchemaChange::CreateTable(s) => creates_temporary(&s.name),
+        SchemaChange::CreateTableAs(s) => creates_temporary(&s.name),
+        SchemaChange::CreateView(s) => creates_temporary(&s.name),
+        SchemaChange::CreateSequence(s) => creates_temporary(&s.name),
+        SchemaChange::CreateIndex(s) => is_temporary(&s.table),
+        SchemaChange::AlterTable(s) => is_temporary(&s.name),
+        SchemaChange::AlterSequence(s) => is_temporary(&s.name),
+        SchemaChange::Truncate(s) => s.tables.iter().all(is_temporary),
         SchemaChange::Drop(s) => {
-            !matches!(s.kind, ObjectKind::Schema | ObjectKind::Type) && s.names.iter().all(old)
+            !matches!(s.kind, ObjectKind::Schema | ObjectKind::Type)
+                && s.names.iter().all(is_temporary)
         }
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
@@ -132,7 +133,7 @@ impl Ddl {
         }
         let message = format!("view \"{name}\" will be a temporary view");
         self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
-        Ok((TEMPORARY, TEMPORARY_NAME.to_owned(), name))
+        Ok((TEMPORARY, TEMPORARY_SCHEMA_NAME.to_owned(), name))
     }
 
     /// Refuses a materialized view that is temporary, or reads something that is.

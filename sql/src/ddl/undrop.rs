@@ -24,7 +24,7 @@ impl Ddl {
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
                 .with_hint("Rename it, then the dropped table can come back."));
         }
-        let (reader, past) = match self.runner.in_the_past().await? {
+        let (reader, past) = match self.runner.source_runner().await? {
             Some(past) => past,
             None => {
                 let at = self.dropped_at(name).await?;
@@ -37,7 +37,7 @@ impl Ddl {
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
                 .with_detail(format!("Its name is \"{}\" now.", now.name)));
         }
-        self.take_names(&old)?;
+        self.check_restorable_names(&old)?;
         self.restore_types(&past, &old)?;
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
@@ -82,7 +82,7 @@ impl Ddl {
     }
 
     /// Fails unless the schema exists and the names of the table's indexes are free.
-    fn take_names(&self, table: &TableDesc) -> Result<(), SqlError> {
+    fn check_restorable_names(&self, table: &TableDesc) -> Result<(), SqlError> {
         if !self.catalog().schemas.contains_key(&table.schema) {
             let message = format!("schema \"{}\" does not exist", table.schema_name);
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)

@@ -175,7 +175,7 @@ impl Ddl {
                     types.insert(ty.oid);
                 }
                 Err(error) if error.state == SqlState::WRONG_OBJECT_TYPE => {
-                    return Err(self.required_type(type_named(name, self)?));
+                    return Err(self.required_type_error(type_named(name, self)?));
                 }
                 Err(error)
                     if drop.if_exists
@@ -200,7 +200,7 @@ impl Ddl {
     }
 
     /// The error for dropping a built-in type or an array type.
-    fn required_type(&self, oid: Oid) -> SqlError {
+    fn required_type_error(&self, oid: Oid) -> SqlError {
         let reason = match oid.user_element() {
             Some(element) => format!("{} requires it", self.type_text(element)),
             None => "it is required by the database system".to_owned(),
@@ -230,7 +230,7 @@ impl Ddl {
                 let relation = Relation::View(Arc::clone(table));
                 let shown = self.display_name(&relation);
                 let what = match part {
-                    TypeUse::View => format!("{} {shown}", relation.word()),
+                    TypeUse::View => format!("{} {shown}", relation.kind_name()),
                     TypeUse::Column(name) => format!("column {name} of table {shown}"),
                     TypeUse::Default(name) => {
                         format!("default value for column {name} of table {shown}")

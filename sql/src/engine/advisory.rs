@@ -67,7 +67,7 @@ struct State {
     /// Calls and results of the previous attempt.
     previous_calls: VecDeque<(AdvisoryCall, bool)>,
     /// A lock was acquired after the transaction took its read timestamp.
-    is_behind: bool,
+    snapshot_stale: bool,
 }
 
 impl State {
@@ -138,7 +138,7 @@ impl AdvisoryLocks {
                 } else {
                     *held.for_session.of(is_shared) += 1;
                 }
-                state.is_behind = true;
+                state.snapshot_stale = true;
                 Ok(true)
             }
             AdvisoryCall::Unlock {
@@ -201,7 +201,7 @@ impl AdvisoryLocks {
         };
         taken.observe_waits(LockLog::of(session));
         match taken.take(!shared, wait).await {
-            Ok(free) => Ok(free.then_some(taken)),
+            Ok(acquired) => Ok(acquired.then_some(taken)),
             Err(pontoon_kv::Error::LockNotAvailable) => Err(SqlError::new(
                 SqlState::LOCK_NOT_AVAILABLE,
                 "canceling statement due to lock timeout",
@@ -234,12 +234,12 @@ impl AdvisoryLocks {
         };
         state.calls.clear();
         state.previous_calls.clear();
-        state.is_behind = false;
+        state.snapshot_stale = false;
         state.drop_holds_from(0)
     }
 
     /// How many locks were taken for the transaction, for [`Self::truncate_holds`].
-    pub(crate) fn in_transaction(&self) -> usize {
+    pub(crate) fn transaction_hold_count(&self) -> usize {
         self.state().map_or(0, |state| state.in_transaction.len())
     }
 
@@ -268,7 +268,7 @@ impl AdvisoryLocks {
     /// writes. Clears the flag.
     pub(crate) fn is_behind(&self) -> bool {
         self.state()
-            .is_some_and(|mut state| std::mem::take(&mut state.is_behind))
+            .is_some_and(|mut state| std::mem::take(&mut state.snapshot_stale))
     }
 
     /// Whether the session holds any lock.
@@ -290,17 +290,17 @@ pub(crate) async fn call(
 ) -> Result<bool, SqlError> {
     let locks = &shared.advisory;
     locks.used.store(true, Ordering::Release);
-    let _turn = locks.call_mutex.lock().await;
+    let _guard = locks.call_mutex.lock().await;
     {
         let mut state = locks.state.lock();
         if let Some(at) = state
             .previous_calls
             .iter()
-            .position(|(previous_calls, _)| *previous_calls == call)
-            && let Some(previous_calls) = state.previous_calls.remove(at)
+            .position(|(recorded, _)| *recorded == call)
+            && let Some(recorded) = state.previous_calls.remove(at)
         {
-            state.calls.push(previous_calls);
-            return Ok(previous_calls.1);
+            state.calls.push(recorded);
+            return Ok(recorded.1);
         }
         if state.calls.len() >= LOCKS_MAX {
             return Err(too_many(

@@ -17,7 +17,7 @@ impl Bounds {
             None => txn.commit().await,
             Some(deadline) => {
                 let committed = tokio::time::timeout_at(deadline.into(), txn.commit()).await;
-                committed.map_err(|_| open_commit())?
+                committed.map_err(|_| ambiguous_commit_error())?
             }
         };
         committed.map(drop).map_err(SqlError::from)
@@ -47,7 +47,7 @@ impl Bounds {
 }
 
 /// The ambiguous-outcome error for a commit that timed out.
-fn open_commit() -> SqlError {
+fn ambiguous_commit_error() -> SqlError {
     SqlError::from(pontoon_kv::Error::Ambiguous)
         .with_detail("The statement timeout passed before a majority had answered.")
 }

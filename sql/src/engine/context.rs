@@ -25,7 +25,7 @@ use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, StatisticsRequest};
-use crate::parse::TEMPORARY_NAME;
+use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, Settings, Values, isolation_name};
 use crate::types::UserTypes;
@@ -34,7 +34,7 @@ use crate::types::backend::{Activity, Backend, BackendState, Signal};
 use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
-use crate::types::stored::Stored;
+use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
 
 /// The bootstrap role.
@@ -73,19 +73,19 @@ struct TakenValues {
 }
 
 /// Maximum number of sequence values recorded for replay.
-const KEPT_MAX: usize = 10_000;
+const REPLAY_VALUES_MAX: usize = 10_000;
 
 impl TakenValues {
     fn note(&mut self, sequence: Oid, value: i64) {
         self.by_sequence.insert(sequence, value);
         self.last = Some(sequence);
-        if self.in_transaction.len() < KEPT_MAX {
+        if self.in_transaction.len() < REPLAY_VALUES_MAX {
             self.in_transaction.push((sequence, value));
         }
     }
 
     /// The next recorded value to reuse during replay.
-    fn taken_before(&mut self, sequence: Oid) -> Option<i64> {
+    fn next_replay_value(&mut self, sequence: Oid) -> Option<i64> {
         self.replay_values.get_mut(&sequence)?.pop_front()
     }
 }
@@ -318,7 +318,7 @@ impl EvalContext for StatementContext {
         self.check_writable("nextval")?;
         let desc = self.sequence(sequence)?;
         let engine = &self.shared.engine;
-        let before = self.shared.sequences.lock().taken_before(sequence);
+        let before = self.shared.sequences.lock().next_replay_value(sequence);
         let value = match before {
             Some(value) => value,
             None => self.shared.sequences_of(&desc).next(&engine.db, &desc)?,
@@ -426,7 +426,7 @@ impl EvalContext for StatementContext {
         wait(self.bounds.run(reset.map(|_| Ok(()))))
     }
 
-    fn stored_bytes(&self, object: Stored) -> Result<StoredBytes, SqlError> {
+    fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
         wait(
             self.bounds
                 .run(self.shared.engine.stored_bytes(object).boxed()),
@@ -534,7 +534,7 @@ impl CatalogLookup for StatementContext {
                 .catalog
                 .searches_temporary_first(&self.values.search_path)
         {
-            path.insert(0, TEMPORARY_NAME.to_owned());
+            path.insert(0, TEMPORARY_SCHEMA_NAME.to_owned());
         }
         path
     }

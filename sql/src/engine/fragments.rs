@@ -26,7 +26,7 @@ impl Engine {
         let all = PeersAndSelf { me, engine, others };
         self.runtime.set_peers(SqlPeers {
             me,
-            others: Arc::new(all),
+            transport: Arc::new(all),
         });
     }
 

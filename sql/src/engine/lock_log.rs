@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pontoon_kv::{LongWait, WaitObserver, keys};
 
-use crate::catalog::advisory::named;
+use crate::catalog::advisory::decode_key;
 use crate::engine::context::SharedSession;
 use crate::pg_catalog::lock_mode;
 
@@ -56,8 +56,8 @@ impl WaitObserver for LockLog {
 
 /// Describes the object that a lock key refers to.
 fn object(shared: &SharedSession, key: &[u8]) -> String {
-    if let Some((lock, database)) = named(key) {
-        let (class, object, numbers) = (lock.class, lock.object, lock.numbers);
+    if let Some((lock, database)) = decode_key(key) {
+        let (class, object, numbers) = (lock.class, lock.object, lock.key_count);
         return format!("advisory lock [{},{class},{object},{numbers}]", database.0);
     }
     let catalog = shared.catalog.latest();

@@ -107,7 +107,7 @@ impl Engine {
 
     /// Memory used by the column cache.
     pub fn column_cache_bytes(&self) -> u64 {
-        self.runtime.columns().memory() as u64
+        self.runtime.column_cache().memory() as u64
     }
 
     /// The thread pool for long statements.

@@ -16,7 +16,7 @@ use crate::engine::node::Engine;
 use crate::error::{SqlError, SqlState};
 
 /// How long the record of a dropped table is kept.
-const REMEMBERED_MS: u64 = 90 * 86_400_000;
+const UNDROP_RECORD_TTL_MS: u64 = 90 * 86_400_000;
 /// Maximum rows deleted per transaction.
 const REMOVAL_ROWS: u64 = 2_000;
 /// Maximum row bytes deleted per transaction. History takes extra space; a filling disk must be noticed
@@ -284,7 +284,7 @@ impl Engine {
             for (key, _) in batch.iter() {
                 let key = Key::copy_from_slice(key);
                 let dropped = txn.written_at(&key).await?;
-                if dropped.is_some_and(|at| at.millis() + REMEMBERED_MS < now) {
+                if dropped.is_some_and(|at| at.millis() + UNDROP_RECORD_TTL_MS < now) {
                     txn.delete(key)?;
                 }
             }

@@ -134,9 +134,9 @@ impl Runner {
             // Bound only to infer its parameter types.
             binder.standalone(when, None, AS_OF_CLAUSE)?;
         }
-        let named = binder.named.take();
+        let named = binder.referenced_tables.take();
         Ok(BoundExecutable {
-            is_long: binder.is_long.get(),
+            is_long: binder.has_long_call.get(),
             params: binder.parameter_types()?,
             statement: Arc::new(bound.into()),
             dependencies: named

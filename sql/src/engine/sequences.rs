@@ -102,7 +102,7 @@ impl Position {
 }
 
 #[derive(Default)]
-struct Ready {
+struct ReservedValues {
     next: i64,
     left: i64,
     size: i64,
@@ -113,7 +113,7 @@ struct Ready {
 
 #[derive(Default)]
 struct Block {
-    ready: Mutex<Ready>,
+    ready: Mutex<ReservedValues>,
     /// Serializes access to the stored position.
     refill: tokio::sync::Mutex<()>,
     /// The position of a temporary sequence, which the store does not have.
@@ -162,9 +162,9 @@ impl Sequences {
         wait(async {
             let _refill = block.refill.lock().await;
             let size = block.ready.lock().size;
-            *block.ready.lock() = Ready {
+            *block.ready.lock() = ReservedValues {
                 size,
-                ..Ready::default()
+                ..ReservedValues::default()
             };
             alter(db, &block, sequence, |_| Ok((position, ()))).await
         })
@@ -220,7 +220,7 @@ impl Sequences {
     }
 }
 
-fn take_value(ready: &mut Ready, sequence: &SequenceDesc) -> Option<i64> {
+fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64> {
     if ready.left == 0 {
         return None;
     }
@@ -251,7 +251,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
     })
     .await?;
     let mut ready = block.ready.lock();
-    *ready = Ready {
+    *ready = ReservedValues {
         next: first,
         left: count,
         size: wanted,

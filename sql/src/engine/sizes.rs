@@ -6,11 +6,11 @@ use crate::catalog::desc::RelationKind;
 use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::table::key::PRIMARY;
-use crate::types::stored::Stored;
+use crate::types::stored::StoredObject;
 
 impl Engine {
     /// The current storage size of an object, regardless of the caller's snapshot.
-    pub(crate) async fn stored_bytes(&self, object: Stored) -> Result<StoredBytes, SqlError> {
+    pub(crate) async fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
         let mut sum = StoredBytes::default();
         for span in self.spans_of(object).await? {
             sum += self.db.node().router.stored_bytes(span).await?;
@@ -18,11 +18,11 @@ impl Engine {
         Ok(sum)
     }
 
-    async fn spans_of(&self, object: Stored) -> Result<Vec<Span>, SqlError> {
+    async fn spans_of(&self, object: StoredObject) -> Result<Vec<Span>, SqlError> {
         let tables = Span::prefix(&[keys::TABLE]);
         Ok(match object {
-            Stored::Index { storage, id } => vec![keys::index_span(storage, id)],
-            Stored::Database(database) => {
+            StoredObject::Index { storage, id } => vec![keys::index_span(storage, id)],
+            StoredObject::Database(database) => {
                 let txn = self.begin_reading().await?;
                 let catalog = self.catalogs.of(database).load(&txn).await?;
                 let tables = catalog
@@ -40,9 +40,9 @@ impl Engine {
                 });
                 spans.collect()
             }
-            Stored::Dropped => self.dropped_spans().await?,
-            Stored::Tables => vec![tables],
-            Stored::Catalog => vec![Span {
+            StoredObject::Dropped => self.dropped_spans().await?,
+            StoredObject::Tables => vec![tables],
+            StoredObject::Catalog => vec![Span {
                 start: keys::user_span().start,
                 end: tables.start,
             }],

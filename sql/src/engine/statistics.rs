@@ -38,7 +38,7 @@ impl Statistics {
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
     }
 
-    pub(crate) fn count(&self, key: Key, text: &str, duration: Duration, rows: u64) {
+    pub(crate) fn record_call(&self, key: Key, text: &str, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         let times = Durations::of(duration.as_secs_f64() * 1e3);
         let add_to = |entry: &mut Entry| {
@@ -68,7 +68,7 @@ impl Statistics {
             .or_insert(Entry { statistics, usage });
     }
 
-    pub(crate) fn count_more(&self, key: Key, duration: Duration, rows: u64) {
+    pub(crate) fn add_to_call(&self, key: Key, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         if let Some(Entry { statistics, .. }) = shard.lock().get_mut(&key) {
             statistics.times.total_ms += duration.as_secs_f64() * 1e3;
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn a_flood_of_statements_is_bounded_and_keeps_a_frequent_one() {
         let statistics = Statistics::default();
-        let count = |id| statistics.count((Oid(5), id), "SELECT 1", Duration::ZERO, 1);
+        let count = |id| statistics.record_call((Oid(5), id), "SELECT 1", Duration::ZERO, 1);
         for id in 1..50_000_i64 {
             count(id << 32);
             if id % 1_000 == 0 {

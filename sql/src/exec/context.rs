@@ -132,9 +132,9 @@ pub struct Runtime {
     columns: ColumnCache,
     sql_peers: OnceLock<SqlPeers>,
     store: OnceLock<Db>,
-    /// Random incarnation id. With the `parts` counter it identifies plan fragments.
+    /// Random incarnation id. With `fragment_counter` it identifies plan fragments.
     incarnation: u64,
-    parts: AtomicU64,
+    fragment_counter: AtomicU64,
 }
 
 impl Runtime {
@@ -166,7 +166,7 @@ impl Runtime {
             sql_peers: OnceLock::new(),
             store: OnceLock::new(),
             incarnation: rand::random(),
-            parts: AtomicU64::new(0),
+            fragment_counter: AtomicU64::new(0),
         })
     }
 
@@ -213,11 +213,14 @@ impl Runtime {
 
     /// Allocates an id for a remote plan fragment.
     pub fn next_fragment_id(&self) -> FragmentId {
-        (self.incarnation, self.parts.fetch_add(1, Ordering::Relaxed))
+        (
+            self.incarnation,
+            self.fragment_counter.fetch_add(1, Ordering::Relaxed),
+        )
     }
 
     /// The column cache.
-    pub fn columns(&self) -> &ColumnCache {
+    pub fn column_cache(&self) -> &ColumnCache {
         &self.columns
     }
 
@@ -227,7 +230,7 @@ impl Runtime {
     }
 
     /// A table's estimated row count, available after a full scan.
-    pub fn rows_of(&self, storage: u32) -> Option<f64> {
+    pub fn row_estimate(&self, storage: u32) -> Option<f64> {
         self.sizes
             .read()
             .get(&storage)
@@ -235,7 +238,7 @@ impl Runtime {
     }
 
     /// Records the row count from a full scan.
-    pub fn set_rows_of(&self, storage: u32, rows: usize) {
+    pub fn set_row_estimate(&self, storage: u32, rows: usize) {
         let rows = rows as u64;
         if let Some(known) = self.sizes.read().get(&storage) {
             known.store(rows, Ordering::Relaxed);

@@ -22,7 +22,7 @@ use super::explain_dist::{self, DistReport};
 use super::prepared::Executable;
 use super::remote::FragmentStats;
 use super::rows::Executor;
-use super::vector::places::place;
+use super::vector::places::assign_fragments;
 
 /// Options of EXPLAIN.
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,7 +75,7 @@ pub async fn explain(
         BoundStatement::Update(u) => (Some("Update"), Some(&u.table), &u.source, u.source.output()),
         BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
     };
-    let plan = build::plan(rel, &wanted, &|storage| cx.runtime.rows_of(storage))?;
+    let plan = build::plan(rel, &wanted, &|storage| cx.runtime.row_estimate(storage))?;
     let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
     out.collect_names(&plan);
     let mut depth = 0;
@@ -96,7 +96,7 @@ pub async fn explain(
     }
     if let Some(fragment_stats) = &cx.fragment_stats {
         if !options.analyze {
-            place(&Executor::new(cx.clone()), &plan)?;
+            assign_fragments(&Executor::new(cx.clone()), &plan)?;
         }
         lines.extend(explain_dist::lines(&DistReport::of(
             &cx,

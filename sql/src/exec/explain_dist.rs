@@ -80,7 +80,7 @@ pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
 
 impl DistOperator {
     fn of(operator: &Arc<DistributionReport>) -> Self {
-        let parts = operator.parts().into_iter().map(|part| DistFragment {
+        let parts = operator.fragments().into_iter().map(|part| DistFragment {
             node: part.node,
             ranges: part.ranges.clone(),
             measured: part.measured(),

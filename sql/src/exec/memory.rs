@@ -48,11 +48,11 @@ struct Reservations {
     /// Bytes by operator id. An operator can have several reservations.
     operators: HashMap<usize, usize>,
     /// Number of operators that can spill.
-    spilling: usize,
+    spillable_operators: usize,
     /// Bytes reserved by spillable operators.
     spillable: usize,
     /// Bytes reserved by unspillable operators.
-    fixed: usize,
+    unspillable: usize,
 }
 
 impl Reservations {
@@ -61,7 +61,7 @@ impl Reservations {
         if operator.can_spill() {
             self.spillable += bytes;
         } else {
-            self.fixed += bytes;
+            self.unspillable += bytes;
         }
     }
 }
@@ -78,11 +78,11 @@ impl QueryMemory {
     /// An operator's limit given the other reservations, ignoring the guaranteed minimum.
     fn limit(&self, held: &Reservations, operator: &MemoryConsumer, own: usize) -> usize {
         if operator.can_spill() {
-            let others = held.fixed.max(self.bytes_max / 4);
-            self.bytes_max.saturating_sub(others) / held.spilling.max(1)
+            let others = held.unspillable.max(self.bytes_max / 4);
+            self.bytes_max.saturating_sub(others) / held.spillable_operators.max(1)
         } else {
             let all = self.bytes_max.saturating_sub(held.spillable);
-            let others = held.fixed - own;
+            let others = held.unspillable - own;
             all.max(self.bytes_max / 2).saturating_sub(others)
         }
     }
@@ -109,13 +109,13 @@ impl MemoryPool for QueryMemory {
     }
 
     fn register(&self, operator: &MemoryConsumer) {
-        self.held.lock().spilling += usize::from(operator.can_spill());
+        self.held.lock().spillable_operators += usize::from(operator.can_spill());
     }
 
     fn unregister(&self, operator: &MemoryConsumer) {
         let mut held = self.held.lock();
         held.operators.remove(&operator.id());
-        held.spilling -= usize::from(operator.can_spill());
+        held.spillable_operators -= usize::from(operator.can_spill());
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
@@ -130,7 +130,7 @@ impl MemoryPool for QueryMemory {
         if operator.can_spill() {
             held.spillable -= bytes;
         } else {
-            held.fixed -= bytes;
+            held.unspillable -= bytes;
         }
     }
 
@@ -147,7 +147,7 @@ impl MemoryPool for QueryMemory {
 
     fn reserved(&self) -> usize {
         let held = self.held.lock();
-        held.spillable + held.fixed
+        held.spillable + held.unspillable
     }
 
     fn memory_limit(&self) -> MemoryLimit {

@@ -42,7 +42,7 @@ impl From<BoundStatement> for Executable {
 
 impl Executable {
     /// The table that it writes; `None` for a query.
-    pub fn written(&self) -> Option<&TableDesc> {
+    pub fn target_table(&self) -> Option<&TableDesc> {
         match &self.statement {
             BoundStatement::Query(_) => None,
             BoundStatement::Insert(insert) => Some(&insert.table),
@@ -63,7 +63,7 @@ impl Executable {
         source: &StatementSource<'_>,
         cx: &ExecContext,
     ) -> Result<Arc<Plan>, SqlError> {
-        let sizes = |storage| cx.runtime.rows_of(storage);
+        let sizes = |storage| cx.runtime.row_estimate(storage);
         if !cx.params.is_empty()
             && *self.has_arrays.get_or_init(|| has_arrays(source.rel))
             && let Some(rel) = with_constant_arrays(source.rel, cx)

@@ -52,7 +52,7 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
     match &plan.op {
         Op::Scan(scan) => match &scan.access {
             Access::Full => runtime
-                .rows_of(scan.table.storage)
+                .row_estimate(scan.table.storage)
                 .is_none_or(|n| n > SMALL_TABLE),
             Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE,
             Access::Part(_) => true,
@@ -194,7 +194,7 @@ pub async fn collect_by_rows(
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     if estimated_rows(plan) > SHORT_PLAN_ROWS_MAX {
-        scheduling::leave().await;
+        scheduling::move_to_pool().await;
     }
     let executor = Executor::new(cx.clone());
     let rows = executor.run(plan, None, None).await?;
@@ -211,7 +211,7 @@ fn project(
         return Ok(rows);
     }
     let slots = Slots::new(columns);
-    let order = order_of(&slots, wanted)?;
+    let order = column_positions(&slots, wanted)?;
     Ok(rows
         .into_iter()
         .map(|row| {
@@ -224,7 +224,7 @@ fn project(
 }
 
 /// The positions of the wanted columns.
-pub fn order_of(slots: &Slots, wanted: &[Column]) -> Result<Vec<usize>, SqlError> {
+pub fn column_positions(slots: &Slots, wanted: &[Column]) -> Result<Vec<usize>, SqlError> {
     wanted
         .iter()
         .map(|c| slots.get(c.id))

@@ -8,7 +8,7 @@ use super::user_type;
 use super::{database, dml, object, storage, table, utility};
 
 /// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
-const FIRST_ROLE_ATTRIBUTES: [&str; 7] = [
+const POSTGRES_ROLE_ATTRIBUTES: [&str; 7] = [
     "superuser",
     "inherit",
     "createrole",
@@ -239,7 +239,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.at(&["role", "postgres"]) {
         skip_unsupported(p, "CREATE ROLE");
-        return Ok(Statement::CreateFirstRole);
+        return Ok(Statement::CreatePostgresRole);
     }
     if p.at(&["extension", "if", "not", "exists", "pg_stat_statements"])
         || p.at(&["extension", "pg_stat_statements"])
@@ -358,9 +358,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["role", "postgres"]) {
         p.eat(&["with"]);
-        while FIRST_ROLE_ATTRIBUTES.iter().any(|word| p.eat(&[word])) {}
+        while POSTGRES_ROLE_ATTRIBUTES.iter().any(|word| p.eat(&[word])) {}
         return Ok(if p.finished() {
-            Statement::KeepFirstRole
+            Statement::AlterPostgresRole
         } else {
             skip_unsupported(p, "ALTER ROLE")
         });

@@ -77,7 +77,7 @@ pub(super) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
 }
 
 /// Parses `NULLS [NOT] DISTINCT`; true for NOT DISTINCT.
-pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> bool {
+pub(super) fn eat_nulls_not_distinct(p: &mut Parser<'_>) -> bool {
     !p.eat(&["nulls", "distinct"]) && p.eat(&["nulls", "not", "distinct"])
 }
 
@@ -169,7 +169,7 @@ pub(super) fn of_column(
         let kind = ConstraintKind::Unique {
             columns,
             include,
-            nulls_not_distinct: nulls_distinct(p),
+            nulls_not_distinct: eat_nulls_not_distinct(p),
         };
         (kind, index_options(p)?)
     } else if p.eat(&["check"]) {
@@ -228,7 +228,7 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
     let primary = p.at(&["primary"]);
     let mut options = Vec::new();
     let kind = if p.eat(&["primary", "key"]) || p.eat(&["unique"]) {
-        let nulls_not_distinct = !primary && nulls_distinct(p);
+        let nulls_not_distinct = !primary && eat_nulls_not_distinct(p);
         if p.eat(&["using", "index"]) {
             let index = p.column_id()?;
             ConstraintKind::UsingIndex { primary, index }

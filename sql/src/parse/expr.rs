@@ -55,7 +55,7 @@ pub(crate) fn binary(left: Expr, name: &str, position: usize, right: Expr) -> Ex
 }
 
 /// A call of a function of pg_catalog.
-pub(crate) fn system_call(name: &str, span: Span, args: Vec<Expr>) -> Expr {
+pub(crate) fn pg_catalog_call(name: &str, span: Span, args: Vec<Expr>) -> Expr {
     let ident = |value: &str| {
         ObjectNamePart::Identifier(Ident {
             value: value.to_owned(),
@@ -104,15 +104,15 @@ pub(super) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
 /// Memory of an operand, with the spare capacity of the list that holds it.
 const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 
-pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> {
+pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Expr> {
     with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
         crate::memory_limit::track_allocation(EXPR_BYTES)?;
-        let mut left = prefix(p, narrow)?;
+        let mut left = prefix(p, is_b_expr)?;
         // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
         let mut ceiling = u8::MAX;
         loop {
-            let Some(power) = next_power(p, narrow) else {
+            let Some(power) = next_power(p, is_b_expr) else {
                 return Ok(left);
             };
             if power <= min || power > ceiling {
@@ -121,7 +121,7 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> 
             if power == ceiling && matches!(power, power::COMPARISON | power::BETWEEN) {
                 return p.unexpected();
             }
-            left = infix(p, left, power, narrow)?;
+            left = infix(p, left, power, is_b_expr)?;
             if matches!(power, power::COMPARISON | power::BETWEEN) {
                 ceiling = power;
             } else if power < power::COMPARISON {
@@ -132,7 +132,7 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, narrow: bool) -> Parse<Expr> 
 }
 
 /// How strongly the next token binds as an infix or postfix operator.
-fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
+fn next_power(p: &Parser<'_>, is_b_expr: bool) -> Option<u8> {
     Some(match &p.peek().token {
         Token::Plus | Token::Minus => power::PLUS,
         Token::Mul | Token::Div | Token::Mod => power::TIMES,
@@ -143,12 +143,12 @@ fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
         Token::CustomBinaryOperator(_) => power::OPERATOR,
         Token::Word(w) if w.quote_style.is_none() => match w.value.as_str() {
             "operator" if matches!(p.ahead(1), Token::LParen) => power::OPERATOR,
-            "is" if !narrow => power::IS,
+            "is" if !is_b_expr => power::IS,
             "is" => match (p.word_at(1), p.word_at(2)) {
                 (Some("distinct"), _) | (Some("not"), Some("distinct")) => power::IS,
                 _ => return None,
             },
-            _ if narrow => return None,
+            _ if is_b_expr => return None,
             "or" => power::OR,
             "and" => power::AND,
             "isnull" | "notnull" => power::IS,
@@ -167,13 +167,13 @@ fn next_power(p: &Parser<'_>, narrow: bool) -> Option<u8> {
     })
 }
 
-fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
+fn infix(p: &mut Parser<'_>, left: Expr, min: u8, is_b_expr: bool) -> Parse<Expr> {
     let token = p.peek().clone();
     let position = char_position(token.span.start);
     if let Token::Word(w) = &token.token
         && w.value != "operator"
     {
-        return keyword_operator(p, left, &w.value.clone(), position, min, narrow);
+        return keyword_operator(p, left, &w.value.clone(), position, min, is_b_expr);
     }
     let name = match &token.token {
         Token::Word(_) => operator_name(p)?,
@@ -187,10 +187,10 @@ fn infix(p: &mut Parser<'_>, left: Expr, min: u8, narrow: bool) -> Parse<Expr> {
             name
         }
     };
-    if !narrow && let Some(quantified) = quantified(p, &left, &name, position)? {
+    if !is_b_expr && let Some(quantified) = quantified(p, &left, &name, position)? {
         return Ok(quantified);
     }
-    let right = subexpr(p, min, narrow)?;
+    let right = subexpr(p, min, is_b_expr)?;
     Ok(binary(left, &name, position, right))
 }
 
@@ -276,7 +276,7 @@ fn keyword_operator(
     word: &str,
     position: usize,
     min: u8,
-    narrow: bool,
+    is_b_expr: bool,
 ) -> Parse<Expr> {
     match word {
         "and" | "or" => {
@@ -286,7 +286,7 @@ fn keyword_operator(
             } else {
                 BinaryOperator::Or
             };
-            let right = Box::new(subexpr(p, min, narrow)?);
+            let right = Box::new(subexpr(p, min, is_b_expr)?);
             Ok(Expr::BinaryOp {
                 left: Box::new(left),
                 op,
@@ -301,12 +301,12 @@ fn keyword_operator(
             p.advance();
             Ok(Expr::IsNotNull(Box::new(left)))
         }
-        "is" => is(p, left, narrow),
+        "is" => is(p, left, is_b_expr),
         "at" => {
             let span = p.peek().span;
             p.expect_words(&["at", "time", "zone"])?;
-            let zone = subexpr(p, min, narrow)?;
-            Ok(system_call("timezone", span, vec![zone, left]))
+            let zone = subexpr(p, min, is_b_expr)?;
+            Ok(pg_catalog_call("timezone", span, vec![zone, left]))
         }
         "collate" => {
             p.advance();
@@ -318,7 +318,7 @@ fn keyword_operator(
         "overlaps" => {
             let span = p.peek().span;
             p.advance();
-            let right = subexpr(p, min, narrow)?;
+            let right = subexpr(p, min, is_b_expr)?;
             let parts = |e: Expr| match e {
                 Expr::Tuple(v) | Expr::Struct { values: v, .. } if v.len() == 2 => Some(v),
                 _ => None,
@@ -326,7 +326,7 @@ fn keyword_operator(
             match (parts(left), parts(right)) {
                 (Some(mut a), Some(b)) => {
                     a.extend(b);
-                    Ok(system_call("overlaps", span, a))
+                    Ok(pg_catalog_call("overlaps", span, a))
                 }
                 _ => Err(SqlError::new(
                     crate::error::SqlState::SYNTAX_ERROR,
@@ -352,12 +352,12 @@ fn keyword_operator(
     }
 }
 
-fn is(p: &mut Parser<'_>, left: Expr, narrow: bool) -> Parse<Expr> {
+fn is(p: &mut Parser<'_>, left: Expr, is_b_expr: bool) -> Parse<Expr> {
     p.expect_words(&["is"])?;
     let negated = p.eat(&["not"]);
     let e = Box::new(left);
     if p.eat(&["distinct", "from"]) {
-        let right = Box::new(subexpr(p, power::IS, narrow)?);
+        let right = Box::new(subexpr(p, power::IS, is_b_expr)?);
         return Ok(if negated {
             Expr::IsNotDistinctFrom(e, right)
         } else {
@@ -488,15 +488,15 @@ fn matching(
         None
     };
     let pattern = match (word, escape) {
-        ("similar", None) => system_call("similar_to_escape", span, vec![pattern]),
-        ("similar", Some(e)) => system_call("similar_to_escape", span, vec![pattern, e]),
+        ("similar", None) => pg_catalog_call("similar_to_escape", span, vec![pattern]),
+        ("similar", Some(e)) => pg_catalog_call("similar_to_escape", span, vec![pattern, e]),
         (_, None) => pattern,
-        (_, Some(e)) => system_call("like_escape", span, vec![pattern, e]),
+        (_, Some(e)) => pg_catalog_call("like_escape", span, vec![pattern, e]),
     };
     Ok(binary(left, name, position, pattern))
 }
 
-fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
+fn prefix(p: &mut Parser<'_>, is_b_expr: bool) -> Parse<Expr> {
     let token = p.peek().clone();
     let prefixed = |name: &str, value: Expr| Expr::Prefixed {
         prefix: Ident {
@@ -509,7 +509,7 @@ fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
     match &token.token {
         Token::Minus => {
             p.advance();
-            let value = subexpr(p, power::UNARY_MINUS, narrow)?;
+            let value = subexpr(p, power::UNARY_MINUS, is_b_expr)?;
             if let Expr::Value(ValueWithSpan {
                 value: Value::Number(n, l),
                 span,
@@ -528,15 +528,15 @@ fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
         }
         Token::Plus => {
             p.advance();
-            let value = subexpr(p, power::UNARY_MINUS, narrow)?;
+            let value = subexpr(p, power::UNARY_MINUS, is_b_expr)?;
             Ok(prefixed("+", value))
         }
         Token::CustomBinaryOperator(name) => {
             p.advance();
-            let value = subexpr(p, power::OPERATOR, narrow)?;
+            let value = subexpr(p, power::OPERATOR, is_b_expr)?;
             Ok(prefixed(name, value))
         }
-        Token::Word(w) if w.quote_style.is_none() && !narrow && w.value == "not" => {
+        Token::Word(w) if w.quote_style.is_none() && !is_b_expr && w.value == "not" => {
             p.advance();
             let value = subexpr(p, power::NOT, false)?;
             Ok(Expr::UnaryOp {
@@ -550,7 +550,7 @@ fn prefix(p: &mut Parser<'_>, narrow: bool) -> Parse<Expr> {
                 && matches!(p.ahead(1), Token::LParen) =>
         {
             let name = operator_name(p)?;
-            let value = subexpr(p, power::OPERATOR, narrow)?;
+            let value = subexpr(p, power::OPERATOR, is_b_expr)?;
             Ok(prefixed(&name, value))
         }
         _ => {

@@ -39,7 +39,7 @@ struct Lexer<'a> {
 /// Tokenizes a text; comments and whitespace are dropped.
 pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let count = text.chars().count();
-    let granted = memory_limit::take(count * size_of::<(u32, char)>())?;
+    let granted = memory_limit::reserve(count * size_of::<(u32, char)>())?;
     let mut chars = Vec::with_capacity(count);
     // No text is longer than 1 GiB.
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
@@ -52,7 +52,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     while let Some(lexed) = lexer.next()? {
         steps.step()?;
         if out.len() == out.capacity() {
-            memory_limit::take(size_of_val(out.as_slice()))?;
+            memory_limit::reserve(size_of_val(out.as_slice()))?;
         }
         out.push(lexed);
     }

@@ -28,4 +28,4 @@ mod utility;
 
 pub use split::{expression, query_text, split, type_text};
 pub use statement::{Parsed, Statement};
-pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_NAME, is_temporary};
+pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

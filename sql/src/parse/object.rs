@@ -120,7 +120,7 @@ pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     } else if p.eat(&["owner", "to"]) {
         Some(AlterAction::Owner(p.label()?.value))
     } else if p.eat(&["set", "logged"]) || p.eat(&["set", "unlogged"]) {
-        Some(AlterAction::Storage)
+        Some(AlterAction::Ignored)
     } else {
         None
     };
@@ -144,7 +144,7 @@ pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     ))))
 }
 
-/// Parses the rest of CREATE VIEW; `text` extracts the source of the query.
+/// Parses the rest of CREATE VIEW.
 pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
     let name = p.qualified()?;
     let columns = optional_columns(p)?;

@@ -11,7 +11,7 @@ use super::cursor::text_of;
 use super::expr::expr;
 use super::lexer::Lexed;
 use super::lexer::char_position;
-use super::split::run_some;
+use super::split::run_prefix;
 use super::statement::{SchemaChange, Statement, TransactionModes};
 use crate::error::SqlError;
 
@@ -43,7 +43,10 @@ fn find(tokens: &[Lexed]) -> Option<(usize, bool)> {
 }
 
 /// Removes the clause from a statement's tokens; returns the remaining tokens and the expression.
-pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Expr)>, SqlError> {
+pub(super) fn extract_as_of(
+    sql: &str,
+    tokens: &[Lexed],
+) -> Result<Option<(Vec<Lexed>, Expr)>, SqlError> {
     let Some((at, inner)) = find(tokens) else {
         return Ok(None);
     };
@@ -58,7 +61,7 @@ pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Ex
         );
     }
     let begin = at + WORDS.len();
-    let (when, used) = run_some(sql, tokens.get(begin..).unwrap_or_default(), |p| {
+    let (when, used) = run_prefix(sql, tokens.get(begin..).unwrap_or_default(), |p| {
         let when = expr(p)?;
         Ok((when, p.index()))
     })?;
@@ -68,7 +71,7 @@ pub(super) fn take(sql: &str, tokens: &[Lexed]) -> Result<Option<(Vec<Lexed>, Ex
 }
 
 /// Recognizes SET TRANSACTION with only this clause, which does not parse once the clause is removed.
-pub(super) fn alone(rest: &[Lexed]) -> Option<Statement> {
+pub(super) fn bare_set_transaction(rest: &[Lexed]) -> Option<Statement> {
     let [set, transaction] = rest else {
         return None;
     };

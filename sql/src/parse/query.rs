@@ -695,11 +695,11 @@ pub(super) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<Ta
             at: None,
         }));
     }
-    let comes = match &p.peek().token {
+    let has_alias = match &p.peek().token {
         Token::Word(w) => w.quote_style.is_some() || keywords::is_column_name(&w.value),
         _ => false,
     };
-    if !comes {
+    if !has_alias {
         return if explicit { p.unexpected() } else { Ok(None) };
     }
     let name = p.column_id()?;

@@ -347,7 +347,7 @@ pub enum AlterAction {
     /// RESET (parameter, ...).
     ResetOptions(Vec<StorageOption>),
     /// An action that is accepted and ignored (statistics target, CLUSTER ...).
-    Storage,
+    Ignored,
 }
 
 /// The triggers of a table that ENABLE and DISABLE TRIGGER name.

@@ -8,7 +8,7 @@ use sqlparser::ast::{
 use sqlparser::tokenizer::{Span, Token};
 
 use super::cursor::{Parse, Parser};
-use super::expr::{b_expr, expr, string_value, system_call};
+use super::expr::{b_expr, expr, pg_catalog_call, string_value};
 use super::lexer::char_position;
 use super::primary::{array, call, case};
 use super::query::query;
@@ -140,7 +140,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                 p.expect_words(&["from"])?;
                 Ok(vec![string_value(&field, token.span), expr(p)?])
             })?;
-            Some(system_call("extract", span, args))
+            Some(pg_catalog_call("extract", span, args))
         }
         "position" if paren => {
             p.advance();
@@ -150,7 +150,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                 let text = b_expr(p)?;
                 Ok(vec![text, what])
             })?;
-            Some(system_call("position", span, args))
+            Some(pg_catalog_call("position", span, args))
         }
         "substring" if paren => {
             p.advance();
@@ -174,7 +174,7 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
                 }
                 Ok(args)
             })?;
-            Some(system_call("overlay", span, args))
+            Some(pg_catalog_call("overlay", span, args))
         }
         "trim" if paren => {
             p.advance();
@@ -201,14 +201,14 @@ pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<E
 fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
     p.parens(|p| {
         if matches!(p.peek().token, Token::RParen) {
-            return Ok(system_call("substring", span, Vec::new()));
+            return Ok(pg_catalog_call("substring", span, Vec::new()));
         }
         let mut args = vec![expr(p)?];
         if p.eat(&["similar"]) {
             args.push(expr(p)?);
             p.expect_words(&["escape"])?;
             args.push(expr(p)?);
-            return Ok(system_call("substring", span, args));
+            return Ok(pg_catalog_call("substring", span, args));
         }
         if p.eat(&["from"]) {
             args.push(expr(p)?);
@@ -231,7 +231,7 @@ fn substring(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
                 args.push(expr(p)?);
             }
         }
-        Ok(system_call("substring", span, args))
+        Ok(pg_catalog_call("substring", span, args))
     })
 }
 
@@ -246,7 +246,7 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             p.advance();
         }
         if p.eat(&["from"]) {
-            return Ok(system_call(name, span, p.commas(expr)?));
+            return Ok(pg_catalog_call(name, span, p.commas(expr)?));
         }
         let first = expr(p)?;
         let args = if p.eat(&["from"]) {
@@ -260,6 +260,6 @@ fn trim(p: &mut Parser<'_>, span: Span) -> Parse<Expr> {
             }
             args
         };
-        Ok(system_call(name, span, args))
+        Ok(pg_catalog_call(name, span, args))
     })
 }

@@ -40,9 +40,12 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         }
         memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
-        let past = past::take(sql, part)?;
+        let past = past::extract_as_of(sql, part)?;
         let tokens = past.as_ref().map_or(part, |(rest, _)| rest);
-        let statement = match past.as_ref().and_then(|_| past::alone(tokens)) {
+        let statement = match past
+            .as_ref()
+            .and_then(|_| past::bare_set_transaction(tokens))
+        {
             Some(statement) => statement,
             None => run(sql, tokens, statement)?,
         };
@@ -57,7 +60,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
             offset: (char_position(first.token.span.start)).saturating_sub(1),
             notices: part
                 .iter()
-                .filter_map(|word| truncated(sql, word))
+                .filter_map(|word| truncation_notice(sql, word))
                 .collect(),
         });
     }
@@ -65,7 +68,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 }
 
 /// PostgreSQL's truncation notice, if the token is an overlong identifier.
-fn truncated(sql: &str, lexed: &Lexed) -> Option<SqlError> {
+fn truncation_notice(sql: &str, lexed: &Lexed) -> Option<SqlError> {
     let Token::Word(word) = &lexed.token.token else {
         return None;
     };
@@ -113,7 +116,7 @@ fn run<T>(
     tokens: &[Lexed],
     f: impl FnOnce(&mut Parser<'_>) -> Parse<T>,
 ) -> Result<T, SqlError> {
-    run_some(sql, tokens, |p| {
+    run_prefix(sql, tokens, |p| {
         let out = f(p)?;
         if p.finished() {
             Ok(out)
@@ -124,12 +127,12 @@ fn run<T>(
 }
 
 /// Runs a parser that need not consume all tokens.
-pub(super) fn run_some<T>(
+pub(super) fn run_prefix<T>(
     sql: &str,
     tokens: &[Lexed],
     f: impl FnOnce(&mut Parser<'_>) -> Parse<T>,
 ) -> Result<T, SqlError> {
-    memory_limit::take(size_of_val(tokens))?;
+    memory_limit::reserve(size_of_val(tokens))?;
     let mut p = Parser::new(sql, tokens);
     with_stack(|| f(&mut p)).map_err(|error| p.report(error))
 }

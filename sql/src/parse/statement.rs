@@ -89,14 +89,14 @@ pub enum Statement {
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
     /// CREATE ROLE postgres.
-    CreateFirstRole,
+    CreatePostgresRole,
     /// CREATE EXTENSION pg_stat_statements, which is built in.
     CreateStatementsExtension {
         /// IF NOT EXISTS.
         if_not_exists: bool,
     },
     /// ALTER ROLE postgres that restates its existing attributes.
-    KeepFirstRole,
+    AlterPostgresRole,
     /// SET CONSTRAINTS.
     SetConstraints {
         /// The constraints; empty for ALL.
@@ -183,9 +183,9 @@ impl Statement {
             | Self::Close(..) => StatementClass::Short,
             Self::Ddl(..)
             | Self::SplitAt(..)
-            | Self::CreateFirstRole
+            | Self::CreatePostgresRole
             | Self::CreateStatementsExtension { .. }
-            | Self::KeepFirstRole
+            | Self::AlterPostgresRole
             | Self::Prepare(..)
             | Self::Declare(..)
             | Self::Copy(..)
@@ -481,7 +481,7 @@ pub struct DeclareCursor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchDirection {
     /// FORWARD n (negative: backward); `i64::MAX` for ALL, `i64::MIN` for BACKWARD ALL.
-    Relative(i64),
+    Forward(i64),
     /// ABSOLUTE n, one row.
     Absolute(i64),
     /// RELATIVE n, one row.
@@ -496,7 +496,7 @@ pub struct Fetch {
     /// Direction and count.
     pub direction: FetchDirection,
     /// MOVE.
-    pub moves: bool,
+    pub is_move: bool,
 }
 
 /// The table or query of COPY.

@@ -125,13 +125,13 @@ pub enum OnCommit {
     Drop,
 }
 
-/// Its name.
-pub const TEMPORARY_NAME: &str = "pg_temp_1";
+/// The name of a session's temporary schema.
+pub const TEMPORARY_SCHEMA_NAME: &str = "pg_temp_1";
 
-/// Its alias in statements.
+/// The alias of the temporary schema in statements.
 pub const TEMPORARY_ALIAS: &str = "pg_temp";
 
 /// Whether a schema's name is that of the temporary one.
 pub fn is_temporary(schema: &str) -> bool {
-    matches!(schema, TEMPORARY_ALIAS | TEMPORARY_NAME)
+    matches!(schema, TEMPORARY_ALIAS | TEMPORARY_SCHEMA_NAME)
 }

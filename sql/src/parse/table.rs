@@ -3,7 +3,7 @@
 use sqlparser::ast::{DataType, Expr, Ident, ObjectNamePart};
 use sqlparser::tokenizer::Token;
 
-use super::constraint::{self, include, nulls_distinct, table_constraint};
+use super::constraint::{self, eat_nulls_not_distinct, include, table_constraint};
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
 use super::object::{sequence_options, with_data};
@@ -292,7 +292,7 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement>
     };
     let columns = p.parens(|p| p.commas(index_element))?;
     let include = include(p)?;
-    let nulls_not_distinct = nulls_distinct(p);
+    let nulls_not_distinct = eat_nulls_not_distinct(p);
     let options = index_options(p)?;
     if p.at(&["tablespace"]) {
         return refuse(p, "TABLESPACE");
@@ -490,7 +490,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
                 return Ok(AlterAction::SetOptions(parenthesized(p)?));
             }
             if p.eat(&["without", "cluster"]) || p.eat(&["without", "oids"]) || p.eat(&["logged"]) {
-                return Ok(AlterAction::Storage);
+                return Ok(AlterAction::Ignored);
             }
             refuse(p, "this form of ALTER TABLE")
         }
@@ -501,7 +501,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         Some("cluster") => {
             p.expect_words(&["cluster", "on"])?;
             p.column_id()?;
-            Ok(AlterAction::Storage)
+            Ok(AlterAction::Ignored)
         }
         Some("enable" | "disable") if matches!(p.ahead(1), Token::Word(w) if w.value == "trigger") =>
         {
@@ -578,12 +578,12 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
         p.advance();
         p.advance();
         p.next_token();
-        return Ok(AlterAction::Storage);
+        return Ok(AlterAction::Ignored);
     }
     if (p.at(&["set"]) || p.at(&["reset"])) && matches!(p.ahead(1), Token::LParen) {
         p.advance();
         parenthesized(p)?;
-        return Ok(AlterAction::Storage);
+        return Ok(AlterAction::Ignored);
     }
     let mut always = None;
     let mut options = SequenceOptions::default();

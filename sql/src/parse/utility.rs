@@ -243,7 +243,7 @@ pub(super) fn execute(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Execute(Execute { name, args }))
 }
 
-/// Parses the rest of DECLARE; `text` extracts the source of the query.
+/// Parses the rest of DECLARE.
 pub(super) fn declare(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.column_id()?.value;
     let (mut binary, mut scroll) = (false, None);
@@ -289,11 +289,11 @@ pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     let direction = match p.word() {
         Some("next") => {
             p.advance();
-            FetchDirection::Relative(1)
+            FetchDirection::Forward(1)
         }
         Some("prior") => {
             p.advance();
-            FetchDirection::Relative(-1)
+            FetchDirection::Forward(-1)
         }
         Some("first") => {
             p.advance();
@@ -313,21 +313,21 @@ pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
         }
         Some("all") => {
             p.advance();
-            FetchDirection::Relative(i64::MAX)
+            FetchDirection::Forward(i64::MAX)
         }
         Some(word @ ("forward" | "backward")) => {
             let back = word == "backward";
             p.advance();
             if p.eat(&["all"]) {
-                FetchDirection::Relative(if back { i64::MIN } else { i64::MAX })
+                FetchDirection::Forward(if back { i64::MIN } else { i64::MAX })
             } else if matches!(
                 p.peek().token,
                 Token::Number(..) | Token::Minus | Token::Plus
             ) {
                 let n = p.integer()?;
-                FetchDirection::Relative(if back { n.saturating_neg() } else { n })
+                FetchDirection::Forward(if back { n.saturating_neg() } else { n })
             } else {
-                FetchDirection::Relative(if back { -1 } else { 1 })
+                FetchDirection::Forward(if back { -1 } else { 1 })
             }
         }
         None if matches!(
@@ -335,16 +335,16 @@ pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
             Token::Number(..) | Token::Minus | Token::Plus
         ) =>
         {
-            FetchDirection::Relative(p.integer()?)
+            FetchDirection::Forward(p.integer()?)
         }
-        _ => FetchDirection::Relative(1),
+        _ => FetchDirection::Forward(1),
     };
     from(p);
     let cursor = p.column_id()?.value;
     Ok(Statement::Fetch(Fetch {
         cursor,
         direction,
-        moves,
+        is_move: moves,
     }))
 }
 

@@ -3,7 +3,7 @@
 use pontoon_kv::concurrency::LockInfo;
 
 use super::row::*;
-use crate::catalog::advisory::named;
+use crate::catalog::advisory::decode_key;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
 use crate::types::Datum;
@@ -63,7 +63,7 @@ fn state_and_wait(backend: &Backend, locks: &[LockInfo]) -> (&'static str, Optio
             let event = locks
                 .iter()
                 .find(is_awaited)
-                .map(|lock| match named(&lock.key) {
+                .map(|lock| match decode_key(&lock.key) {
                     Some(_) => "advisory",
                     None => "transactionid",
                 });

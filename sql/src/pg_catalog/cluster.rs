@@ -11,7 +11,7 @@ use pontoon_kv::cluster::{
 use pontoon_kv::keys;
 use pontoon_kv::placement::unmet;
 
-use super::key_text::Storages;
+use super::key_text::TablesByStorage;
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::placement::rule_of;
@@ -106,9 +106,9 @@ fn span_reports(overview: &Overview) -> Vec<SpanReport<'_>> {
 }
 
 fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext) -> Rows {
-    let storages = Storages::of(catalog);
-    let row = |stretch: SpanReport<'_>| {
-        let (start, end, range) = match stretch {
+    let storages = TablesByStorage::of(catalog);
+    let row = |span_report: SpanReport<'_>| {
+        let (start, end, range) = match span_report {
             SpanReport::Range(range) => {
                 let span = &range.descriptor.span;
                 (span.start.as_ref(), span.end.as_ref(), Some(range))
@@ -119,8 +119,8 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
         let reported = |value: fn(&RangeReport) -> Datum| range.map_or(NULL, value);
         vec![
             reported(|range| number(range.descriptor.range)),
-            t(storages.text(start, eval)),
-            t(storages.text(end, eval)),
+            t(storages.format_key(start, eval)),
+            t(storages.format_key(end, eval)),
             t_or_null(table.map(|table| table.schema_name.as_str())),
             t_or_null(table.map(|table| table.name.as_str())),
             reported(|range| number(range.descriptor.generation)),
@@ -164,15 +164,15 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
 }
 
 fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext) -> Rows {
-    let storages = Storages::of(catalog);
+    let storages = TablesByStorage::of(catalog);
     let mut rows = Vec::new();
     let mut add = |range: u64, what: String, why: String| {
         rows.push(vec![number(range), t(what), t(why)]);
     };
     for begun in &overview.moves {
         let is_moving = |range: &&RangeReport| range.descriptor.range == begun.range;
-        let text = |key: &[u8]| storages.text(key, eval);
-        let what = altered(begun, overview.ranges.iter().find(is_moving), text);
+        let text = |key: &[u8]| storages.format_key(key, eval);
+        let what = describe_move(begun, overview.ranges.iter().find(is_moving), text);
         add(begun.range, what, begun.why.clone());
     }
     for range in &overview.ranges {
@@ -197,9 +197,9 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
     for (range, why) in &overview.stuck {
         add(*range, "stuck".to_owned(), why.clone());
     }
-    for stretch in span_reports(overview) {
-        if let SpanReport::Gap(start, end) = stretch {
-            let keys = [start, end].map(|key| storages.text(key, eval));
+    for span_report in span_reports(overview) {
+        if let SpanReport::Gap(start, end) = span_report {
+            let keys = [start, end].map(|key| storages.format_key(key, eval));
             let [start, end] = keys;
             let why = format!("no leader reports the keys from {start} to {end}");
             rows.push(vec![NULL, t("missing"), t(why)]);
@@ -239,7 +239,11 @@ fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> 
 }
 
 /// Describes a range change, including the nodes of the affected replicas.
-fn altered(begun: &Move, range: Option<&RangeReport>, text: impl Fn(&[u8]) -> String) -> String {
+fn describe_move(
+    begun: &Move,
+    range: Option<&RangeReport>,
+    text: impl Fn(&[u8]) -> String,
+) -> String {
     let at = |replica| {
         let place = range.and_then(|range| range.membership.members.get(replica));
         place.map_or_else(String::new, |place| format!(" on {}", place.node))
@@ -272,7 +276,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::types::io;
-    use crate::types::testing::Fixed;
+    use crate::types::testing::FixedContext;
 
     fn place(node: u64) -> Place {
         Place {
@@ -347,7 +351,7 @@ pub(super) mod tests {
     fn lines(view: &str) -> Vec<String> {
         let table = crate::pg_catalog::find("pontoon_internal", view).unwrap();
         let rows = rows(view).unwrap();
-        let rows = rows(&overview(), &CatalogSnapshot::default(), &Fixed::UTC).unwrap();
+        let rows = rows(&overview(), &CatalogSnapshot::default(), &FixedContext::UTC).unwrap();
         let line = |row: Row| {
             let cells = row.iter().zip(table.columns).map(|(value, (_, ty))| {
                 let mut text = String::new();
@@ -356,7 +360,7 @@ pub(super) mod tests {
                     value => io::output(
                         value,
                         crate::types::PgType::new(*ty),
-                        &Fixed::UTC,
+                        &FixedContext::UTC,
                         &mut text,
                     ),
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::definitions::{columns_named, default_text};
+use super::definitions::{default_text, referenced_columns};
 use super::extension::{self, EXTENSION, PG_EXTENSION};
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
@@ -149,7 +149,7 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in s.tables.values() {
         for check in &table.checks {
-            let columns = attnums(table, columns_named(table, &check.expr));
+            let columns = attnums(table, referenced_columns(table, &check.expr));
             let c = Constraint {
                 oid: check.oid,
                 name: &check.name,
@@ -325,10 +325,12 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
         }
     }
     let keys = key_constraints(table).map(|(index, oid)| (oid, key_attnums(table, index)));
-    let checks = table
-        .checks
-        .iter()
-        .map(|check| (check.oid, attnums(table, columns_named(table, &check.expr))));
+    let checks = table.checks.iter().map(|check| {
+        (
+            check.oid,
+            attnums(table, referenced_columns(table, &check.expr)),
+        )
+    });
     for (oid, columns) in keys.chain(checks) {
         for attnum in columns {
             let attnum = i32::from(attnum);

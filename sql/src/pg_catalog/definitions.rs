@@ -222,7 +222,7 @@ const TYPE_WORDS: &[&str] = &[" varying", " precision", " with", " time", " zone
 /// Positions of the columns that an expression references, in order of appearance. Works on the canonical
 /// text of a single-table expression: every identifier that matches a column name counts, unless it is part
 /// of a type name after `::`.
-pub(super) fn columns_named(table: &TableDesc, expr: &str) -> Vec<usize> {
+pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
     let mut names = Vec::new();
     let mut in_type = false;
     let mut chars = expr.char_indices().peekable();
@@ -293,7 +293,7 @@ mod tests {
             expr: "(a > 0)".to_owned(),
             not_valid: false,
         };
-        let cx = &crate::types::testing::Fixed::UTC;
+        let cx = &crate::types::testing::FixedContext::UTC;
         assert_eq!(check_constraint(&check, false, cx), "CHECK ((a > 0))");
         check.not_valid = true;
         assert_eq!(

@@ -12,7 +12,7 @@ use super::registered::arguments;
 use super::relations::PG_CLASS;
 use super::roles::{role_name, role_oid};
 use super::row::*;
-use super::sizes::{Counted, database_size, relation_size, tablespace_size};
+use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
 use crate::catalog::named_relations::{name_parts, to_show, visible_name};
@@ -96,10 +96,10 @@ pub fn describe(
             i4(if table(s, oid(0)).is_some() { 28 } else { 0 })
         }
         "pg_column_is_updatable" => b(table(s, oid(0)).is_some() && number(1) > 0),
-        "pg_relation_size" => relation_size(s, cx, oid(0), Counted::of_fork(text(1))?)?,
-        "pg_table_size" => relation_size(s, cx, oid(0), Counted::Own)?,
-        "pg_indexes_size" => relation_size(s, cx, oid(0), Counted::Indexes)?,
-        "pg_total_relation_size" => relation_size(s, cx, oid(0), Counted::Both)?,
+        "pg_relation_size" => relation_size(s, cx, oid(0), SizeParts::of_fork(text(1))?)?,
+        "pg_table_size" => relation_size(s, cx, oid(0), SizeParts::Own)?,
+        "pg_indexes_size" => relation_size(s, cx, oid(0), SizeParts::Indexes)?,
+        "pg_total_relation_size" => relation_size(s, cx, oid(0), SizeParts::Both)?,
         "pg_database_size" => database_size(s, cx, (text(0), oid(0)))?,
         "pg_tablespace_size" => tablespace_size(cx, (text(0), oid(0)))?,
         // No relation has a file of its own.

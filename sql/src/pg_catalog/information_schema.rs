@@ -3,7 +3,7 @@
 //! As in PostgreSQL they show what the user may see: everything, as there is one role.
 
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
-use super::definitions::{columns_named, parenthesized, view_definition};
+use super::definitions::{parenthesized, referenced_columns, view_definition};
 use super::registered::collation_of;
 use super::row::*;
 use super::tables::TABLES;
@@ -86,8 +86,8 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
         NULL,
         NULL,
         NULL,
-        yes(writable),
-        yes(false),
+        yes_or_no(writable),
+        yes_or_no(false),
         NULL,
     ]
 }
@@ -267,7 +267,7 @@ fn column_row(
         t(d.name),
         i4(d.ordinal),
         t_or_null(default.map(|text| to_show(&with_type_names(text, cx), s, search_path))),
-        yes(!not_null),
+        yes_or_no(!not_null),
         t(x.data_type),
         x.length,
         x.octets,
@@ -284,9 +284,16 @@ fn column_row(
     }
     row.extend([NULL, NULL, NULL, catalog(s)]);
     row.extend(type_schema_and_name(s, d.ty.oid));
-    row.extend([NULL, NULL, NULL, NULL, t(d.ordinal.to_string()), yes(false)]);
     row.extend([
-        yes(identity.is_some()),
+        NULL,
+        NULL,
+        NULL,
+        NULL,
+        t(d.ordinal.to_string()),
+        yes_or_no(false),
+    ]);
+    row.extend([
+        yes_or_no(identity.is_some()),
         match identity {
             Some(Identity::Always) => t("ALWAYS"),
             Some(Identity::ByDefault) => t("BY DEFAULT"),
@@ -296,14 +303,14 @@ fn column_row(
         number(|q| q.increment),
         number(|q| q.max),
         number(|q| q.min),
-        yes(sequence.is_some_and(|q| q.cycle)),
+        yes_or_no(sequence.is_some_and(|q| q.cycle)),
         t(if generated.is_some() {
             "ALWAYS"
         } else {
             "NEVER"
         }),
         t_or_null(generated),
-        yes(d.writable),
+        yes_or_no(d.writable),
     ]);
     row
 }
@@ -311,7 +318,7 @@ fn column_row(
 fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |schema: &str, name: &str, text: Datum| {
         let mut row = vec![catalog(s), t(schema), t(name), text, t("NONE")];
-        row.resize(10, yes(false));
+        row.resize(10, yes_or_no(false));
         row
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
@@ -345,7 +352,7 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             t(q.min.to_string()),
             t(q.max.to_string()),
             t(q.increment.to_string()),
-            yes(q.cycle),
+            yes_or_no(q.cycle),
         ]
     };
     Ok(s.sequences
@@ -386,9 +393,9 @@ fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     for table in s.tables.values() {
         let mut add = |name: &str, kind: &str, deferral: Deferral, distinct: Datum| {
             let mut row = constraint_and_table_names(s, table, name);
-            let deferred = yes(deferral == Deferral::InitiallyDeferred);
-            row.extend([t(kind), yes(deferral.is_deferrable()), deferred]);
-            row.extend([yes(true), distinct]);
+            let deferred = yes_or_no(deferral == Deferral::InitiallyDeferred);
+            row.extend([t(kind), yes_or_no(deferral.is_deferrable()), deferred]);
+            row.extend([yes_or_no(true), distinct]);
             rows.push(row);
         };
         for (index, _) in key_constraints(table) {
@@ -398,7 +405,7 @@ fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                     &index.name,
                     "UNIQUE",
                     index.deferral,
-                    yes(!index.nulls_not_distinct),
+                    yes_or_no(!index.nulls_not_distinct),
                 ),
             }
         }
@@ -468,7 +475,7 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         let checks = table.checks.iter().map(|c| {
             (
                 c.name.as_str(),
-                attnums(table, columns_named(table, &c.expr)),
+                attnums(table, referenced_columns(table, &c.expr)),
             )
         });
         let own = keys
@@ -605,8 +612,8 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 t(x.schema_name.as_str()),
                 t(x.name.as_str()),
                 t(right),
-                yes(true),
-                yes(right == "SELECT"),
+                yes_or_no(true),
+                yes_or_no(right == "SELECT"),
             ]);
         }
     }
@@ -626,7 +633,7 @@ fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                     t(x.name.as_str()),
                     t(column.name.as_str()),
                     t(right),
-                    yes(true),
+                    yes_or_no(true),
                 ]);
             }
         }

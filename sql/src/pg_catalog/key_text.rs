@@ -16,7 +16,7 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
 /// Tables by storage id.
-pub(super) struct Storages<'a>(HashMap<u32, &'a Arc<TableDesc>>);
+pub(super) struct TablesByStorage<'a>(HashMap<u32, &'a Arc<TableDesc>>);
 
 /// A span formatted for display.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -35,22 +35,22 @@ pub(crate) fn name_spans(
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,
 ) -> Vec<NamedSpan> {
-    let storages = Storages::of(catalog);
+    let storages = TablesByStorage::of(catalog);
     let named = spans.iter().map(|span| NamedSpan {
-        start: storages.named(&span.start, eval),
-        end: storages.named(&span.end, eval),
-        tables: storages.within(span),
+        start: storages.format_key_named(&span.start, eval),
+        end: storages.format_key_named(&span.end, eval),
+        tables: storages.tables_in(span),
     });
     named.collect()
 }
 
 /// The decoded prefix of a table key.
-struct Place {
+struct TableKeyPrefix {
     storage: u32,
     index: Option<u32>,
 }
 
-impl<'a> Storages<'a> {
+impl<'a> TablesByStorage<'a> {
     pub(super) fn of(catalog: &'a CatalogSnapshot) -> Self {
         let tables = catalog.tables.values();
         let stored = tables.filter(|table| table.kind == RelationKind::Table);
@@ -59,20 +59,20 @@ impl<'a> Storages<'a> {
 
     /// The table that a key belongs to.
     pub(super) fn table(&self, key: &[u8]) -> Option<&'a TableDesc> {
-        let (place, _) = place(key)?;
+        let (place, _) = split_prefix(key)?;
         let table = self.0.get(&place.storage).copied()?;
         Some(table.as_ref())
     }
 
     /// Formats a range boundary.
-    pub(super) fn text(&self, key: &[u8], eval: &dyn EvalContext) -> String {
+    pub(super) fn format_key(&self, key: &[u8], eval: &dyn EvalContext) -> String {
         if key == keys::SYSTEM_MIN {
             return "start".to_owned();
         }
         if key == keys::END {
             return "end".to_owned();
         }
-        let Some((place, rest)) = place(key) else {
+        let Some((place, rest)) = split_prefix(key) else {
             return hex(key);
         };
         let mut text = format!("table {}", place.storage);
@@ -86,15 +86,15 @@ impl<'a> Storages<'a> {
         text
     }
 
-    /// [`Self::text`] with the name of the table or index, where that is known: `inventory (17)`.
-    pub(super) fn named(&self, key: &[u8], eval: &dyn EvalContext) -> String {
-        let known = place(key).and_then(|(place, rest)| {
+    /// [`Self::format_key`] with the name of the table or index, where that is known: `inventory (17)`.
+    pub(super) fn format_key_named(&self, key: &[u8], eval: &dyn EvalContext) -> String {
+        let known = split_prefix(key).and_then(|(place, rest)| {
             let table = self.0.get(&place.storage).copied()?;
             let index = place.index.unwrap_or(PRIMARY);
             Some((table, index, relation_name(table, index)?, rest))
         });
         let Some((table, index, name, rest)) = known else {
-            return self.text(key, eval);
+            return self.format_key(key, eval);
         };
         match values(Some(table), index, rest, eval) {
             values if values.is_empty() => name,
@@ -103,7 +103,7 @@ impl<'a> Storages<'a> {
     }
 
     /// The names of the tables with keys in a span, in the order of their keys.
-    pub(super) fn within(&self, span: &Span) -> Vec<String> {
+    pub(super) fn tables_in(&self, span: &Span) -> Vec<String> {
         let tables = self.0.values().filter(|table| {
             let indexes = table.indexes.iter().map(|index| index.id);
             let mut indexes = indexes.chain([PRIMARY]);
@@ -160,7 +160,7 @@ fn values(
 }
 
 /// Splits a table key into its prefix and the rest.
-fn place(key: &[u8]) -> Option<(Place, &[u8])> {
+fn split_prefix(key: &[u8]) -> Option<(TableKeyPrefix, &[u8])> {
     let (prefix, rest) = key.split_first()?;
     let (storage, rest) = rest.split_first_chunk()?;
     if *prefix != keys::TABLE {
@@ -172,7 +172,7 @@ fn place(key: &[u8]) -> Option<(Place, &[u8])> {
         None if rest.is_empty() => (None, rest),
         None => return None,
     };
-    Some((Place { storage, index }, rest))
+    Some((TableKeyPrefix { storage, index }, rest))
 }
 
 fn hex(key: &[u8]) -> String {
@@ -205,7 +205,7 @@ struct KeyColumn {
     ty: PgType,
     descending: bool,
     /// The value is preceded by a NULL marker.
-    marked: bool,
+    has_null_marker: bool,
 }
 
 /// The columns that keys of an index begin with.
@@ -217,7 +217,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
             Some(KeyColumn {
                 ty: ty(*position)?,
                 descending: false,
-                marked: false,
+                has_null_marker: false,
             })
         };
         return key.map_while(column).collect();
@@ -228,7 +228,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
         Some(KeyColumn {
             ty: ty(column.column)?,
             descending: column.descending,
-            marked: true,
+            has_null_marker: true,
         })
     })
     .collect()
@@ -237,7 +237,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
 impl KeyColumn {
     /// Decodes a value and advances `from`; `None` if it is truncated or its type cannot be decoded.
     fn read(&self, from: &mut &[u8]) -> Option<Datum> {
-        if self.marked && keys::decode_is_null(from).ok()? {
+        if self.has_null_marker && keys::decode_is_null(from).ok()? {
             return Some(Datum::Null);
         }
         let desc = self.descending;
@@ -290,7 +290,7 @@ mod tests {
     use super::*;
     use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind};
     use crate::table::key;
-    use crate::types::testing::Fixed;
+    use crate::types::testing::FixedContext;
 
     fn table() -> TableDesc {
         let types = [Oid::INT4, Oid::TEXT, Oid::NUMERIC, Oid::TIMESTAMP];
@@ -341,8 +341,8 @@ mod tests {
         let mut catalog = CatalogSnapshot::default();
         let table = Arc::new(table());
         catalog.tables.insert(table.oid, Arc::clone(&table));
-        let storages = Storages::of(&catalog);
-        let text = |key: &[u8]| storages.text(key, &Fixed::UTC);
+        let storages = TablesByStorage::of(&catalog);
+        let text = |key: &[u8]| storages.format_key(key, &FixedContext::UTC);
         assert_eq!(text(keys::SYSTEM_MIN), "start");
         assert_eq!(text(keys::END), "end");
         assert_eq!(text(&[0x10, 0xab]), "\\x10ab");
@@ -374,7 +374,7 @@ mod tests {
             "table 99, index 1, \\x01"
         );
         assert!(storages.table(&gone).is_none());
-        let named = |key: &[u8]| storages.named(key, &Fixed::UTC);
+        let named = |key: &[u8]| storages.format_key_named(key, &FixedContext::UTC);
         assert_eq!(named(&whole), "t (17, 'it''s\0')");
         assert_eq!(named(&part[..9]), "t");
         assert_eq!(named(&part[..5]), "t");
@@ -384,7 +384,7 @@ mod tests {
         assert_eq!(storages.table(&whole).map(|t| t.name.as_str()), Some("t"));
         let within = |start: &[u8], end: &[u8]| {
             let [start, end] = [start, end].map(Bytes::copy_from_slice);
-            storages.within(&Span { start, end })
+            storages.tables_in(&Span { start, end })
         };
         assert_eq!(within(&whole, keys::END), ["t"]);
         assert_eq!(within(keys::SYSTEM_MIN, &part), ["t"]);

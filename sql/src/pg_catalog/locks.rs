@@ -5,9 +5,9 @@
 use pontoon_kv::LockStrength;
 use pontoon_kv::concurrency::LockInfo;
 
-use super::key_text::Storages;
+use super::key_text::TablesByStorage;
 use super::row::*;
-use crate::catalog::advisory::named;
+use crate::catalog::advisory::decode_key;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
 use crate::types::Datum;
@@ -34,7 +34,7 @@ fn advisory_mode(strength: LockStrength) -> &'static str {
 
 /// PostgreSQL's name for the strength of the lock on a key.
 pub(crate) fn lock_mode(key: &[u8], strength: LockStrength) -> &'static str {
-    match named(key) {
+    match decode_key(key) {
         Some(_) => advisory_mode(strength),
         None => mode(strength),
     }
@@ -45,10 +45,10 @@ pub(super) fn pg_locks(
     catalog: &CatalogSnapshot,
     _: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
-    let storages = Storages::of(catalog);
+    let storages = TablesByStorage::of(catalog);
     let row = |lock: &LockInfo| {
         let owner = &lock.owner;
-        let (advisory, database) = named(&lock.key).unzip();
+        let (advisory, database) = decode_key(&lock.key).unzip();
         let table = storages.table(&lock.key);
         let kind = advisory.map_or("tuple", |_| "advisory");
         let advisory_field =
@@ -63,7 +63,7 @@ pub(super) fn pg_locks(
             NULL,
             advisory_field(|lock| n(lock.class)),
             advisory_field(|lock| n(lock.object)),
-            advisory_field(|lock| Datum::Int2(lock.numbers.into())),
+            advisory_field(|lock| Datum::Int2(lock.key_count.into())),
             t(format!("{}/{}", owner.node.0, owner.txn.0)),
             i4(owner.session),
             t(lock_mode(&lock.key, lock.strength)),

@@ -64,7 +64,7 @@ pub(super) fn count2(value: usize) -> Datum {
 }
 
 /// `YES` or `NO` of information_schema.
-pub(super) fn yes(value: bool) -> Datum {
+pub(super) fn yes_or_no(value: bool) -> Datum {
     t(if value { "YES" } else { "NO" })
 }
 

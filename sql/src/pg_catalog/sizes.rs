@@ -11,16 +11,16 @@ use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::table::key::PRIMARY;
 use crate::types::registry::EvalContext;
-use crate::types::stored::Stored;
+use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
 
 /// In the form of `columns.tsv`.
 pub(super) const COLUMNS: &str = "c sizes 15006 v\tkind:text schema_name:name table_name:name \
 index_name:name row_bytes:int8 history_bytes:int8";
 
-const TABLESPACES: [(Oid, &str, Stored); 2] = [
-    (Oid(1663), "pg_default", Stored::Tables),
-    (Oid(1664), "pg_global", Stored::Catalog),
+const TABLESPACES: [(Oid, &str, StoredObject); 2] = [
+    (Oid(1663), "pg_default", StoredObject::Tables),
+    (Oid(1664), "pg_global", StoredObject::Catalog),
 ];
 
 fn secondary(table: &TableDesc) -> impl Iterator<Item = &IndexDesc> {
@@ -30,12 +30,12 @@ fn secondary(table: &TableDesc) -> impl Iterator<Item = &IndexDesc> {
 
 fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredBytes, SqlError> {
     let storage = table.storage;
-    cx.stored_bytes(Stored::Index { storage, id })
+    cx.stored_bytes(StoredObject::Index { storage, id })
 }
 
 /// The parts of a table that a size function counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Counted {
+pub(super) enum SizeParts {
     Own,
     Indexes,
     Both,
@@ -43,7 +43,7 @@ pub(super) enum Counted {
     Nothing,
 }
 
-impl Counted {
+impl SizeParts {
     /// What `pg_relation_size` counts of a fork.
     pub(super) fn of_fork(fork: Option<&str>) -> Result<Self, SqlError> {
         match fork {
@@ -62,7 +62,7 @@ pub(super) fn relation_size(
     catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,
     oid: Oid,
-    counted: Counted,
+    counted: SizeParts,
 ) -> Result<Datum, SqlError> {
     let (table, own, indexes) = match catalog.relation(oid) {
         Some(relation) if relation.schema() == TEMPORARY => return Ok(NULL),
@@ -75,10 +75,10 @@ pub(super) fn relation_size(
         _ => return Ok(i8(0)),
     };
     let ids = match counted {
-        Counted::Own => vec![own],
-        Counted::Indexes => indexes,
-        Counted::Both => [vec![own], indexes].concat(),
-        Counted::Nothing => Vec::new(),
+        SizeParts::Own => vec![own],
+        SizeParts::Indexes => indexes,
+        SizeParts::Both => [vec![own], indexes].concat(),
+        SizeParts::Nothing => Vec::new(),
     };
     let sizes = ids
         .into_iter()
@@ -97,7 +97,9 @@ pub(super) fn database_size(
         None if catalog.databases.0.contains_key(&oid) => oid,
         None => return Ok(NULL),
     };
-    Ok(number(cx.stored_bytes(Stored::Database(oid))?.total()))
+    Ok(number(
+        cx.stored_bytes(StoredObject::Database(oid))?.total(),
+    ))
 }
 
 /// The size of a tablespace, by name or OID.
@@ -151,7 +153,7 @@ pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<V
         "dropped",
         None,
         None,
-        cx.stored_bytes(Stored::Dropped)?,
+        cx.stored_bytes(StoredObject::Dropped)?,
     ));
     Ok(rows)
 }

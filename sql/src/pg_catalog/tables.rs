@@ -9,7 +9,7 @@ use super::{
     relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::virtual_tables::{OfCatalog as RowsFn, Rows, VirtualTable};
+use crate::catalog::virtual_tables::{OfCatalog as RowsFn, VirtualRowSource, VirtualTable};
 use crate::error::SqlError;
 use crate::types::Oid;
 use crate::types::registry::EvalContext;
@@ -61,11 +61,13 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
         kind,
         columns: columns.leak(),
         rows: match schema {
-            "pontoon_internal" if name == "sizes" => Rows::Catalog(sizes::sizes),
-            "pontoon_internal" => Rows::Cluster(cluster::rows(name)?),
-            "pg_catalog" if name == "pg_locks" => Rows::Locks(locks::pg_locks),
-            "pg_catalog" if name == "pg_stat_activity" => Rows::Locks(activity::pg_stat_activity),
-            _ => Rows::Catalog(rows(schema, name)),
+            "pontoon_internal" if name == "sizes" => VirtualRowSource::Catalog(sizes::sizes),
+            "pontoon_internal" => VirtualRowSource::Cluster(cluster::rows(name)?),
+            "pg_catalog" if name == "pg_locks" => VirtualRowSource::Locks(locks::pg_locks),
+            "pg_catalog" if name == "pg_stat_activity" => {
+                VirtualRowSource::Locks(activity::pg_stat_activity)
+            }
+            _ => VirtualRowSource::Catalog(rows(schema, name)),
         },
     })
 }

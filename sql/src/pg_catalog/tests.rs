@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::{TABLES, describe, find};
 use crate::catalog::desc::*;
-use crate::catalog::virtual_tables::{Rows, VirtualTable};
-use crate::types::testing::Fixed;
+use crate::catalog::virtual_tables::{VirtualRowSource, VirtualTable};
+use crate::types::testing::FixedContext;
 use crate::types::{Datum, Oid, PgType};
 
 /// An evaluation context with one setting.
-const CONTEXT: Fixed = Fixed {
+const CONTEXT: FixedContext = FixedContext {
     setting: Some(("statement_timeout", "2min")),
-    ..Fixed::UTC
+    ..FixedContext::UTC
 };
 
 fn column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {

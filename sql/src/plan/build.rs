@@ -120,7 +120,7 @@ fn filtered(input: Plan, conditions: Vec<Expr>) -> Plan {
 }
 
 /// Builds a relation whose columns are taken by position.
-fn in_order(rel: &Rel, sizes: &Sizes<'_>) -> Plan {
+fn build_positional(rel: &Rel, sizes: &Sizes<'_>) -> Plan {
     let wanted = rel.output();
     let plan = build(rel, Vec::new(), sizes);
     if plan
@@ -278,7 +278,10 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
             right,
             columns,
         } => {
-            let (left, right) = (in_order(left, sizes), in_order(right, sizes));
+            let (left, right) = (
+                build_positional(left, sizes),
+                build_positional(right, sizes),
+            );
             let rows = left.rows + right.rows;
             let op = Op::SetOp {
                 op: *op,
@@ -464,11 +467,11 @@ fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
     else {
         return build(rel, conditions, sizes);
     };
-    let query = in_order(query, sizes);
+    let query = build_positional(query, sizes);
     let body = build(body, conditions, sizes);
     let recursive = recursive
         .as_ref()
-        .map(|(r, all)| (Box::new(in_order(r, sizes)), *all));
+        .map(|(r, all)| (Box::new(build_positional(r, sizes)), *all));
     let (out, rows) = (body.columns.clone(), body.rows);
     let op = Op::With {
         cte: *cte,
@@ -493,10 +496,10 @@ fn project(
     let by: BTreeMap<_, _> = exprs.iter().map(|(e, c)| (c.id, e)).collect();
     let mut below = Vec::new();
     // The select list of a query with LIMIT is computed for each row that LIMIT lets through.
-    let is_for_all =
+    let blocks_pushdown =
         matches!(input, Rel::Limit { .. }) && exprs.iter().any(|(e, _)| free::is_volatile(e));
     conditions.retain(|c| {
-        let moves = !is_for_all
+        let moves = !blocks_pushdown
             && !free::is_volatile(c)
             && free::of_expr(c)
                 .iter()

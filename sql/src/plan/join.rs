@@ -36,7 +36,7 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
     }
     // Volatile conditions and those with subqueries over several leaves stay on top.
     let own = take_leaf_conditions(&mut pending, &outputs);
-    let mut left: Vec<Option<(&Rel, Vec<Expr>, Plan)>> = leaves
+    let mut remaining: Vec<Option<(&Rel, Vec<Expr>, Plan)>> = leaves
         .iter()
         .zip(own)
         .map(|(rel, own)| Some((*rel, own.clone(), build(rel, own, sizes))))
@@ -45,28 +45,31 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
         entry.as_ref().map_or(f64::MAX, |(_, _, p)| p.rows)
     };
     // The first in FROM order unless another one is much smaller.
-    let smallest = (0..left.len())
+    let smallest = (0..remaining.len())
         .min_by(|a, b| {
-            let rows_at = |i: usize| left.get(i).map_or(f64::MAX, rows);
+            let rows_at = |i: usize| remaining.get(i).map_or(f64::MAX, rows);
             rows_at(*a).total_cmp(&rows_at(*b))
         })
         .unwrap_or(0);
-    let first = match (left.first().map(rows), left.get(smallest).map(rows)) {
+    let first = match (
+        remaining.first().map(rows),
+        remaining.get(smallest).map(rows),
+    ) {
         (Some(a), Some(b)) if b * 5.0 < a => smallest,
         _ => 0,
     };
-    let Some((_, _, mut current)) = left.get_mut(first).and_then(Option::take) else {
+    let Some((_, _, mut current)) = remaining.get_mut(first).and_then(Option::take) else {
         return Plan {
             op: Op::Unit,
             columns: Vec::new(),
             rows: 1.0,
         };
     };
-    let mut have = outputs.get(first).cloned().unwrap_or_default();
-    while left.iter().any(Option::is_some) {
+    let mut joined_columns = outputs.get(first).cloned().unwrap_or_default();
+    while remaining.iter().any(Option::is_some) {
         interrupt::checkpoint();
         let mut best: Option<(bool, f64, usize)> = None;
-        for (i, entry) in left.iter().enumerate() {
+        for (i, entry) in remaining.iter().enumerate() {
             let (Some(_), Some(output)) = (entry, outputs.get(i)) else {
                 continue;
             };
@@ -74,8 +77,8 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
                 !used.is_disjoint(output)
                     && used
                         .iter()
-                        .all(|id| have.contains(id) || output.contains(id))
-                    && equality(c, &have, output).is_some()
+                        .all(|id| joined_columns.contains(id) || output.contains(id))
+                    && equality(c, &joined_columns, output).is_some()
             });
             let candidate = (!connected, rows(entry), i);
             if best.is_none_or(|b| {
@@ -89,11 +92,11 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
             }
         }
         let Some((_, _, next)) = best else { break };
-        let Some((rel, own, right)) = left.get_mut(next).and_then(Option::take) else {
+        let Some((rel, own, right)) = remaining.get_mut(next).and_then(Option::take) else {
             break;
         };
         let output = outputs.get(next).cloned().unwrap_or_default();
-        let both = &have | &output;
+        let both = &joined_columns | &output;
         let mut usable = Vec::new();
         pending.retain(|(c, used)| {
             let now = !used.is_empty()
@@ -105,8 +108,16 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
             }
             !now
         });
-        current = combine(current, rel, own, right, (&have, &output), usable, sizes);
-        have = both;
+        current = combine(
+            current,
+            rel,
+            own,
+            right,
+            (&joined_columns, &output),
+            usable,
+            sizes,
+        );
+        joined_columns = both;
     }
     filter(
         current,
@@ -262,13 +273,13 @@ pub(super) fn equality(
     }
 }
 
-/// Joins the next leaf of a group. `have` are the columns of `current`, `output` those of the leaf.
+/// Joins the next leaf of a group. `joined_columns` are the columns of `current`, `output` those of the leaf.
 fn combine(
     current: Plan,
     rel: &Rel,
     mut own: Vec<Expr>,
     right: Plan,
-    (have, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
+    (joined_columns, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
     usable: Vec<Expr>,
     sizes: &Sizes<'_>,
 ) -> Plan {
@@ -292,7 +303,7 @@ fn combine(
     }
     let (mut keys, mut residual) = (Vec::new(), Vec::new());
     for condition in usable {
-        match equality(&condition, have, output) {
+        match equality(&condition, joined_columns, output) {
             Some(key) => keys.push(key),
             None => residual.push(condition),
         }

@@ -254,7 +254,7 @@ pub struct SpanPart {
     /// The spans belong to a secondary index.
     pub through_index: bool,
     /// The whole scan reads all rows of the table.
-    pub of_all: bool,
+    pub is_full_scan: bool,
     /// Rows read so far by all fragments.
     pub read: Arc<AtomicUsize>,
 }

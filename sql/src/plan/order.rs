@@ -28,7 +28,7 @@ pub fn remove_sorts(plan: &mut Plan) {
     let Op::Sort { input, keys } = &mut plan.op else {
         return;
     };
-    let Some(reverse) = given(input, keys) else {
+    let Some(reverse) = scan_direction_for(input, keys) else {
         return;
     };
     let mut below = std::mem::replace(
@@ -55,9 +55,9 @@ fn scan_below(plan: &mut Plan) -> Option<&mut TableScan> {
 }
 
 /// Whether the rows of `plan` come ordered by `keys`: forwards (false) or backwards (true).
-fn given(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
+fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     match &plan.op {
-        Op::Filter { input, .. } => given(input, keys),
+        Op::Filter { input, .. } => scan_direction_for(input, keys),
         Op::Project { input, exprs } => {
             // Rewrite the keys over the input's columns.
             let moved: Option<Vec<SortKey>> = keys
@@ -76,7 +76,7 @@ fn given(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
                     }
                 })
                 .collect();
-            given(input, &moved?)
+            scan_direction_for(input, &moved?)
         }
         Op::Scan(scan) if !scan.reverse => {
             let order = order_of(scan, &plan.columns)?;

@@ -60,7 +60,7 @@ pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
     if conditions.iter().any(Expr::has_subquery) {
         return None;
     }
-    let right = without(query, &outer, &mut conditions)?;
+    let right = decorrelate(query, &outer, &mut conditions)?;
     let kind = if negated {
         JoinType::Anti
     } else {
@@ -74,7 +74,11 @@ pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
 }
 
 /// The subquery's relation with the correlated conditions moved to `conditions`.
-fn without(query: &Subquery, outer: &BTreeSet<ColId>, conditions: &mut Vec<Expr>) -> Option<Rel> {
+fn decorrelate(
+    query: &Subquery,
+    outer: &BTreeSet<ColId>,
+    conditions: &mut Vec<Expr>,
+) -> Option<Rel> {
     let exists = matches!(query.kind, SubqueryKind::Exists);
     let mut rel = &query.rel;
     let mut kept = Vec::new();

@@ -73,7 +73,7 @@ impl Session {
         self.start_counting(parsed);
         let values = self.shared.values();
         let is_logged = values.log_statement != LoggedStatements::None
-            && values.log_statement >= self.kind_of(&parsed.statement);
+            && values.log_statement >= self.log_level_of(&parsed.statement);
         if is_logged {
             let text = truncated(&parsed.text, LOGGED_BYTES_MAX);
             tracing::info!(target: STATEMENT_LOG, pid = self.shared.pid, "statement: {text:?}");
@@ -100,7 +100,7 @@ impl Session {
     }
 
     /// The lowest value of `log_statement` that logs a statement.
-    fn kind_of(&self, statement: &Statement) -> LoggedStatements {
+    fn log_level_of(&self, statement: &Statement) -> LoggedStatements {
         match statement {
             Statement::Insert(_)
             | Statement::Update(_)
@@ -110,7 +110,7 @@ impl Session {
             Statement::Explain(explain)
                 if explain_options(explain).is_ok_and(|options| options.analyze) =>
             {
-                self.kind_of(&explain.statement)
+                self.log_level_of(&explain.statement)
             }
             Statement::Execute(execute) => match self.statements.get(&execute.name) {
                 Some(prepared)
@@ -119,7 +119,7 @@ impl Session {
                         Statement::Execute(_) | Statement::Explain(_)
                     ) =>
                 {
-                    self.kind_of(&prepared.parsed.statement)
+                    self.log_level_of(&prepared.parsed.statement)
                 }
                 _ => LoggedStatements::All,
             },
@@ -150,22 +150,22 @@ impl Session {
             self.shared
                 .engine
                 .statistics
-                .count(key, &text, duration, rows);
+                .record_call(key, &text, duration, rows);
         }
     }
 
-    /// The fingerprint of the statement that runs, for [`Self::count_more`].
+    /// The fingerprint of the statement that runs, for [`Self::record_resumed_portal`].
     pub fn fingerprint(&self) -> Option<i64> {
         self.statistics_key.as_ref().map(|(id, _)| *id)
     }
 
     /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.
-    pub fn count_more(&self, fingerprint: i64, duration: Duration, rows: u64) {
+    pub fn record_resumed_portal(&self, fingerprint: i64, duration: Duration, rows: u64) {
         let key = (self.shared.catalog.database, fingerprint);
         self.shared
             .engine
             .statistics
-            .count_more(key, duration, rows);
+            .add_to_call(key, duration, rows);
     }
 
     /// Responds as PostgreSQL does when the extension is already installed.

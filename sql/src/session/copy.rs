@@ -8,7 +8,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::{Copy, CopySubject, Name};
 use crate::result::Outcome;
-use crate::session::{Session, Work, read_only};
+use crate::session::{Session, Work, read_only_error};
 
 impl Session {
     /// COPY.
@@ -39,7 +39,7 @@ impl Session {
                 let sql = format!(
                     "SELECT {} FROM {}",
                     list.join(", "),
-                    names::quoted(&table.schema_name, &table.name)
+                    names::quote_qualified(&table.schema_name, &table.name)
                 );
                 let mut parsed = crate::parse::split(&sql)?;
                 let Some(parsed) = parsed.pop() else {
@@ -57,7 +57,7 @@ impl Session {
         alone: bool,
     ) -> Result<Outcome, SqlError> {
         let outcome = self
-            .run_bound(&Work::Fresh(statement), Arc::from([]), alone)
+            .run_bound(&Work::Unprepared(statement), Arc::from([]), alone)
             .await?;
         let Outcome::Rows {
             columns, source, ..
@@ -82,7 +82,7 @@ impl Session {
         let (txn, catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         if runner.read_only {
-            return Err(read_only("COPY FROM"));
+            return Err(read_only_error("COPY FROM"));
         }
         let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
         self.transaction().statements += 1;

@@ -89,7 +89,7 @@ impl Cursor {
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         let mut out = Vec::new();
         match direction {
-            FetchDirection::Relative(n) if n > 0 => {
+            FetchDirection::Forward(n) if n > 0 => {
                 let target = self.at.saturating_add(n);
                 self.read_to(target).await?;
                 let end = target.min(self.count());
@@ -102,8 +102,8 @@ impl Cursor {
                     target
                 };
             }
-            FetchDirection::Relative(0) => self.jump(self.at, &mut out).await?,
-            FetchDirection::Relative(n) => {
+            FetchDirection::Forward(0) => self.jump(self.at, &mut out).await?,
+            FetchDirection::Forward(n) => {
                 self.check_backward()?;
                 let target = self.at.saturating_add(n).max(0);
                 let mut number = self.at - 1;
@@ -152,7 +152,7 @@ impl Session {
         params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
         if !declare.hold {
-            self.inside_block("DECLARE CURSOR")?;
+            self.require_block("DECLARE CURSOR")?;
         }
         if declare.binary {
             return Err(SqlError::unsupported("a binary cursor"));
@@ -164,7 +164,7 @@ impl Session {
             ));
         }
         let statement = Statement::Query(declare.query.clone());
-        self.without_deadline();
+        self.clear_deadline();
         let outcome = self
             .run_bound(&work.inner(&statement), params, false)
             .await?;
@@ -207,7 +207,7 @@ impl Session {
             return Err(no_cursor(&fetch.cursor));
         };
         let rows = bounds.run(cursor.move_by(fetch.direction)).await?;
-        if fetch.moves {
+        if fetch.is_move {
             return Ok(Outcome::Done(format!("MOVE {}", rows.len())));
         }
         Ok(Outcome::Rows {

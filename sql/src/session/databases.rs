@@ -23,12 +23,12 @@ use crate::parse::statement::DatabaseCommand;
 use crate::settings::values::Settings;
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
-const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
+const SESSIONS_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval during that wait.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
 /// How long a new session waits for the latest database list when its database is cached. The timeout lets a
 /// partitioned node still accept sessions.
-const KNOWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
+const DATABASE_REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl SharedSession {
     /// The catalog that a transaction of this session sees.
@@ -73,7 +73,7 @@ impl Engine {
     pub(super) async fn connectable(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
         let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };
         let database = match self.catalogs.latest_databases().named(name) {
-            Ok(known) => match timeout(KNOWN_LOOKUP_MAX, newest).await {
+            Ok(known) => match timeout(DATABASE_REFRESH_TIMEOUT, newest).await {
                 Ok(Ok(newest)) => newest.named(name)?,
                 _ => known,
             },
@@ -105,11 +105,11 @@ impl Session {
             DatabaseCommand::Rename(_) => (name, "database", false),
             _ => return Ok(()),
         };
-        let is_part = self
+        let in_transaction = self
             .transaction
             .as_ref()
             .is_some_and(|tx| tx.block || tx.has_changed_catalog);
-        if is_part && !matches!(command, DatabaseCommand::Rename(_)) {
+        if in_transaction && !matches!(command, DatabaseCommand::Rename(_)) {
             let message = format!("{tag} cannot run inside a transaction block");
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
@@ -130,7 +130,7 @@ impl Session {
             database: database.oid,
             terminates,
         };
-        let until = Instant::now() + LEAVE_TIME_MAX;
+        let until = Instant::now() + SESSIONS_EXIT_TIMEOUT;
         let detail = loop {
             let count = runner.shared.engine.count_everywhere(asked).await;
             match count.saturating_sub(usize::from(is_own)) {

@@ -27,7 +27,7 @@ pub(crate) struct Portal {
 
 impl Portal {
     /// The portal's statement and parameters.
-    pub(super) fn next(&self) -> PipelinedStatement {
+    pub(super) fn to_pipelined(&self) -> PipelinedStatement {
         (Arc::clone(&self.prepared), Arc::clone(&self.params))
     }
 
@@ -116,13 +116,13 @@ impl Session {
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
-        let types = Self::declared(types);
+        let types = Self::declared_param_types(types);
         let prepared = Prepared::bindable(Arc::clone(&parsed), &types, &runner, &catalog)?;
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }
         // Rebind on the long-statement pool, where its constants are folded.
-        scheduling::leave().await;
+        scheduling::move_to_pool().await;
         Prepared::bindable(parsed, &types, &runner, &catalog)
     }
 
@@ -157,7 +157,9 @@ impl Session {
         let bounds = self.bounds();
         let loaded = self.statement_to_bind(statement).await;
         let result = loaded.and_then(|prepared| {
-            bounds.watch(|| self.try_bind(portal, statement, prepared, parameters, result_formats))
+            bounds.sync_scope(|| {
+                self.try_bind(portal, statement, prepared, parameters, result_formats)
+            })
         });
         if result.is_err() {
             self.abort();

@@ -31,7 +31,7 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if statement.is_vacuum {
-            self.outside_block(command)?;
+            self.require_no_block(command)?;
         }
         for (name, columns) in &statement.tables {
             let table = self.table_named(name).await?;

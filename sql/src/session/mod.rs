@@ -1,5 +1,5 @@
 //! The server's interface to the SQL layer: one [`Session`] per connection, with its transaction, variables,
-//! prepared statements and portals. [`api`] defines the types they exchange.
+//! prepared statements and portals. [`crate::result`] defines the types they exchange.
 
 mod activity;
 mod constraints;
@@ -23,7 +23,7 @@ mod transaction;
 pub use crate::interrupt::CancelHandle;
 pub use crate::parse::Parsed;
 pub use state::Session;
-pub(crate) use state::{Work, read_only};
+pub(crate) use state::{Work, read_only_error};
 
 #[cfg(test)]
 mod tests;

@@ -40,20 +40,26 @@ impl Engine {
     ///
     /// # Errors
     /// The statement's error as text. Any other kind of statement is rejected.
-    pub async fn reshape(self: &Arc<Self>, statement: &str) -> Result<Vec<String>, String> {
-        let notices = self.run_reshape(statement).await;
+    pub async fn split_or_unsplit(
+        self: &Arc<Self>,
+        statement: &str,
+    ) -> Result<Vec<String>, String> {
+        let notices = self.run_split_statement(statement).await;
         let notices = notices.map_err(|e| notice_text(&e))?;
         Ok(notices.iter().map(notice_text).collect())
     }
 
-    async fn run_reshape(self: &Arc<Self>, statement: &str) -> Result<Vec<SqlError>, SqlError> {
+    async fn run_split_statement(
+        self: &Arc<Self>,
+        statement: &str,
+    ) -> Result<Vec<SqlError>, SqlError> {
         let mut session = self.operator()?;
         let statements = session.split(statement)?;
         let [statement] = statements.as_slice() else {
-            return Err(other_statement());
+            return Err(not_a_split_statement());
         };
         let Statement::SplitAt(_) = &statement.statement else {
-            return Err(other_statement());
+            return Err(not_a_split_statement());
         };
         session.run(statement, true).await?;
         session.finish().await?;
@@ -80,7 +86,7 @@ impl Engine {
     }
 }
 
-fn other_statement() -> SqlError {
+fn not_a_split_statement() -> SqlError {
     let message = "this is not one statement with SPLIT AT or UNSPLIT";
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }

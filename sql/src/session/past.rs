@@ -30,7 +30,11 @@ fn invalid(message: String) -> SqlError {
 }
 
 /// Converts a value to a timestamp; `now` is the cluster time.
-fn moment(value: &Datum, now: Timestamp, cx: &dyn EvalContext) -> Result<Timestamp, SqlError> {
+fn as_of_timestamp(
+    value: &Datum,
+    now: Timestamp,
+    cx: &dyn EvalContext,
+) -> Result<Timestamp, SqlError> {
     let ago = |span| {
         let now = i64::try_from(now.millis()).unwrap_or(i64::MAX);
         add_interval_tz(now.saturating_mul(1_000), span, cx.time_zone())
@@ -63,7 +67,7 @@ fn moment(value: &Datum, now: Timestamp, cx: &dyn EvalContext) -> Result<Timesta
 
 impl Runner {
     /// A runner and catalog at the AS OF timestamp of the statement's source query, if it has one.
-    pub(crate) async fn in_the_past(
+    pub(crate) async fn source_runner(
         &self,
     ) -> Result<Option<(Self, Arc<CatalogSnapshot>)>, SqlError> {
         match self.source_as_of {
@@ -98,7 +102,7 @@ impl Runner {
 impl Session {
     /// SET TRANSACTION SNAPSHOT.
     pub(super) async fn set_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
-        self.inside_block("SET TRANSACTION SNAPSHOT")?;
+        self.require_block("SET TRANSACTION SNAPSHOT")?;
         let tx = self.transaction();
         if tx.has_begun() {
             return Err(before_any_query(
@@ -142,7 +146,7 @@ impl Session {
                 | Statement::Ddl(SchemaChange::Undrop(_))
         ) {
             // The table is created at the current time, from historical data.
-            let at = self.moment_of(when, params, types).await?;
+            let at = self.eval_as_of(when, params, types).await?;
             self.source_as_of = Some(at);
             return Ok(());
         }
@@ -163,13 +167,13 @@ impl Session {
                 "AS OF SYSTEM TIME must come before any query",
             ));
         }
-        let at = self.moment_of(when, params, types).await?;
-        self.transaction().read_at(at);
+        let at = self.eval_as_of(when, params, types).await?;
+        self.transaction().set_as_of(at);
         Ok(())
     }
 
     /// Evaluates an AS OF expression to a timestamp.
-    async fn moment_of(
+    async fn eval_as_of(
         &mut self,
         when: &Expr,
         params: &[Datum],
@@ -187,6 +191,6 @@ impl Session {
         };
         let when = Binder::new(&cx).standalone(when, None, AS_OF_CLAUSE)?;
         let value = eval::eval(&when, &NoRow, eval.as_ref(), params)?;
-        moment(&value, now, eval.as_ref())
+        as_of_timestamp(&value, now, eval.as_ref())
     }
 }

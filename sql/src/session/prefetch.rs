@@ -21,7 +21,7 @@ pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);
 impl Session {
     /// Whether [`Self::queue_prefetch`] may be of use now.
     pub fn wants_prefetch(&self) -> bool {
-        self.pipelined.is_empty() && self.shared.engine.db.has_others()
+        self.pipelined.is_empty() && self.shared.engine.db.has_peers()
     }
 
     /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
@@ -42,7 +42,7 @@ impl Session {
             }
         }
         if let Some(first) = self.portals.get(portal).filter(|_| !ahead.is_empty()) {
-            self.pipelined.push_back(first.next());
+            self.pipelined.push_back(first.to_pipelined());
             self.pipelined.extend(ahead);
         }
     }

@@ -39,7 +39,7 @@ impl Session {
             SplitPoints::Split(_) => "SPLIT AT",
             SplitPoints::Unsplit(_) | SplitPoints::UnsplitAll => "UNSPLIT",
         };
-        self.outside_block(&format!("{tag} ... {what}"))?;
+        self.require_no_block(&format!("{tag} ... {what}"))?;
         let (txn, catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let Some(target) = Target::find(&runner, &catalog, split)? else {
@@ -52,10 +52,10 @@ impl Session {
             return done(tag);
         };
         let (bounds, db) = (runner.bounds.clone(), self.shared.engine.db.clone());
-        let work = reshape(&runner, &catalog, &target, &split.points, &db);
-        let stay = bounds.run(Box::pin(work)).await?;
-        if let Some(reason) = stay.first() {
-            let left = stay.len();
+        let work = apply_split_points(&runner, &catalog, &target, &split.points, &db);
+        let merge_failures = bounds.run(Box::pin(work)).await?;
+        if let Some(reason) = merge_failures.first() {
+            let left = merge_failures.len();
             let notice = SqlError::notice(
                 Severity::Notice,
                 SqlState::SUCCESSFUL_COMPLETION,
@@ -72,20 +72,20 @@ impl Session {
 
 /// Splits ranges at the requested points, or merges them at removed ones. Returns the reason for each merge
 /// that cannot happen yet.
-async fn reshape(
+async fn apply_split_points(
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,
     target: &Target,
     what: &SplitPoints,
     db: &Db,
 ) -> Result<Vec<String>, SqlError> {
-    let mut stay = Vec::new();
-    let gone = match what {
+    let mut merge_failures = Vec::new();
+    let unpinned = match what {
         SplitPoints::Split(query) => {
             for point in points(runner, catalog, target, query).boxed().await? {
                 db.pin_split(&point).boxed().await?;
             }
-            return Ok(stay);
+            return Ok(merge_failures);
         }
         SplitPoints::Unsplit(query) => {
             let points = points(runner, catalog, target, query).boxed().await?;
@@ -97,12 +97,12 @@ async fn reshape(
         }
         SplitPoints::UnsplitAll => db.unpin_splits(&target.span()).boxed().await?,
     };
-    for point in gone {
+    for point in unpinned {
         if let Err(error) = db.merge_at(&point).boxed().await {
-            stay.push(error.to_string());
+            merge_failures.push(error.to_string());
         }
     }
-    Ok(stay)
+    Ok(merge_failures)
 }
 
 /// The error for a split of rows that are ordered by their hidden row id.

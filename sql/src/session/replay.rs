@@ -43,23 +43,23 @@ pub(crate) struct ReplayLog {
 }
 
 enum Step {
-    Statement(Done),
+    Statement(ReplayStatement),
     /// The savepoint of that number was set.
     Savepoint(u64),
 }
 
 /// An executed query or write.
-struct Done {
-    what: StepKind,
+struct ReplayStatement {
+    what: ReplaySource,
     params: Arc<[Datum]>,
     /// The variables at the time of execution.
-    values: Arc<Values>,
+    settings: Arc<Values>,
     /// Microseconds since 1970 at its start.
     time: i64,
     result_digest: Arc<ResultDigest>,
 }
 
-enum StepKind {
+enum ReplaySource {
     Text(Arc<str>),
     Prepared(Arc<Prepared>),
 }
@@ -176,7 +176,7 @@ impl ReplayLog {
     }
 
     /// Whether the log covers all `statements` of the transaction.
-    fn is_whole(&self, statements: u32) -> bool {
+    fn covers_all(&self, statements: u32) -> bool {
         self.statements > 0 && self.statements == statements && self.steps.len() <= STEPS_MAX
     }
 }
@@ -204,13 +204,13 @@ impl Session {
         };
         let result_digest = Arc::new(ResultDigest::default());
         log.statements += 1;
-        log.steps.push(Step::Statement(Done {
+        log.steps.push(Step::Statement(ReplayStatement {
             what: match work {
-                Work::Fresh(_) => StepKind::Text(Arc::clone(text)),
-                Work::Prepared(prepared) => StepKind::Prepared(Arc::clone(prepared)),
+                Work::Unprepared(_) => ReplaySource::Text(Arc::clone(text)),
+                Work::Prepared(prepared) => ReplaySource::Prepared(Arc::clone(prepared)),
             },
             params,
-            values: Arc::clone(values),
+            settings: Arc::clone(values),
             time,
             result_digest: Arc::clone(&result_digest),
         }));
@@ -251,18 +251,18 @@ impl Session {
         attempt: u32,
     ) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
-            let settles = self.may_succeed_on_retry(&conflict);
-            let Some(tx) = self.transaction.as_mut().filter(|_| settles) else {
+            let is_retryable = self.may_succeed_on_retry(&conflict);
+            let Some(tx) = self.transaction.as_mut().filter(|_| is_retryable) else {
                 return Err(conflict);
             };
-            let whole = |log: &ReplayLog| log.is_whole(tx.statements);
+            let whole = |log: &ReplayLog| log.covers_all(tx.statements);
             let Some(log) = tx.replay_log.take().filter(whole) else {
                 return Err(conflict);
             };
             let mut last = None;
             for attempt in attempt..REPLAYS_MAX {
                 self.restart_work(last.as_ref().unwrap_or(&conflict));
-                self.pause(attempt).await?;
+                self.back_off(attempt).await?;
                 match self.repeat(&log).await {
                     Ok(true) => {
                         self.transaction().replay_log = Some(log);
@@ -299,20 +299,20 @@ impl Session {
         same
     }
 
-    async fn repeat_one(&mut self, done: &Done) -> Result<bool, SqlError> {
+    async fn repeat_one(&mut self, done: &ReplayStatement) -> Result<bool, SqlError> {
         let result_digest = done.result_digest.0.lock().clone();
         if !result_digest.ended {
             return Ok(false);
         }
-        self.replayed_settings = Some(Arc::clone(&done.values));
+        self.replayed_settings = Some(Arc::clone(&done.settings));
         self.statement_time = done.time;
         let params = Arc::clone(&done.params);
         let outcome = match &done.what {
-            StepKind::Prepared(prepared) => {
+            ReplaySource::Prepared(prepared) => {
                 let work = Work::Prepared(Arc::clone(prepared));
                 self.run_with_retries(&work, params, false).await?
             }
-            StepKind::Text(text) => {
+            ReplaySource::Text(text) => {
                 let parsed = parse::split(text)?;
                 // COPY and cursors run queries too.
                 let [one] = parsed.as_slice() else {
@@ -321,7 +321,7 @@ impl Session {
                 if !is_bindable(&one.statement) {
                     return Ok(false);
                 }
-                let work = Work::Fresh(&one.statement);
+                let work = Work::Unprepared(&one.statement);
                 self.run_with_retries(&work, params, false).await?
             }
         };

@@ -50,7 +50,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub(crate) enum Work<'a> {
     /// An unprepared statement, bound at execution.
-    Fresh(&'a Statement),
+    Unprepared(&'a Statement),
     /// A prepared one.
     Prepared(Arc<Prepared>),
 }
@@ -59,10 +59,10 @@ impl Work<'_> {
     /// The work for `statement`, nested in this DECLARE or EXPLAIN.
     pub(super) fn inner<'s>(&self, statement: &'s Statement) -> Work<'s> {
         let prepared = match self {
-            Self::Fresh(_) => None,
+            Self::Unprepared(_) => None,
             Self::Prepared(prepared) => prepared.inner.clone(),
         };
-        prepared.map_or(Work::Fresh(statement), Work::Prepared)
+        prepared.map_or(Work::Unprepared(statement), Work::Prepared)
     }
 
     pub(super) fn bound(
@@ -71,7 +71,7 @@ impl Work<'_> {
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<BoundExecutable, SqlError> {
         match self {
-            Self::Fresh(statement) => runner.bind(catalog, statement, &[]),
+            Self::Unprepared(statement) => runner.bind(catalog, statement, &[]),
             Self::Prepared(prepared) => prepared.bound(runner, catalog),
         }
     }
@@ -132,7 +132,7 @@ impl Session {
     pub fn split(&mut self, sql: &str) -> Result<Vec<Parsed>, SqlError> {
         self.begin_bounds();
         self.show_active(sql, now_micros());
-        let statements = self.bounds().watch(|| parse::split(sql))?;
+        let statements = self.bounds().sync_scope(|| parse::split(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
         }
@@ -145,20 +145,20 @@ impl Session {
         self.note_start(statement);
         self.text = Arc::clone(&statement.text);
         self.has_open_readers = self.has_open_portals(None);
-        let alone = last
+        let is_whole_txn = last
             && self
                 .transaction
                 .as_ref()
                 .is_none_or(|t| !t.block && t.statements == 0);
-        let work = Work::Fresh(&statement.statement);
-        let past = match statement.as_of {
+        let work = Work::Unprepared(&statement.statement);
+        let as_of_applied = match statement.as_of {
             Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
             None => Ok(()),
         };
-        let result = match past {
+        let result = match as_of_applied {
             Ok(()) => {
                 let bounds = self.bounds();
-                let done = self.dispatch(&statement.statement, work, Arc::from([]), alone);
+                let done = self.dispatch(&statement.statement, work, Arc::from([]), is_whole_txn);
                 bounds.watched(Box::pin(done)).await
             }
             Err(error) => Err(error),
@@ -298,7 +298,7 @@ impl Session {
     }
 
     /// Clears the deadline: a cursor's rows are subject to the timeouts of the statements that fetch them.
-    pub(crate) fn without_deadline(&mut self) {
+    pub(crate) fn clear_deadline(&mut self) {
         self.deadline = None;
     }
 
@@ -322,14 +322,14 @@ impl Session {
         let source_as_of = self.source_as_of;
         let tx = self.transaction();
         if tx.statements == 0 && !tx.block {
-            tx.time = statement_time;
+            tx.start_time = statement_time;
         }
         Runner {
             shared,
             txn,
             values,
             bounds,
-            transaction_time: tx.time,
+            transaction_time: tx.start_time,
             statement_time,
             isolation: tx.isolation,
             read_only: tx.read_only,
@@ -388,7 +388,7 @@ impl Session {
     }
 
     /// Backs off exponentially, with jitter, before the next attempt.
-    pub(super) async fn pause(&mut self, attempt: u32) -> Result<(), SqlError> {
+    pub(super) async fn back_off(&mut self, attempt: u32) -> Result<(), SqlError> {
         if attempt < 2 {
             tokio::task::yield_now().await;
             return Ok(());
@@ -406,24 +406,24 @@ impl Session {
             .await
     }
 
-    /// Runs a query or a write. `alone` means that the statement is the whole transaction and the client has
+    /// Runs a query or a write. `is_whole_txn` means that the statement is the whole transaction and the client has
     /// seen no results, so a write commits at once.
     pub(crate) async fn run_bound(
         &mut self,
         work: &Work<'_>,
         params: Arc<[Datum]>,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let mut attempt = 0;
         loop {
             match self
-                .run_with_retries(work, Arc::clone(&params), alone)
+                .run_with_retries(work, Arc::clone(&params), is_whole_txn)
                 .await
             {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) if self.may_restart(&error, attempt) => {
                     self.restart_work(&error);
-                    self.pause(attempt).await?;
+                    self.back_off(attempt).await?;
                 }
                 Err(error) => self.replay(error, attempt).await?,
             }
@@ -436,13 +436,16 @@ impl Session {
         &mut self,
         work: &Work<'_>,
         params: Arc<[Datum]>,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        let asked = self.shared.advisory.call_count();
+        let advisory_calls = self.shared.advisory.call_count();
         for _ in 0..RERUNS_MAX {
-            match self.try_bound(work, Arc::clone(&params), alone).await {
+            match self
+                .try_bound(work, Arc::clone(&params), is_whole_txn)
+                .await
+            {
                 Err(error) if exec::is_rerun(&error) => {
-                    self.shared.advisory.begin_retry(asked);
+                    self.shared.advisory.begin_retry(advisory_calls);
                     self.bounds().check()?;
                 }
                 other => return other,
@@ -456,14 +459,14 @@ impl Session {
         &mut self,
         work: &Work<'_>,
         params: Arc<[Datum]>,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let (txn, catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let mut bound = work.bound(&runner, &catalog)?;
         if bound.is_long && scheduling::is_on_session_thread() {
-            scheduling::leave().await;
+            scheduling::move_to_pool().await;
             // Rebind on the long-statement pool, where its constants are folded.
             bound = work.bound(&runner, &catalog)?;
         }
@@ -472,9 +475,9 @@ impl Session {
             dependencies,
             ..
         } = bound;
-        let writes = bound.written().is_some();
-        if runner.read_only && bound.written().is_some_and(|t| t.schema != TEMPORARY) {
-            return Err(read_only(match bound.statement {
+        let writes = bound.target_table().is_some();
+        if runner.read_only && bound.target_table().is_some_and(|t| t.schema != TEMPORARY) {
+            return Err(read_only_error(match bound.statement {
                 BoundStatement::Insert(_) => "INSERT",
                 BoundStatement::Update(_) => "UPDATE",
                 _ => "DELETE",
@@ -484,7 +487,7 @@ impl Session {
             && runner.read_only
             && query.takes_locks
         {
-            return Err(read_only("SELECT FOR UPDATE"));
+            return Err(read_only_error("SELECT FOR UPDATE"));
         }
         if writes {
             self.shared.catalog.require_unchanged(&runner.txn);
@@ -493,13 +496,13 @@ impl Session {
             runner.txn.depend_on(rows);
         }
         let context = runner.context(&catalog, Arc::clone(&params));
-        if self.shared.engine.db.has_others()
-            && let Some(asked) = self.prefetch(&bound, &context, &runner)
+        if self.shared.engine.db.has_peers()
+            && let Some(prefetch) = self.prefetch(&bound, &context, &runner)
         {
-            bounds.run(asked.map(Ok).boxed()).await?;
+            bounds.run(prefetch.map(Ok).boxed()).await?;
         }
         let mut outcome = bounds.run(Box::pin(exec::execute(&bound, context))).await?;
-        if writes && alone {
+        if writes && is_whole_txn {
             // A failure leaves no transaction, and the statement may be run again.
             self.transaction().replay_log = None;
             self.commit_work().await?;
@@ -528,15 +531,15 @@ impl Session {
     pub(crate) async fn run_ddl(
         &mut self,
         statement: &SchemaChange,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let mut attempt = 0;
         loop {
-            match self.try_ddl(statement, alone).await {
+            match self.try_ddl(statement, is_whole_txn).await {
                 Ok(tag) => return Ok(Outcome::Done(tag)),
                 Err(error) if self.may_restart(&error, attempt) => {
                     self.restart_work(&error);
-                    self.pause(attempt).await?;
+                    self.back_off(attempt).await?;
                 }
                 Err(error) => return Err(error),
             }
@@ -544,7 +547,11 @@ impl Session {
         }
     }
 
-    async fn try_ddl(&mut self, statement: &SchemaChange, alone: bool) -> Result<String, SqlError> {
+    async fn try_ddl(
+        &mut self,
+        statement: &SchemaChange,
+        is_whole_txn: bool,
+    ) -> Result<String, SqlError> {
         let (txn, mut catalog) = self.begin_work().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
@@ -561,7 +568,7 @@ impl Session {
             tx.catalog = Some(catalog);
             tx.has_changed_catalog = true;
         }
-        if alone {
+        if is_whole_txn {
             let tx = self.transaction();
             (tx.statements, tx.replay_log) = (0, None);
             self.commit_work().await?;
@@ -598,7 +605,7 @@ impl Session {
     }
 
     /// The declared parameter types, with `unknown` left to be inferred.
-    pub(crate) fn declared(types: &[Oid]) -> Vec<Oid> {
+    pub(crate) fn declared_param_types(types: &[Oid]) -> Vec<Oid> {
         types
             .iter()
             .map(|t| if *t == Oid::UNKNOWN { Oid::INVALID } else { *t })
@@ -621,7 +628,7 @@ impl Session {
 }
 
 /// `25006`.
-pub(crate) fn read_only(what: &str) -> SqlError {
+pub(crate) fn read_only_error(what: &str) -> SqlError {
     SqlError::new(
         SqlState::READ_ONLY_SQL_TRANSACTION,
         format!("cannot execute {what} in a read-only transaction"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::prepared::Prepared;
-use super::state::{Session, Work, read_only};
+use super::state::{Session, Work, read_only_error};
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
 use crate::engine::run::ReadyRows;
@@ -18,7 +18,7 @@ use crate::result::{Outcome, RowsTag};
 use crate::scheduling;
 use crate::settings::table::VARIABLES;
 use crate::settings::variables;
-use crate::settings::variables::set_text;
+use crate::settings::variables::join_set_values;
 use crate::types::{Datum, Oid, PgType};
 
 /// A text result column with no source table.
@@ -41,18 +41,18 @@ impl Session {
         statement: &Statement,
         work: Work<'_>,
         params: Arc<[Datum]>,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         self.check_not_failed(statement)?;
         if statement.class() == StatementClass::Long {
-            scheduling::leave().await;
+            scheduling::move_to_pool().await;
         }
         match statement {
             Statement::Query(..)
             | Statement::Insert(..)
             | Statement::Update(..)
-            | Statement::Delete(..) => self.run_bound(&work, params, alone).await,
-            Statement::Ddl(change) => self.change_schema(change, alone).await,
+            | Statement::Delete(..) => self.run_bound(&work, params, is_whole_txn).await,
+            Statement::Ddl(change) => self.change_schema(change, is_whole_txn).await,
             Statement::Empty => Ok(Outcome::Empty),
             Statement::Begin(modes, tag) => {
                 self.begin_block(modes)?;
@@ -88,26 +88,26 @@ impl Session {
             Statement::Reset(name) => self.reset(name.as_deref()),
             Statement::Show(name) => self.show(name),
             Statement::Prepare(prepare) => self.prepare_sql(prepare).await,
-            Statement::Execute(execute) => self.execute_sql(execute, alone).await,
+            Statement::Execute(execute) => self.execute_sql(execute, is_whole_txn).await,
             Statement::Deallocate(name) => self.deallocate(name.as_deref()),
             Statement::Declare(declare) => self.declare(declare, &work, params).await,
             Statement::Fetch(fetch) => self.fetch(fetch).await,
             Statement::Close(name) => self.close_cursor(name.as_deref()),
-            Statement::Copy(copy) => self.copy(copy, alone).await,
+            Statement::Copy(copy) => self.copy(copy, is_whole_txn).await,
             Statement::Explain(explain) => self.explain(explain, &work, params).await,
             Statement::Maintenance(statement) => self.maintain(statement).await,
             Statement::SplitAt(split) => self.split_at(split).await,
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Unlisten(_) => done("UNLISTEN"),
-            Statement::CreateFirstRole => Err(SqlError::new(
+            Statement::CreatePostgresRole => Err(SqlError::new(
                 SqlState::DUPLICATE_OBJECT,
                 "role \"postgres\" already exists",
             )),
             Statement::CreateStatementsExtension { if_not_exists } => {
                 self.create_statements_extension(*if_not_exists)
             }
-            Statement::KeepFirstRole => done("ALTER ROLE"),
+            Statement::AlterPostgresRole => done("ALTER ROLE"),
             Statement::Checkpoint => done("CHECKPOINT"),
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
             Statement::Notify(..) => Err(SqlError::unsupported("NOTIFY")),
@@ -118,7 +118,7 @@ impl Session {
     async fn change_schema(
         &mut self,
         statement: &SchemaChange,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let name = statement.name();
         let is_read_only = match &self.transaction {
@@ -126,14 +126,14 @@ impl Session {
             None => self.shared.values().read_only,
         };
         if is_read_only {
-            return Err(read_only(name));
+            return Err(read_only_error(name));
         }
         if let SchemaChange::Database(database, command) = statement {
             self.prepare_database_command(database, command, name)
                 .boxed()
                 .await?;
         }
-        self.run_ddl(statement, alone).await
+        self.run_ddl(statement, is_whole_txn).await
     }
 
     /// The result columns of a utility statement.
@@ -142,7 +142,7 @@ impl Session {
             Statement::Show(name) => Some(show_columns(name)),
             Statement::Explain(_) => Some(Arc::from([text_column("QUERY PLAN")])),
             Statement::Execute(e) => self.statements.get(&e.name).and_then(|p| p.output.clone()),
-            Statement::Fetch(f) if !f.moves => {
+            Statement::Fetch(f) if !f.is_move => {
                 self.cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns))
             }
             _ => None,
@@ -160,7 +160,7 @@ impl Session {
         }
         let value = match &set.values {
             None => None,
-            Some(values) => set_text(name, values)?,
+            Some(values) => join_set_values(name, values)?,
         };
         match (name, value.as_deref()) {
             ("transaction_isolation" | "transaction_read_only", Some(value)) => {
@@ -253,7 +253,11 @@ impl Session {
         done("PREPARE")
     }
 
-    async fn execute_sql(&mut self, execute: &Execute, alone: bool) -> Result<Outcome, SqlError> {
+    async fn execute_sql(
+        &mut self,
+        execute: &Execute,
+        is_whole_txn: bool,
+    ) -> Result<Outcome, SqlError> {
         let prepared = self.statement_named(&execute.name)?;
         if prepared.params.len() != execute.args.len() {
             return Err(SqlError::new(
@@ -274,7 +278,13 @@ impl Session {
         if let Statement::Execute(_) = &parsed.statement {
             return Err(SqlError::unsupported("EXECUTE of an EXECUTE"));
         }
-        Box::pin(self.dispatch(&parsed.statement, Work::Prepared(prepared), params, alone)).await
+        Box::pin(self.dispatch(
+            &parsed.statement,
+            Work::Prepared(prepared),
+            params,
+            is_whole_txn,
+        ))
+        .await
     }
 
     /// Evaluates the arguments of EXECUTE.
@@ -337,7 +347,7 @@ impl Session {
     }
 
     async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
-        self.inside_block("LOCK TABLE")?;
+        self.require_block("LOCK TABLE")?;
         for name in &lock.tables {
             self.table_named(name).await?;
         }
@@ -355,7 +365,7 @@ impl Session {
     async fn discard(&mut self, what: DiscardWhat) -> Result<Outcome, SqlError> {
         match what {
             DiscardWhat::All => {
-                self.outside_block("DISCARD ALL")?;
+                self.require_no_block("DISCARD ALL")?;
                 self.rollback_work().await;
                 self.shared.temporary.discard();
                 self.portals.clear();
@@ -418,7 +428,7 @@ fn transaction_mode(
     let Some(variable) = variables::find(name) else {
         return Err(variables::unrecognized(name));
     };
-    let value = variables::check(variable, value)?;
+    let value = variables::canonicalize(variable, value)?;
     let mut modes = TransactionModes::default();
     if name == "transaction_read_only" {
         modes.read_only = Some(value == "on");

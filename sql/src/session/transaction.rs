@@ -37,7 +37,7 @@ pub(crate) struct Transaction {
     /// The KV transaction, begun by the first statement that needs it.
     pub(crate) txn: Option<Txn>,
     /// The previous attempt, whose locks the next attempt inherits.
-    before: Option<Txn>,
+    previous_attempt: Option<Txn>,
     /// Opened by BEGIN.
     pub(crate) block: bool,
     /// A statement of the block has failed.
@@ -53,7 +53,7 @@ pub(crate) struct Transaction {
     /// A snapshot imported from another transaction; writes are allowed.
     snapshot: Option<Timestamp>,
     /// Microseconds since 1970 at its start.
-    pub(crate) time: i64,
+    pub(crate) start_time: i64,
     /// Statements that have run in it.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
@@ -73,7 +73,7 @@ fn level(isolation: Isolation) -> IsolationLevel {
 }
 
 /// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
-type Next = (TransactionModes, Option<Timestamp>);
+type ChainedModes = (TransactionModes, Option<Timestamp>);
 
 fn not_in_block(what: &str) -> SqlError {
     SqlError::new(
@@ -98,7 +98,10 @@ impl Transaction {
 
     /// Rolls the store's transaction back.
     fn roll_back(&mut self) {
-        for txn in [self.txn.take(), self.before.take()].into_iter().flatten() {
+        for txn in [self.txn.take(), self.previous_attempt.take()]
+            .into_iter()
+            .flatten()
+        {
             txn.rollback();
         }
     }
@@ -106,7 +109,7 @@ impl Transaction {
     /// Imports another transaction's snapshot. Must precede the first statement.
     pub(super) fn import_snapshot(&mut self, at: Timestamp) {
         if self.read_only {
-            return self.read_at(at);
+            return self.set_as_of(at);
         }
         // No replay: a new timestamp would not be the imported snapshot.
         (self.snapshot, self.replay_log) = (Some(at), None);
@@ -114,7 +117,7 @@ impl Transaction {
     }
 
     /// Makes the transaction read-only as of `at`. Must precede the first statement.
-    pub(super) fn read_at(&mut self, at: Timestamp) {
+    pub(super) fn set_as_of(&mut self, at: Timestamp) {
         (self.as_of, self.read_only, self.replay_log) = (Some(at), true, None);
         (self.txn, self.catalog) = (None, None);
     }
@@ -129,7 +132,7 @@ impl Session {
             let values = settings.current();
             Transaction {
                 txn: None,
-                before: None,
+                previous_attempt: None,
                 block: false,
                 failed: false,
                 catalog: None,
@@ -138,7 +141,7 @@ impl Session {
                 read_only: values.read_only,
                 as_of: None,
                 snapshot: None,
-                time: now_micros(),
+                start_time: now_micros(),
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
                 savepoints_set: 0,
@@ -177,7 +180,7 @@ impl Session {
                     session,
                     ..TxnOptions::default()
                 };
-                let txn = match tx.before.take() {
+                let txn = match tx.previous_attempt.take() {
                     Some(before) => before.begin_retry().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
@@ -194,9 +197,11 @@ impl Session {
             }
         }
         // The snapshot may have advanced past changes to tables that the transaction has not used yet.
-        let moves = tx.isolation != IsolationLevel::RepeatableRead;
+        let snapshot_may_advance = tx.isolation != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
-            Some(catalog) if !fresh && (tx.has_changed_catalog || !moves) => Arc::clone(catalog),
+            Some(catalog) if !fresh && (tx.has_changed_catalog || !snapshot_may_advance) => {
+                Arc::clone(catalog)
+            }
             _ => shared.load_catalog(&txn).await?,
         };
         let catalog = shared.temporary.merge(catalog, &txn).await?;
@@ -218,8 +223,8 @@ impl Session {
             for entry in &mut tx.savepoints {
                 entry.point = None;
             }
-            tx.before = tx.before.take().or(tx.txn.take());
-            if !keeps_locks && let Some(before) = tx.before.take() {
+            tx.previous_attempt = tx.previous_attempt.take().or(tx.txn.take());
+            if !keeps_locks && let Some(before) = tx.previous_attempt.take() {
                 before.rollback();
             }
         }
@@ -391,7 +396,11 @@ impl Session {
         Ok("ROLLBACK".to_owned())
     }
 
-    fn end_of_block(&mut self, what: &str, chain: bool) -> Result<(Option<Next>, bool), SqlError> {
+    fn end_of_block(
+        &mut self,
+        what: &str,
+        chain: bool,
+    ) -> Result<(Option<ChainedModes>, bool), SqlError> {
         let Some(tx) = self.transaction.as_ref().filter(|t| t.block) else {
             if chain {
                 return Err(not_in_block(&format!("{what} AND CHAIN")));
@@ -414,11 +423,11 @@ impl Session {
         Ok((chain.then_some((modes, tx.as_of)), tx.failed))
     }
 
-    fn chain(&mut self, next: Option<Next>) -> Result<(), SqlError> {
+    fn chain(&mut self, next: Option<ChainedModes>) -> Result<(), SqlError> {
         if let Some((modes, as_of)) = next {
             self.begin_block(&modes)?;
             if let Some(at) = as_of {
-                self.transaction().read_at(at);
+                self.transaction().set_as_of(at);
             }
         }
         Ok(())
@@ -460,7 +469,7 @@ impl Session {
         let (txn, _) = self.begin_work().await?;
         txn.depend_on(&[]);
         let settings = self.shared.settings.lock().save();
-        let advisory = self.shared.advisory.in_transaction();
+        let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();
         let tx = self.transaction();
         tx.savepoints_set += 1;
@@ -558,7 +567,7 @@ impl Session {
     }
 
     /// Refuses statements that cannot run inside a block.
-    pub(crate) fn outside_block(&self, what: &str) -> Result<(), SqlError> {
+    pub(crate) fn require_no_block(&self, what: &str) -> Result<(), SqlError> {
         if self.in_block() {
             return Err(SqlError::new(
                 SqlState::ACTIVE_SQL_TRANSACTION,
@@ -569,7 +578,7 @@ impl Session {
     }
 
     /// Refuses statements that make sense only inside a block.
-    pub(crate) fn inside_block(&self, what: &str) -> Result<(), SqlError> {
+    pub(crate) fn require_block(&self, what: &str) -> Result<(), SqlError> {
         if self.in_block() {
             Ok(())
         } else {

@@ -264,7 +264,7 @@ impl Settings {
             Changeable::Reload => return Err(fixed("changed now")),
         }
         let canonical = match value {
-            Some(value) => variables::check(variable, value)?,
+            Some(value) => variables::canonicalize(variable, value)?,
             None => self
                 .start
                 .value(variable.name)

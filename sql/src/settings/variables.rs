@@ -196,7 +196,7 @@ fn parse_number(variable: &Variable, value: &str) -> Result<f64, SqlError> {
 }
 
 /// Checks a value and brings it to its canonical form (numbers in the variable's unit).
-pub(crate) fn check(variable: &Variable, value: &str) -> Result<String, SqlError> {
+pub(crate) fn canonicalize(variable: &Variable, value: &str) -> Result<String, SqlError> {
     let out_of_range = |shown: String, min: String, max: String| {
         let unit = if variable.unit.is_empty() {
             String::new()
@@ -433,7 +433,7 @@ pub(crate) fn quote_name(name: &str) -> String {
 }
 
 /// The values of SET as one text; `None` resets.
-pub(crate) fn set_text(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
+pub(crate) fn join_set_values(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
     let list = matches!(name, "search_path" | "datestyle" | "temp_tablespaces");
     match values {
         [SetValue::Word(word)] if word == "default" => Ok(None),
@@ -493,7 +493,7 @@ mod tests {
 
     fn set(name: &str, value: &str) -> Result<String, String> {
         let variable = find(name).ok_or("no variable")?;
-        check(variable, value)
+        canonicalize(variable, value)
             .map(|v| show(variable, &v))
             .map_err(|e| e.to_string())
     }
@@ -510,7 +510,7 @@ mod tests {
         for variable in VARIABLES {
             assert!(find(variable.name).is_some());
             assert!(
-                check(variable, variable.default).is_ok(),
+                canonicalize(variable, variable.default).is_ok(),
                 "{}",
                 variable.name
             );

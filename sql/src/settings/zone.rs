@@ -2,7 +2,7 @@
 
 use crate::types::datetime::Zone;
 
-/// Parses a time zone: hours east of UTC, or a name that [`Zone::full_name`] accepts.
+/// Parses a time zone: hours east of UTC, or a name that [`Zone::from_full_name`] accepts.
 #[expect(clippy::cast_possible_truncation, reason = "the hours are bounded")]
 pub(crate) fn parse(text: &str) -> Option<Zone> {
     let text = text.trim();
@@ -12,7 +12,7 @@ pub(crate) fn parse(text: &str) -> Option<Zone> {
     if text.eq_ignore_ascii_case("z") {
         return Some(Zone::Named(chrono_tz::UTC));
     }
-    Zone::full_name(text)
+    Zone::from_full_name(text)
 }
 
 /// The zone as SHOW prints it.

@@ -39,7 +39,7 @@ fn decode_column(
             .collect::<Result<Vec<_>, _>>()?;
         return Ok(Arc::new(arrow::array::Int64Array::from(ids)));
     };
-    let stored = layout.slot(position).ok_or_else(damaged)?.stored;
+    let stored = layout.slot(position).ok_or_else(damaged)?.representation;
     let mut missing_bytes = Vec::new();
     let missing = match layout.missing(slot) {
         None | Some(Datum::Null) => None,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{Layout, key};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::types::registry::registry;
-use crate::types::testing::Fixed;
+use crate::types::testing::FixedContext;
 use crate::types::{ArrayValue, Datum, Oid, PgType, reference};
 
 const VALUES: &[(&str, &str)] = &[
@@ -41,7 +41,7 @@ fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
     for (name, text) in VALUES {
         let oid = registry().type_named(name).unwrap_or(Oid(1).to_enum());
-        let value = reference::parse_value(text, PgType::new(oid), &Fixed::UTC).unwrap();
+        let value = reference::parse_value(text, PgType::new(oid), &FixedContext::UTC).unwrap();
         let array = ArrayValue::vector(oid, vec![value.clone(), Datum::Null]);
         let row = [value, Datum::Null, Datum::Array(Arc::new(array))];
         let types = [oid, oid, registry().array_of(oid).unwrap()];
@@ -54,7 +54,7 @@ fn encodings_are_as_pinned() {
             storage: 7,
             ..TableDesc::default()
         };
-        let layout = Layout::new(&table, &Fixed::UTC).unwrap();
+        let layout = Layout::new(&table, &FixedContext::UTC).unwrap();
         samples.add(&format!("{name} row"), layout.encode(&row).unwrap());
         samples.add(&format!("{name} key"), key::row_key(&table, &row).unwrap());
         let mut descending = Vec::new();

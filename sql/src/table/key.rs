@@ -159,7 +159,7 @@ pub fn is_primary(index: &IndexDesc) -> bool {
 
 /// Whether this row's index key omits the row key, so that a duplicate collides with it and violates the
 /// index.
-pub fn is_exclusive(index: &IndexDesc, row: &[Datum]) -> bool {
+pub fn omits_row_key(index: &IndexDesc, row: &[Datum]) -> bool {
     !index.deferral.is_deferrable() && must_be_unique(index, row)
 }
 
@@ -194,11 +194,11 @@ pub fn index_entry(
     row_key: &[u8],
 ) -> Result<(Key, Value), SqlError> {
     let mut key = index_prefix(table, index, row)?;
-    let own = row_key.get(PREFIX_LEN..).unwrap_or_default();
-    if !is_exclusive(index, row) {
-        key.extend_from_slice(own);
+    let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();
+    if !omits_row_key(index, row) {
+        key.extend_from_slice(row_key_suffix);
     }
-    Ok((Bytes::from(key), Bytes::copy_from_slice(own)))
+    Ok((Bytes::from(key), Bytes::copy_from_slice(row_key_suffix)))
 }
 
 /// The key of the row that an index entry's value points to.

@@ -30,7 +30,7 @@ const ROW_ID: u8 = 0x20;
 #[derive(Clone, Debug)]
 pub struct Slot {
     /// How the value is stored.
-    pub stored: Representation,
+    pub representation: Representation,
     /// Its fixed offset, or its number among the variable columns.
     at: usize,
     /// The value in rows that have no such slot.
@@ -97,7 +97,7 @@ impl Layout {
                 None => Datum::Null,
             };
             slots.push(Slot {
-                stored,
+                representation: stored,
                 at,
                 missing,
             });
@@ -150,9 +150,9 @@ impl Layout {
             out.push(bits);
         }
         for (slot, value) in self.slots.iter().zip(&by_slot) {
-            match slot.stored.width() {
+            match slot.representation.width() {
                 Some(width) if value.is_null() => out.resize(out.len() + width, 0),
-                Some(_) => slot.stored.append(value, &mut out)?,
+                Some(_) => slot.representation.append(value, &mut out)?,
                 None => {}
             }
         }
@@ -161,9 +161,9 @@ impl Layout {
         }
         let (mut ends, mut data) = (Vec::with_capacity(variable), Vec::new());
         for (slot, value) in self.slots.iter().zip(&by_slot) {
-            if slot.stored.width().is_none() {
+            if slot.representation.width().is_none() {
                 if !value.is_null() {
-                    slot.stored.append(value, &mut data)?;
+                    slot.representation.append(value, &mut data)?;
                 }
                 ends.push(data.len());
             }
@@ -250,7 +250,7 @@ impl Layout {
         if row.is_null(slot) {
             return Ok(Field::Null);
         }
-        let bytes = match desc.stored.width() {
+        let bytes = match desc.representation.width() {
             Some(width) => {
                 let from = row.fixed + desc.at;
                 row.bytes.get(from..from + width)
@@ -265,7 +265,7 @@ impl Layout {
             }
         };
         bytes
-            .map(|b| Field::Bytes(desc.stored, b))
+            .map(|b| Field::Bytes(desc.representation, b))
             .ok_or_else(damaged)
     }
 

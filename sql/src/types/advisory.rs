@@ -8,7 +8,7 @@ pub struct AdvisoryLock {
     /// `objid`: the second of two numbers, or the lower half of one.
     pub object: u32,
     /// `objsubid`: 1 for one number, 2 for two.
-    pub numbers: u8,
+    pub key_count: u8,
 }
 
 /// An advisory lock request.

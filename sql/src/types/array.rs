@@ -126,7 +126,7 @@ impl ArrayValue {
 
     /// The element type, given the array type `ty`. A function that builds an all-NULL array cannot infer it
     /// from the elements.
-    pub(super) fn element_in(&self, ty: Oid) -> Oid {
+    pub(super) fn element_type(&self, ty: Oid) -> Oid {
         registry().element_of(ty).unwrap_or(self.element)
     }
 

@@ -9,7 +9,7 @@ use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{InterruptCounter, push_escaped};
-use crate::memory_limit::{GrowthCheck, Written};
+use crate::memory_limit::{GrowthCheck, OutputCheck};
 use crate::{interrupt, memory_limit};
 
 const DIMS_MAX: usize = 6;
@@ -54,10 +54,10 @@ pub(super) fn parse(
         lengths: Vec::new(),
         leaf: None,
     };
-    let lower = parser.bounds()?;
+    let declared_bounds = parser.bounds()?;
     parser.space();
     if parser.peek() != Some(b'{') {
-        let detail = if lower.is_empty() {
+        let detail = if declared_bounds.is_empty() {
             "Array value must start with \"{\" or dimension information."
         } else {
             "Array contents must start with \"{\"."
@@ -75,9 +75,9 @@ pub(super) fn parse(
     } else {
         lengths.into_iter().map(|l| (l.unwrap_or(0), 1)).collect()
     };
-    if !lower.is_empty() {
-        if lower.len() != dims.len()
-            || lower
+    if !declared_bounds.is_empty() {
+        if declared_bounds.len() != dims.len()
+            || declared_bounds
                 .iter()
                 .zip(&dims)
                 .any(|((l, u), (n, _))| u - l + 1 != *n)
@@ -87,7 +87,7 @@ pub(super) fn parse(
                 "Specified array dimensions do not match array contents.",
             ));
         }
-        for (dim, (l, _)) in dims.iter_mut().zip(&lower) {
+        for (dim, (l, _)) in dims.iter_mut().zip(&declared_bounds) {
             dim.1 = *l;
         }
     }
@@ -312,7 +312,7 @@ fn write_level(
         return;
     };
     out.push('{');
-    let mut written = Written::to(out);
+    let mut written = OutputCheck::new(out);
     for i in 0..*length {
         written.checkpoint(out);
         if i > 0 {
@@ -405,7 +405,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs {
             // Each level of nesting doubles the quotes.
-            let _reservation = memory_limit::take(text.len() * 4).map_err(interrupt::unwind);
+            let _reservation = memory_limit::reserve(text.len() * 4).map_err(interrupt::unwind);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));
             push_escaped(text, escape, &mut escaped);

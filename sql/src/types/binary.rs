@@ -197,9 +197,9 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
             format!(
                 "binary data has array element type {} ({}) instead of expected {} ({})",
                 sent.0,
-                super::format_type::bare(sent, cx.types()),
+                super::format_type::without_typmod(sent, cx.types()),
                 element.0,
-                super::format_type::bare(element, cx.types())
+                super::format_type::without_typmod(element, cx.types())
             ),
         ));
     }
@@ -280,12 +280,12 @@ pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
         Datum::Other(v) => v.send(types, out),
-        Datum::Array(v) => send_array(v, v.element_in(ty), types, out),
+        Datum::Array(v) => send_array(v, v.element_type(ty), types, out),
         Datum::Record(fields) => {
             out.extend_from_slice(&(fields.len() as i32).to_be_bytes());
             for (ty, value) in fields.iter() {
                 out.extend_from_slice(&ty.0.to_be_bytes());
-                send_counted(value, *ty, types, out);
+                send_with_length(value, *ty, types, out);
             }
         }
     }
@@ -307,7 +307,7 @@ pub(super) fn timestamp(micros: i64) -> i64 {
     }
 }
 
-fn send_counted(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
+fn send_with_length(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     if value.is_null() {
         out.extend_from_slice(&(-1i32).to_be_bytes());
         return;
@@ -331,6 +331,6 @@ fn send_array(array: &ArrayValue, element: Oid, types: &dyn UserTypes, out: &mut
         out.extend_from_slice(&lower.to_be_bytes());
     }
     for item in &array.items {
-        send_counted(item, element, types, out);
+        send_with_length(item, element, types, out);
     }
 }

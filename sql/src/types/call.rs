@@ -45,7 +45,7 @@ fn reserve_result(function: &Function, args: &[Datum]) -> Result<Option<Reservat
         return Ok(None);
     }
     let bytes: usize = args.iter().map(Datum::shallow_memory).sum();
-    memory_limit::take(bytes.saturating_mul(2)).map(Some)
+    memory_limit::reserve(bytes.saturating_mul(2)).map(Some)
 }
 
 /// Size in bytes or elements above which a value warrants a cancellation check.

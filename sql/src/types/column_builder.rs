@@ -24,7 +24,7 @@ pub(crate) type BytesBuilder = ColumnBuilder<BinaryType>;
 /// A column builder that reserves memory before its buffer doubles.
 pub(crate) struct ColumnBuilder<T: ByteArrayType> {
     values: GenericByteBuilder<T>,
-    room: Option<Reservation>,
+    reservation: Option<Reservation>,
 }
 
 impl<T: ByteArrayType> ColumnBuilder<T> {
@@ -32,7 +32,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
     pub(crate) fn new(rows: usize) -> Self {
         Self {
             values: GenericByteBuilder::with_capacity(rows, rows * 16),
-            room: None,
+            reservation: None,
         }
     }
 
@@ -60,8 +60,8 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
             return Err(column_too_large(bytes));
         }
         // The process's memory usage already includes the previous reservation.
-        self.room = None;
-        self.room = Some(memory_limit::take(bytes)?);
+        self.reservation = None;
+        self.reservation = Some(memory_limit::reserve(bytes)?);
         Ok(())
     }
 
@@ -70,7 +70,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
     /// # Errors
     /// Those of [`memory_limit::track_allocation`]: a statement may hold many columns.
     pub(crate) fn finish(mut self) -> Result<ArrayRef, SqlError> {
-        self.room = None;
+        self.reservation = None;
         let bytes = self.values.values_slice().len();
         if bytes >= COUNTED_BYTES_MIN {
             memory_limit::track_allocation(bytes)?;

@@ -38,7 +38,7 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
             utc(*a, *za).cmp(&utc(*b, *zb)).then(zb.cmp(za))
         }
         (D::Timestamp(a), D::Timestamp(b)) | (D::Timestamptz(a), D::Timestamptz(b)) => a.cmp(b),
-        (D::Interval(a), D::Interval(b)) => a.comparable().cmp(&b.comparable()),
+        (D::Interval(a), D::Interval(b)) => a.total_micros().cmp(&b.total_micros()),
         (D::Uuid(a), D::Uuid(b)) => a.cmp(b),
         (D::Other(a), D::Other(b)) => a.bytes().cmp(b.bytes()),
         (D::Array(a), D::Array(b)) => arrays(a, b),

@@ -76,7 +76,7 @@ impl Interval {
     }
 
     /// The length by which intervals compare: a month is 30 days, a day 24 hours.
-    pub fn comparable(self) -> i128 {
+    pub fn total_micros(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * 86_400_000_000
             + i128::from(self.micros)
     }

@@ -17,9 +17,9 @@ const LINEAR_SEARCH_MAX: usize = 8;
 
 /// Caches the element set of an array expression. A clone starts empty.
 #[derive(Debug, Default)]
-pub struct Elements(Mutex<Option<Arc<ElementSet>>>);
+pub struct ElementSetCache(Mutex<Option<Arc<ElementSet>>>);
 
-impl Clone for Elements {
+impl Clone for ElementSetCache {
     fn clone(&self) -> Self {
         Self::default()
     }
@@ -35,7 +35,7 @@ pub struct ElementSet {
     has_null: bool,
 }
 
-impl Elements {
+impl ElementSetCache {
     /// The element set of a constant array expression. `items` returns the constants, or `None`.
     ///
     /// # Errors

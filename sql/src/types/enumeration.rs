@@ -146,7 +146,7 @@ pub(super) fn label<'a>(value: &OtherValue, types: &'a dyn UserTypes) -> Option<
     Some(&values.get(found.ok()?)?.label)
 }
 
-/// The enum that a function is called for; see [`super::registry::Function::takes_type`].
+/// The enum that a function is called for; see [`super::registry::Function::has_type_argument`].
 fn type_argument(args: &[Datum]) -> Result<Oid, SqlError> {
     args.oid(args.len().saturating_sub(1))
 }

@@ -46,7 +46,7 @@ pub(crate) fn check_offset(offset: &Datum) -> Result<(), SqlError> {
         Datum::Float4(v) => *v >= 0.0,
         Datum::Float8(v) => *v >= 0.0,
         Datum::Numeric(v) => !v.is_nan() && v.signum() >= 0,
-        Datum::Interval(v) => v.comparable() >= 0,
+        Datum::Interval(v) => v.total_micros() >= 0,
         other => other.as_i64().is_none_or(|v| v >= 0),
     };
     if valid { Ok(()) } else { Err(invalid_size()) }
@@ -94,7 +94,7 @@ pub(crate) fn in_range(
                     compare(value, &Datum::TimeTz(b.saturating_add(span.micros), *zone))
                 }
                 (Datum::Interval(v), Datum::Interval(b)) => {
-                    v.comparable().cmp(&arith::add(*b, span)?.comparable())
+                    v.total_micros().cmp(&arith::add(*b, span)?.total_micros())
                 }
                 _ => return Err(unsupported()),
             }
@@ -161,12 +161,12 @@ fn numerics(
 #[cfg(test)]
 mod tests {
     use super::super::datetime::Zone;
-    use super::super::testing::Fixed;
+    use super::super::testing::FixedContext;
     use super::super::{Oid, PgType, io};
     use super::*;
 
     fn check(ty: Oid, by: Oid, values: [&str; 3], subtract: bool, less: bool) -> Option<bool> {
-        let cx = Fixed::in_zone(Zone::parse("Europe/Berlin").unwrap());
+        let cx = FixedContext::in_zone(Zone::parse("Europe/Berlin").unwrap());
         let [value, base] = [0, 1].map(|i| io::input(values[i], PgType::new(ty), &cx).unwrap());
         let offset = io::input(values[2], PgType::new(by), &cx).unwrap();
         check_offset(&offset).ok()?;

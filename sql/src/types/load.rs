@@ -283,7 +283,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
                         None => None,
                     };
                     eval.or_else(|| scalars.get(source).copied())
-                        .or_else(|| functions::family(source))
+                        .or_else(|| functions::by_name_pattern(source))
                         .map(|eval| FunctionBody::Scalar {
                             eval,
                             vector: vectors.get(source).copied(),

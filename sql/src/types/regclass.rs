@@ -223,11 +223,11 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         }
         Oid::REGTYPE => {
             if registry().type_info(oid).is_some() {
-                return out.push_str(&super::format_type::bare(oid, cx.types()));
+                return out.push_str(&super::format_type::without_typmod(oid, cx.types()));
             }
         }
         Oid::REGCONFIG => {
-            if let Ok(configuration) = Configuration::numbered(oid) {
+            if let Ok(configuration) = Configuration::by_oid(oid) {
                 return out.push_str(configuration.name);
             }
         }

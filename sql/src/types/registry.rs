@@ -12,7 +12,7 @@ use super::backend::{Backend, Signal};
 use super::datum::Datum;
 use super::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use super::statistics::{StatementFilter, StatementStatistics};
-use super::stored::Stored;
+use super::stored::StoredObject;
 use super::user::{NoUserTypes, UserTypes};
 use crate::error::SqlError;
 
@@ -120,7 +120,7 @@ pub trait EvalContext: Send + Sync {
         Err(SqlError::unsupported("pg_stat_statements_reset here"))
     }
     /// The storage size of an object in one replica.
-    fn stored_bytes(&self, _of: Stored) -> Result<StoredBytes, SqlError> {
+    fn stored_bytes(&self, _of: StoredObject) -> Result<StoredBytes, SqlError> {
         Ok(StoredBytes::default())
     }
     /// Signals a session and waits up to `wait_max` for it to end; false if it does not exist or the wait
@@ -129,7 +129,7 @@ pub trait EvalContext: Send + Sync {
         &self,
         _backend: i32,
         _signal: Signal,
-        _patience: Duration,
+        _wait_max: Duration,
     ) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("a signal to a session here"))
     }
@@ -329,16 +329,16 @@ impl Function {
     }
 
     /// Whether the binder appends the type of the first argument to a call, since that argument may be NULL.
-    pub fn takes_type(&self) -> bool {
+    pub fn has_type_argument(&self) -> bool {
         !self.strict
             && self.args.first() == Some(&Oid::ANYENUM)
             && matches!(self.body, FunctionBody::Scalar { .. })
     }
 
-    /// The arguments of a call without the one of [`Self::takes_type`].
+    /// The arguments of a call without the one of [`Self::has_type_argument`].
     pub fn written_args<'a, T>(&self, args: &'a [T]) -> &'a [T] {
         match args {
-            [written @ .., _] if self.takes_type() => written,
+            [written @ .., _] if self.has_type_argument() => written,
             all => all,
         }
     }

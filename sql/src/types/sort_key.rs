@@ -54,7 +54,7 @@ fn append_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&((-*zone as u32) ^ 0x8000_0000).to_be_bytes());
         }
         Datum::Interval(v) => {
-            out.extend_from_slice(&((v.comparable() as u128) ^ (1 << 127)).to_be_bytes());
+            out.extend_from_slice(&((v.total_micros() as u128) ^ (1 << 127)).to_be_bytes());
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
         Datum::Other(v) => append_bytes(v.bytes(), out),

@@ -1,10 +1,10 @@
-//! [`Stored`]: the objects whose size the catalog reports.
+//! [`StoredObject`]: the objects whose size the catalog reports.
 
 use super::oid::Oid;
 
 /// An object that occupies disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stored {
+pub enum StoredObject {
     /// The rows of a table, or the entries of one of its indexes.
     Index {
         /// The table's storage.

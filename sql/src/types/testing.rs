@@ -8,7 +8,7 @@ use super::registry::{CatalogLookup, EvalContext};
 use crate::error::{SqlError, SqlState};
 
 /// An evaluation context with a fixed clock.
-pub(crate) struct Fixed {
+pub(crate) struct FixedContext {
     pub(crate) zone: Zone,
     /// The relation that every name resolves to, with its name in the schema public.
     pub(crate) relation: Option<(Oid, &'static str)>,
@@ -16,7 +16,7 @@ pub(crate) struct Fixed {
     pub(crate) setting: Option<(&'static str, &'static str)>,
 }
 
-impl Fixed {
+impl FixedContext {
     /// A context in UTC without a relation or setting.
     pub(crate) const UTC: Self = Self::in_zone(Zone::UTC);
 
@@ -30,7 +30,7 @@ impl Fixed {
     }
 }
 
-impl EvalContext for Fixed {
+impl EvalContext for FixedContext {
     fn transaction_time(&self) -> i64 {
         1_700_000_000_123_456
     }
@@ -85,7 +85,7 @@ impl EvalContext for Fixed {
     }
 }
 
-impl CatalogLookup for Fixed {
+impl CatalogLookup for FixedContext {
     fn relation_oid(&self, _: Option<&str>, _: &str) -> Option<Oid> {
         self.relation.map(|(oid, _)| oid)
     }

@@ -65,7 +65,7 @@ impl DB for Session {
         Ok(match &outcome.columns {
             Some(columns) => DBOutput::Rows {
                 types: columns.iter().map(Letter::of).collect(),
-                rows: written(&outcome.rows),
+                rows: format_rows(&outcome.rows),
             },
             None => DBOutput::StatementComplete(outcome.affected()),
         })
@@ -81,7 +81,7 @@ impl DB for Session {
 }
 
 /// Rows in the written form of a case file.
-pub(super) fn written(rows: &[Vec<Option<String>>]) -> Vec<Vec<String>> {
+pub(super) fn format_rows(rows: &[Vec<Option<String>>]) -> Vec<Vec<String>> {
     rows.iter()
         .map(|row| {
             row.iter()

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use sqllogictest::{Condition, Connection, QueryExpect, Record};
 
-use super::database::{Letter, Session, written};
+use super::database::{Letter, Session, format_rows};
 use crate::target::Target;
 use crate::wire::WireError;
 
@@ -35,7 +35,7 @@ pub enum RewriteFailure {
 /// # Errors
 /// When the file is malformed or a session is lost on the way; the file is then unchanged.
 pub fn rewrite(path: &Path, target: &mut Target) -> Result<(), RewriteFailure> {
-    drop(target.fresh()?);
+    drop(target.connect_to_empty()?);
     let records = sqllogictest::parse_file::<Letter>(path)
         .map_err(|error| RewriteFailure::Parse(error.to_string()))?;
     let mut sessions: HashMap<Connection, Session> = HashMap::new();
@@ -100,7 +100,7 @@ fn rewritten(
             None => format!("statement ok\n{sql}\n"),
             Some(columns) => {
                 let letters: String = columns.iter().map(|c| Letter::of(c).0).collect();
-                let mut rows: Vec<Vec<String>> = written(&outcome.rows);
+                let mut rows: Vec<Vec<String>> = format_rows(&outcome.rows);
                 let order = match sort {
                     Some(sqllogictest::SortMode::RowSort) => {
                         rows.sort_unstable();

@@ -22,7 +22,7 @@ pub fn run_cases(
     let mut tally = Tally::default();
     for file in files {
         let name = file.display().to_string();
-        drop(target.fresh()?);
+        drop(target.connect_to_empty()?);
         let mut result = FileResult {
             name,
             ..FileResult::default()

@@ -106,7 +106,7 @@ impl Suite {
             ..FileResult::default()
         };
         let mut losses = 0;
-        let mut client = match target.fresh() {
+        let mut client = match target.connect_to_empty() {
             Ok(client) => Some(client),
             Err(error) => {
                 result.broken = Some(format!("no empty database: {error}"));
@@ -124,7 +124,7 @@ impl Suite {
             if !mark || exclusion == Some(Exclusion::Skip) {
                 continue;
             }
-            let counts = exclusion.is_none() && !record.included && !names_recording(record);
+            let counts = exclusion.is_none() && !record.included && !expects_database_name(record);
             result.counted += usize::from(counts);
             let Some(session) = client.as_mut() else {
                 continue;
@@ -202,7 +202,7 @@ impl Suite {
 }
 
 /// The expected lines hold the name of the database in which they were recorded.
-fn names_recording(record: &Record) -> bool {
+fn expects_database_name(record: &Record) -> bool {
     matches!(&record.kind, Kind::Query { expected, .. }
         if expected.iter().any(|line| line.contains(RECORDING_DATABASE)))
 }

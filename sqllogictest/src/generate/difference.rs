@@ -33,7 +33,7 @@ pub(super) enum Kind {
         message: String,
     },
     /// The session ended.
-    Lost,
+    SessionLost,
 }
 
 /// The result of a comparison.
@@ -42,7 +42,7 @@ pub(super) enum Verdict {
     /// Both answered alike; true where the answer is an error.
     Same(bool),
     /// One of the two refuses the statement as not supported, with this message.
-    Refused(String),
+    Unsupported(String),
     /// One of the two did not end in time.
     Slow,
     Different(Kind),
@@ -57,7 +57,7 @@ pub(super) fn compare(
     let pontoon = match pontoon {
         Ok(answer) => answer,
         Err(WireError::Timeout(_)) => return Verdict::Slow,
-        Err(_) => return Verdict::Different(Kind::Lost),
+        Err(_) => return Verdict::Different(Kind::SessionLost),
     };
     let codes = [&postgres.error, &pontoon.error]
         .map(|error| error.as_ref().map(|error| error.code.clone()));
@@ -66,26 +66,30 @@ pub(super) fn compare(
     }
     if codes.iter().flatten().any(|code| code == NOT_SUPPORTED) {
         let refusal = pontoon.error.as_ref().or(postgres.error.as_ref());
-        return Verdict::Refused(refusal.map(shape).unwrap_or_default());
+        return Verdict::Unsupported(refusal.map(error_template).unwrap_or_default());
     }
     let [expected, found] = codes;
     if expected != found {
         return Verdict::Different(Kind::Error {
             postgres: expected,
             pontoon: found,
-            message: pontoon.error.as_ref().map(shape).unwrap_or_default(),
+            message: pontoon
+                .error
+                .as_ref()
+                .map(error_template)
+                .unwrap_or_default(),
         });
     }
     if expected.is_some() {
         return Verdict::Same(true);
     }
-    match answered(postgres, pontoon, is_ordered) {
+    match result_difference(postgres, pontoon, is_ordered) {
         Some(kind) => Verdict::Different(kind),
         None => Verdict::Same(false),
     }
 }
 
-fn answered(postgres: &Answer, pontoon: &Answer, is_ordered: bool) -> Option<Kind> {
+fn result_difference(postgres: &Answer, pontoon: &Answer, is_ordered: bool) -> Option<Kind> {
     if postgres.parameters != pontoon.parameters {
         return Some(Kind::Parameters);
     }
@@ -116,7 +120,7 @@ fn answered(postgres: &Answer, pontoon: &Answer, is_ordered: bool) -> Option<Kin
 }
 
 /// A message without the names, values and numbers in it.
-fn shape(error: &ServerError) -> String {
+fn error_template(error: &ServerError) -> String {
     let mut out = format!("{} ", error.code);
     let mut quote = None;
     for letter in error.message.chars().take(160) {
@@ -212,7 +216,7 @@ mod tests {
         let verdict = compare(&answer(&[]), Ok(&failed("0A000")), false);
         assert_eq!(
             verdict,
-            Verdict::Refused("0A000 relation … has # faults".to_owned())
+            Verdict::Unsupported("0A000 relation … has # faults".to_owned())
         );
     }
 

@@ -35,7 +35,7 @@ impl Generator<'_> {
     }
 
     /// A random type, most often one that a column in scope has.
-    pub(super) fn near_type(&mut self, is_comparable: bool) -> Type {
+    pub(super) fn type_in_scope(&mut self, is_comparable: bool) -> Type {
         let leaves = self.scopes.last().map(Vec::as_slice).unwrap_or_default();
         let types: Vec<Type> = leaves
             .iter()
@@ -108,7 +108,7 @@ impl Generator<'_> {
         if self.row_budget >= SUBQUERY_ROW_BUDGET_MIN && self.random.chance(30) {
             return self.subquery_predicate(depth);
         }
-        let ty = self.near_type(true);
+        let ty = self.type_in_scope(true);
         let left = self.value(ty, depth).tree;
         let form = match self.random.below(14) {
             0..3 => "({} = {})",
@@ -207,7 +207,7 @@ impl Generator<'_> {
     }
 
     fn subquery_predicate(&mut self, depth: usize) -> Expression {
-        let ty = self.near_type(true);
+        let ty = self.type_in_scope(true);
         let (form, arguments) = match self.random.below(10) {
             0..3 => ("EXISTS ({})", Vec::new()),
             3..5 => ("(NOT EXISTS ({}))", Vec::new()),

@@ -41,7 +41,7 @@ impl Generator<'_> {
     fn right_side(&mut self, left: &Relation, depth: usize) -> (Relation, bool) {
         let is_lateral = depth > 0 && self.random.chance(35);
         let depth = depth.saturating_sub(1);
-        let right = self.for_each_of(left.rows, |generator| {
+        let right = self.with_outer_rows(left.rows, |generator| {
             if !is_lateral {
                 return generator.member(depth);
             }
@@ -56,7 +56,7 @@ impl Generator<'_> {
     fn join(&mut self, left: Relation, depth: usize) -> Relation {
         if self.random.chance(12) && depth > 0 {
             // A join in parentheses on the right side.
-            let right = self.for_each_of(left.rows, |generator| generator.joined(depth - 1));
+            let right = self.with_outer_rows(left.rows, |generator| generator.joined(depth - 1));
             let is_join = right.tree.children().count() > 1;
             let form = if is_join { "({})" } else { "{}" };
             let right = Relation {
@@ -89,7 +89,7 @@ impl Generator<'_> {
         let Some(table) = self.random.pick(tables) else {
             return left;
         };
-        let right = self.target(table);
+        let right = self.aliased_table(table);
         let rows = left.rows.saturating_add(right.rows);
         let keys = key_of(&right).unwrap_or_else(|| key.clone());
         let kind = self
@@ -127,7 +127,7 @@ impl Generator<'_> {
                 let rows = left.rows.saturating_mul(right.rows);
                 self.scopes.push(scope);
                 let further = self
-                    .for_each_of(rows, |generator| generator.predicate(1))
+                    .with_outer_rows(rows, |generator| generator.predicate(1))
                     .tree;
                 self.scopes.pop();
                 match equality {
@@ -249,7 +249,7 @@ impl Generator<'_> {
 
     /// `name AS q1`, with every field named by it.
     pub(super) fn under_alias(&mut self, relation: Relation) -> Relation {
-        let alias = self.name('q');
+        let alias = self.fresh_name('q');
         let fields = relation.fields.into_iter().map(|field| Field {
             expression: Expression {
                 tree: Tree::form(
@@ -287,7 +287,7 @@ impl Generator<'_> {
     }
 
     fn series(&mut self) -> Relation {
-        let alias = self.name('q');
+        let alias = self.fresh_name('q');
         let (call, ty) = self.random.one_of([
             ("generate_series(1, 4)", Type::Int4),
             ("generate_series(3, -1, -2)", Type::Int4),

@@ -24,7 +24,7 @@ pub(super) struct Generator<'a> {
     pub(super) scopes: Vec<Vec<Expression>>,
     /// The outermost scope that may be named: the arguments of an aggregate must not be those of an
     /// outer query alone, or the aggregate belongs to that one.
-    pub(super) floor: usize,
+    pub(super) first_visible_scope: usize,
     /// Rows that a relation may have here.
     pub(super) row_budget: u64,
     /// The types of the statement's parameters; `None` where it has none.
@@ -61,7 +61,7 @@ impl<'a> Generator<'a> {
             tables,
             ctes: Vec::new(),
             scopes: Vec::new(),
-            floor: 0,
+            first_visible_scope: 0,
             row_budget: ROWS_MAX,
             parameters: None,
             names: 0,
@@ -70,13 +70,17 @@ impl<'a> Generator<'a> {
     }
 
     /// A name that the statement does not have yet.
-    pub(super) fn name(&mut self, letter: char) -> String {
+    pub(super) fn fresh_name(&mut self, letter: char) -> String {
         self.names += 1;
         format!("{letter}{}", self.names)
     }
 
     /// Runs `write` to generate an expression that is evaluated for `rows` rows.
-    pub(super) fn for_each_of<T>(&mut self, rows: u64, write: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn with_outer_rows<T>(
+        &mut self,
+        rows: u64,
+        write: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let row_budget = self.row_budget;
         self.row_budget = row_budget / rows.max(1);
         let written = write(self);
@@ -86,10 +90,19 @@ impl<'a> Generator<'a> {
 
     /// A column in scope, or a constant.
     pub(super) fn leaf(&mut self, ty: Type) -> Expression {
-        let innermost = self.scopes.len().saturating_sub(1).max(self.floor);
+        let innermost = self
+            .scopes
+            .len()
+            .saturating_sub(1)
+            .max(self.first_visible_scope);
         let from_outside = self.random.chance(25);
         let mut found: Vec<&Expression> = Vec::new();
-        for (level, scope) in self.scopes.iter().enumerate().skip(self.floor) {
+        for (level, scope) in self
+            .scopes
+            .iter()
+            .enumerate()
+            .skip(self.first_visible_scope)
+        {
             let is_inner = level == innermost;
             if is_inner != from_outside {
                 let fits = |leaf: &&Expression| leaf.ty == ty && (is_inner || leaf.is_column);

@@ -136,7 +136,10 @@ impl Generator<'_> {
 
     fn aggregate(&mut self, (form, ty, arguments): Call, depth: usize) -> Expression {
         // An aggregate whose arguments name outer columns alone belongs to the outer query.
-        let floor = std::mem::replace(&mut self.floor, self.scopes.len().saturating_sub(1));
+        let floor = std::mem::replace(
+            &mut self.first_visible_scope,
+            self.scopes.len().saturating_sub(1),
+        );
         let mut parts = Vec::new();
         for &argument in arguments {
             let value = self.value(argument, depth.min(1));
@@ -163,7 +166,7 @@ impl Generator<'_> {
             ),
             false => Tree::empty(),
         };
-        self.floor = floor;
+        self.first_visible_scope = floor;
         parts.push(filter);
         Expression::form(ty, &format!("{form}{{}}"), parts)
             .with_magnitude_bits(aggregate_bits(form, ty))
@@ -259,8 +262,8 @@ impl Generator<'_> {
         let key = unique_key(from);
         for _ in 0..1 + self.random.below(3) {
             let window = match &key {
-                Some(key) if self.random.chance(60) => self.place(key, depth),
-                _ => self.rank(depth),
+                Some(key) if self.random.chance(60) => self.positional_window(key, depth),
+                _ => self.peer_window(depth),
             };
             leaves.extend([window.clone(), window]);
         }
@@ -268,7 +271,7 @@ impl Generator<'_> {
     }
 
     /// A function of row positions, ordered by a unique column.
-    fn place(&mut self, key: &Tree, depth: usize) -> Expression {
+    fn positional_window(&mut self, key: &Tree, depth: usize) -> Expression {
         let (form, ty, arguments) = self
             .random
             .pick(POSITION_FUNCTIONS)
@@ -301,7 +304,7 @@ impl Generator<'_> {
     }
 
     /// A function that equal rows share, or an aggregate over a frame of equal rows.
-    fn rank(&mut self, depth: usize) -> Expression {
+    fn peer_window(&mut self, depth: usize) -> Expression {
         let partition = self.partition();
         if self.random.chance(40) {
             let (call, ty) = self.random.pick(RANKS).copied().unwrap_or(RANKS[0]);
@@ -319,7 +322,7 @@ impl Generator<'_> {
             .copied()
             .unwrap_or(AGGREGATES[0]);
         if form.contains("DISTINCT") {
-            return self.rank(depth);
+            return self.peer_window(depth);
         }
         let arguments = arguments
             .iter()
@@ -371,7 +374,7 @@ impl Generator<'_> {
 
     /// A column to order or partition by; its text stays as it is.
     fn window_key(&mut self) -> Tree {
-        let ty = self.near_type(true);
+        let ty = self.type_in_scope(true);
         self.leaf(ty).tree.frozen()
     }
 }

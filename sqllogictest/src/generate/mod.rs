@@ -35,5 +35,5 @@ mod types;
 mod whole;
 mod write;
 
-pub use pair::Stopped;
-pub use run::{Findings, Plan, generate};
+pub use pair::ComparisonFailure;
+pub use run::{Findings, GenerateOptions, generate};

@@ -15,7 +15,7 @@ const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_MAX), ("jit
 
 /// Why a comparison cannot continue.
 #[derive(Debug, thiserror::Error)]
-pub enum Stopped {
+pub enum ComparisonFailure {
     /// No server.
     #[error(transparent)]
     Server(#[from] ServerFailure),
@@ -58,7 +58,7 @@ pub(super) struct Pair {
 
 impl Pair {
     /// Starts PostgreSQL, and Pontoon unless `pontoon` gives its address.
-    pub(super) fn start(pontoon: Option<Address>) -> Result<Self, Stopped> {
+    pub(super) fn start(pontoon: Option<Address>) -> Result<Self, ComparisonFailure> {
         let reference = Server::start(Engine::Postgres)?;
         let (server, address) = match pontoon {
             Some(address) => (None, address),
@@ -80,14 +80,17 @@ impl Pair {
     }
 
     /// The session's time zone on both sides from here on.
-    pub(super) fn set_zone(&mut self, zone: &str) -> Result<(), Stopped> {
+    pub(super) fn set_zone(&mut self, zone: &str) -> Result<(), ComparisonFailure> {
         let set = format!("SET timezone = '{zone}'");
-        self.postgres.set(&set)?;
-        self.with_restart(|session| session.set(&set))
+        self.postgres.set_zone(&set)?;
+        self.with_restart(|session| session.set_zone(&set))
     }
 
     /// Replaces the tables on both sides. `Err` holds the error of either server.
-    pub(super) fn build(&mut self, tables: &[Table]) -> Result<Result<(), WireError>, Stopped> {
+    pub(super) fn recreate_tables(
+        &mut self,
+        tables: &[Table],
+    ) -> Result<Result<(), WireError>, ComparisonFailure> {
         let drop = format!("DROP TABLE IF EXISTS {}", NAMES.join(", "));
         self.postgres.reset()?;
         self.postgres.run(&drop)?;
@@ -102,7 +105,7 @@ impl Pair {
                         return Ok(Err(error));
                     }
                 }
-                if let Err(error) = session.copy(&table.copy(), &table.copy_data()) {
+                if let Err(error) = session.copy(&table.copy_statement(), &table.copy_data()) {
                     return Ok(Err(error));
                 }
             }
@@ -111,7 +114,10 @@ impl Pair {
     }
 
     /// Runs a statement on both, or the steps of a script up to the first that differs.
-    pub(super) fn ask(&mut self, statement: &Statement) -> Result<Answers, Stopped> {
+    pub(super) fn run_on_both(
+        &mut self,
+        statement: &Statement,
+    ) -> Result<Answers, ComparisonFailure> {
         let mut last = None;
         let mut has_errors = false;
         for step in statement.steps() {
@@ -131,7 +137,11 @@ impl Pair {
         }))
     }
 
-    fn request(&mut self, request: &Request, is_ordered: bool) -> Result<Answers, Stopped> {
+    fn request(
+        &mut self,
+        request: &Request,
+        is_ordered: bool,
+    ) -> Result<Answers, ComparisonFailure> {
         self.postgres.send(request)?;
         let sent = self.pontoon.send(request);
         let expected = self.postgres.receive();
@@ -170,7 +180,7 @@ impl Pair {
     fn with_restart(
         &mut self,
         work: impl Fn(&mut Session) -> Result<(), WireError>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ComparisonFailure> {
         let Err(error) = work(&mut self.pontoon) else {
             return Ok(());
         };

@@ -91,7 +91,7 @@ impl Generator<'_> {
         let from = self.from(depth);
         self.scopes.push(scope(&from.fields));
         let rows = from.rows;
-        let (filter, output) = self.for_each_of(rows, |generator| {
+        let (filter, output) = self.with_outer_rows(rows, |generator| {
             let filter = generator.filter(depth);
             let aggregates: Vec<Expression> =
                 (0..3).map(|_| generator.aggregate_of(ty, depth)).collect();
@@ -120,7 +120,7 @@ impl Generator<'_> {
         Tree::form(Role::Query, "{}{}", vec![query.tree, order])
     }
 
-    /// The innermost query offers these from here on: its groups, or its rows and windows.
+    /// Replaces the innermost scope, after grouping or adding window functions.
     pub(super) fn replace_scope(&mut self, leaves: Vec<Expression>) {
         if let Some(scope) = self.scopes.last_mut() {
             *scope = leaves;
@@ -132,7 +132,7 @@ impl Generator<'_> {
         let is_recursive = self.random.chance(20);
         let mut definitions = Vec::new();
         for _ in 0..1 + self.random.below(2) {
-            let name = self.name('w');
+            let name = self.fresh_name('w');
             let query = match is_recursive && self.random.chance(60) {
                 true => self.recursion(&name),
                 false => self.query(&Shape::named(), depth - 1),
@@ -288,7 +288,7 @@ impl Generator<'_> {
         let from = self.from(depth);
         self.scopes.push(scope(&from.fields));
         let rows = from.rows;
-        let (filter, group, items) = self.for_each_of(rows, |generator| {
+        let (filter, group, items) = self.with_outer_rows(rows, |generator| {
             let filter = generator.filter(depth);
             let group = match generator.random.below(100) {
                 0..22 => generator.group(&from, depth),
@@ -328,7 +328,7 @@ impl Generator<'_> {
         let types = match &shape.types {
             Some(types) => types.clone(),
             None => (0..1 + self.random.below(4))
-                .map(|_| self.near_type(shape.is_canonical))
+                .map(|_| self.type_in_scope(shape.is_canonical))
                 .collect(),
         };
         let mut items = Vec::new();
@@ -343,7 +343,7 @@ impl Generator<'_> {
             }
             let is_taken = fields.iter().any(|field| field.name == ty.column());
             let name = match is_taken {
-                true => self.name('c'),
+                true => self.fresh_name('c'),
                 false => ty.column().to_owned(),
             };
             let item = match shape.is_named || self.random.chance(40) {

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::difference::{CANCELED, Kind, Verdict, shown};
 use super::generator::Generator;
-use super::pair::{Pair, Stopped};
+use super::pair::{ComparisonFailure, Pair};
 use super::random::Random;
 use super::shrink::{Case, Shrinker};
 use super::statement::Statement;
@@ -16,7 +16,7 @@ use crate::wire::Address;
 const STATEMENTS_A_ROUND: usize = 30;
 /// Rounds between two lines of progress.
 const PROGRESS_ROUNDS: u64 = 100;
-/// One table of so many rounds out of 100 is large.
+/// Percentage of rounds that have one large table.
 const LARGE_PERCENT: usize = 15;
 /// Time zones of a session, which change from round to round.
 const ZONES: [&str; 4] = ["UTC", "America/New_York", "Asia/Kolkata", "Europe/Berlin"];
@@ -27,7 +27,7 @@ const ROWS_SHOWN: usize = 8;
 
 /// The generator's options.
 #[derive(Debug, Clone, Default)]
-pub struct Plan {
+pub struct GenerateOptions {
     /// Determines every table and statement.
     pub seed: u64,
     /// How many statements.
@@ -44,7 +44,7 @@ pub struct Findings {
     /// Statements that both servers answered.
     pub compared: usize,
     /// Of these, answered with an error by both.
-    pub failed: usize,
+    pub same_errors: usize,
     /// Statements with different answers.
     pub different: usize,
     /// Refusals as not supported, by message.
@@ -59,7 +59,7 @@ pub struct Findings {
 ///
 /// # Errors
 /// When a server cannot be started, or PostgreSQL's session ends.
-pub fn generate(plan: &Plan) -> Result<Findings, Stopped> {
+pub fn generate(plan: &GenerateOptions) -> Result<Findings, ComparisonFailure> {
     let started = Instant::now();
     let mut run = Run {
         pair: Pair::start(plan.pontoon.clone())?,
@@ -87,7 +87,7 @@ pub fn generate(plan: &Plan) -> Result<Findings, Stopped> {
         "generated statements: {} of {} records pass; {} of them errors, {} slow, {} refused, {} s",
         findings.compared - findings.different,
         findings.compared,
-        findings.failed,
+        findings.same_errors,
         findings.slow,
         findings.refused.values().sum::<usize>(),
         started.elapsed().as_secs()
@@ -104,7 +104,7 @@ struct Run {
 
 impl Run {
     /// One set of tables; returns the number of statements.
-    fn round(&mut self, seed: u64, plan: &Plan) -> Result<usize, Stopped> {
+    fn round(&mut self, seed: u64, plan: &GenerateOptions) -> Result<usize, ComparisonFailure> {
         let mut random = Random::new(seed);
         let has_large = random.chance(LARGE_PERCENT);
         let tables: Vec<Table> = NAMES
@@ -115,7 +115,7 @@ impl Run {
         let zone = random.one_of(ZONES);
         self.zone = zone;
         self.pair.set_zone(zone)?;
-        if let Err(error) = self.pair.build(&tables)? {
+        if let Err(error) = self.pair.recreate_tables(&tables)? {
             if error.code() == Some(CANCELED) {
                 self.findings.slow += 1;
                 return Ok(1);
@@ -127,13 +127,13 @@ impl Run {
             return Ok(1);
         }
         for number in 0..STATEMENTS_A_ROUND as u64 {
-            let statement = written(&tables, seed ^ ((number + 1) << 40));
+            let statement = generate_statement(&tables, seed ^ ((number + 1) << 40));
             let sql = statement.tree.sql();
             if plan.left_out.iter().any(|text| sql.contains(text)) {
                 continue;
             }
             if self.compare(&tables, statement, seed)? {
-                self.pair.build(&tables)?.ok();
+                self.pair.recreate_tables(&tables)?.ok();
             }
         }
         Ok(STATEMENTS_A_ROUND)
@@ -145,15 +145,15 @@ impl Run {
         tables: &[Table],
         statement: Statement,
         seed: u64,
-    ) -> Result<bool, Stopped> {
+    ) -> Result<bool, ComparisonFailure> {
         let is_script = statement.is_script();
-        let kind = match self.pair.ask(&statement)?.verdict {
+        let kind = match self.pair.run_on_both(&statement)?.verdict {
             Verdict::Same(is_error) => {
                 self.findings.compared += 1;
-                self.findings.failed += usize::from(is_error);
+                self.findings.same_errors += usize::from(is_error);
                 return Ok(is_script);
             }
-            Verdict::Refused(message) => {
+            Verdict::Unsupported(message) => {
                 *self.findings.refused.entry(message).or_default() += 1;
                 return Ok(is_script);
             }
@@ -168,17 +168,17 @@ impl Run {
         let count = self.kinds.entry(kind.clone()).or_default();
         *count += 1;
         if *count > SHOWN_MAX {
-            return Ok(is_script || kind == Kind::Lost);
+            return Ok(is_script || kind == Kind::SessionLost);
         }
         let generated = statement.script();
         let case = Case {
             tables: tables.to_vec(),
             statement,
         };
-        self.pair.build(&case.tables)?.ok();
+        self.pair.recreate_tables(&case.tables)?.ok();
         let case = Shrinker::new(&mut self.pair, kind.clone()).shrink(case)?;
-        self.pair.build(&case.tables)?.ok();
-        let answers = self.pair.ask(&case.statement)?;
+        self.pair.recreate_tables(&case.tables)?.ok();
+        let answers = self.pair.run_on_both(&case.statement)?;
         println!("-- Seed {seed}: {kind:?}");
         // Shrinking can lead to another fault of the same kind.
         println!("-- As generated:\n{}", comment(&generated));
@@ -203,7 +203,7 @@ fn comment(text: &str) -> String {
 }
 
 /// The statement of this seed.
-fn written(tables: &[Table], seed: u64) -> Statement {
+fn generate_statement(tables: &[Table], seed: u64) -> Statement {
     let mut generator = Generator::new(tables, seed);
     match generator.random.below(100) {
         0..20 => generator.prepared(),

@@ -76,7 +76,7 @@ impl Session {
     }
 
     /// Sets the time zone, also of later sessions.
-    pub(super) fn set(&mut self, zone: &str) -> Result<(), WireError> {
+    pub(super) fn set_zone(&mut self, zone: &str) -> Result<(), WireError> {
         self.settings[1] = zone.to_owned();
         self.reset()?;
         self.run(zone)
@@ -100,7 +100,7 @@ impl Session {
             self.status = b'I';
         }
         let (bytes, awaited) = match &request.calls {
-            None => (message(b'Q', &ended(&request.sql)), 1),
+            None => (message(b'Q', &nul_terminated(&request.sql)), 1),
             Some(calls) => (prepared(&request.sql, calls), calls.arguments.len() + 2),
         };
         self.awaited = awaited;
@@ -178,13 +178,13 @@ fn connect(address: &Address, setup: &[String]) -> Result<Client, WireError> {
     Ok(client)
 }
 
-fn ended(text: &str) -> Vec<u8> {
+fn nul_terminated(text: &str) -> Vec<u8> {
     [text.as_bytes(), b"\0"].concat()
 }
 
 /// Parse, the calls and Close, each followed by Sync: an error in one call leaves the others.
 fn prepared(sql: &str, calls: &Calls) -> Vec<u8> {
-    let mut parse = [STATEMENT, &ended(sql), &count(calls.types.len())].concat();
+    let mut parse = [STATEMENT, &nul_terminated(sql), &count(calls.types.len())].concat();
     for oid in &calls.types {
         parse.extend_from_slice(&oid.to_be_bytes());
     }

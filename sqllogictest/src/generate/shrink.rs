@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::difference::{Kind, Verdict};
-use super::pair::{Pair, Stopped};
+use super::pair::{ComparisonFailure, Pair};
 use super::statement::Statement;
 use super::table::{NAMES, Table};
 use super::tree::{Part, Role, Tree};
@@ -53,9 +53,9 @@ impl<'a> Shrinker<'a> {
     }
 
     /// A smallest case: nothing more can be taken from it.
-    pub(super) fn shrink(&mut self, mut case: Case) -> Result<Case, Stopped> {
+    pub(super) fn shrink(&mut self, mut case: Case) -> Result<Case, ComparisonFailure> {
         self.needs_new_tables = case.statement.is_script()
-            || self.kind == Kind::Lost
+            || self.kind == Kind::SessionLost
             || !(self.differs(&case.tables, &case.statement)?
                 && self.differs(&case.tables, &case.statement)?);
         loop {
@@ -63,7 +63,7 @@ impl<'a> Shrinker<'a> {
             self.statement(&mut case)?;
             self.tables(&mut case)?;
             if case.script().len() >= before || self.is_exhausted() {
-                self.pair.build(&case.tables)?.ok();
+                self.pair.recreate_tables(&case.tables)?.ok();
                 return Ok(case);
             }
         }
@@ -73,16 +73,20 @@ impl<'a> Shrinker<'a> {
         self.trials >= TRIALS_MAX || self.began.elapsed() >= TIME_MAX
     }
 
-    fn differs(&mut self, tables: &[Table], statement: &Statement) -> Result<bool, Stopped> {
+    fn differs(
+        &mut self,
+        tables: &[Table],
+        statement: &Statement,
+    ) -> Result<bool, ComparisonFailure> {
         self.trials += 1;
-        if self.needs_new_tables && self.pair.build(tables)?.is_err() {
+        if self.needs_new_tables && self.pair.recreate_tables(tables)?.is_err() {
             return Ok(false);
         }
-        let answers = self.pair.ask(statement)?;
+        let answers = self.pair.run_on_both(statement)?;
         Ok(answers.verdict == Verdict::Different(self.kind.clone()))
     }
 
-    fn statement(&mut self, case: &mut Case) -> Result<(), Stopped> {
+    fn statement(&mut self, case: &mut Case) -> Result<(), ComparisonFailure> {
         'plainer: loop {
             for plainer in case.statement.plainer() {
                 if self.differs(&case.tables, &plainer)? {
@@ -110,11 +114,11 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    fn tables(&mut self, case: &mut Case) -> Result<(), Stopped> {
+    fn tables(&mut self, case: &mut Case) -> Result<(), ComparisonFailure> {
         for index in (0..case.tables.len()).rev() {
             let mut tables = case.tables.clone();
             tables.remove(index);
-            if self.keeps(case, tables)? {
+            if self.try_tables(case, tables)? {
                 continue;
             }
             self.rows(case, index)?;
@@ -124,8 +128,12 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Takes the tables into the case if the difference stays with them.
-    fn keeps(&mut self, case: &mut Case, tables: Vec<Table>) -> Result<bool, Stopped> {
-        if self.is_exhausted() || self.pair.build(&tables)?.is_err() {
+    fn try_tables(
+        &mut self,
+        case: &mut Case,
+        tables: Vec<Table>,
+    ) -> Result<bool, ComparisonFailure> {
+        if self.is_exhausted() || self.pair.recreate_tables(&tables)?.is_err() {
             return Ok(false);
         }
         let is_kept = self.differs(&tables, &case.statement)?;
@@ -136,7 +144,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Drops rows: first half of them, then less and less.
-    fn rows(&mut self, case: &mut Case, index: usize) -> Result<(), Stopped> {
+    fn rows(&mut self, case: &mut Case, index: usize) -> Result<(), ComparisonFailure> {
         let mut count = case.tables[index].rows.len().div_ceil(2);
         while count > 0 {
             let mut from = 0;
@@ -145,7 +153,7 @@ impl<'a> Shrinker<'a> {
                 let rows = &mut tables[index].rows;
                 let end = rows.len().min(from + count);
                 rows.drain(from..end);
-                if !self.keeps(case, tables)? {
+                if !self.try_tables(case, tables)? {
                     from += count;
                 }
             }
@@ -155,11 +163,11 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Drops columns, their constraints and the indexes.
-    fn columns(&mut self, case: &mut Case, index: usize) -> Result<(), Stopped> {
+    fn columns(&mut self, case: &mut Case, index: usize) -> Result<(), ComparisonFailure> {
         if !case.tables[index].indexes.is_empty() {
             let mut tables = case.tables.clone();
             tables[index].indexes.clear();
-            self.keeps(case, tables)?;
+            self.try_tables(case, tables)?;
         }
         for column in (0..case.tables[index].columns.len()).rev() {
             let mut tables = case.tables.clone();
@@ -168,13 +176,13 @@ impl<'a> Shrinker<'a> {
             table.rows.iter_mut().for_each(|row| {
                 row.remove(column);
             });
-            if table.columns.is_empty() || self.keeps(case, tables)? {
+            if table.columns.is_empty() || self.try_tables(case, tables)? {
                 continue;
             }
-            if !case.tables[index].columns[column].rules.is_empty() {
+            if !case.tables[index].columns[column].constraints.is_empty() {
                 let mut tables = case.tables.clone();
-                tables[index].columns[column].rules.clear();
-                self.keeps(case, tables)?;
+                tables[index].columns[column].constraints.clear();
+                self.try_tables(case, tables)?;
             }
         }
         Ok(())

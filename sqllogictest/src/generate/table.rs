@@ -32,7 +32,7 @@ pub(super) struct Column {
     /// The type with its modifier.
     pub(super) declared: &'static str,
     /// NOT NULL, DEFAULT, PRIMARY KEY and the like, each of which may be left out.
-    pub(super) rules: Vec<String>,
+    pub(super) constraints: Vec<String>,
     pub(super) is_indexed: bool,
 }
 
@@ -54,14 +54,17 @@ impl Column {
 
     pub(super) fn is_not_null(&self) -> bool {
         let never_null = ["NOT NULL", "PRIMARY KEY"];
-        self.rules
+        self.constraints
             .iter()
             .any(|rule| never_null.contains(&rule.as_str()))
     }
 
     /// An INSERT that leaves it out fails.
     pub(super) fn needs_value(&self) -> bool {
-        let has_default = self.rules.iter().any(|rule| rule.starts_with("DEFAULT"));
+        let has_default = self
+            .constraints
+            .iter()
+            .any(|rule| rule.starts_with("DEFAULT"));
         self.is_not_null() && !has_default
     }
 }
@@ -76,7 +79,7 @@ impl Table {
             name: "k",
             ty: Type::Int4,
             declared: "int4",
-            rules: key_rules(random),
+            constraints: key_rules(random),
             is_indexed: false,
         }];
         for _ in 0..1 + random.below(6) {
@@ -120,7 +123,10 @@ impl Table {
     /// ON CONFLICT (k) has an index to go by.
     pub(super) fn has_unique_key(&self) -> bool {
         let unique = ["PRIMARY KEY", "UNIQUE"];
-        let rules = self.columns.first().map(|column| column.rules.as_slice());
+        let rules = self
+            .columns
+            .first()
+            .map(|column| column.constraints.as_slice());
         rules
             .unwrap_or_default()
             .iter()
@@ -135,7 +141,7 @@ impl Table {
             .map(|column| {
                 [
                     &[format!("{} {}", column.name, column.declared)],
-                    column.rules.as_slice(),
+                    column.constraints.as_slice(),
                 ]
                 .concat()
                 .join(" ")
@@ -151,7 +157,7 @@ impl Table {
     }
 
     /// The statement that its rows are sent with.
-    pub(super) fn copy(&self) -> String {
+    pub(super) fn copy_statement(&self) -> String {
         format!("COPY {} FROM STDIN", self.name)
     }
 
@@ -170,7 +176,11 @@ impl Table {
     pub(super) fn script(&self) -> String {
         let mut out = self.definition().join(";\n") + ";\n";
         if self.rows.len() > INSERTED_ROWS_MAX {
-            out.push_str(&format!("{};\n{}\\.\n", self.copy(), self.copy_data()));
+            out.push_str(&format!(
+                "{};\n{}\\.\n",
+                self.copy_statement(),
+                self.copy_data()
+            ));
         } else if !self.rows.is_empty() {
             let rows: Vec<String> = self.rows.iter().map(|row| values_row(row)).collect();
             out.push_str(&format!(
@@ -213,7 +223,7 @@ fn column(ty: Type, random: &mut Random) -> Column {
         name: ty.column(),
         ty,
         declared,
-        rules,
+        constraints: rules,
         is_indexed: false,
     }
 }

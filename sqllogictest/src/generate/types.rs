@@ -345,7 +345,7 @@ pub(super) struct Expression {
     /// An integer's magnitude is at most two to this power: sums that could overflow are not
     /// written, since whether they are computed depends on the plan.
     pub(super) magnitude_bits: u32,
-    /// Equal values are written alike, although the type is loose.
+    /// Equal values are written alike, even if the type has multiple forms.
     pub(super) is_canonical: bool,
     /// May be named by a subquery.
     pub(super) is_column: bool,

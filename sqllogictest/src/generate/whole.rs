@@ -41,7 +41,7 @@ impl Generator<'_> {
     pub(super) fn numbered_groups(&mut self) -> Tree {
         let from = self.from(1);
         self.scopes.push(scope(&from.fields));
-        let [first, second, count] = self.for_each_of(from.rows, |generator| {
+        let [first, second, count] = self.with_outer_rows(from.rows, |generator| {
             [
                 generator.value(Type::Int4, 1).tree,
                 generator.value(Type::Text, 1).tree,

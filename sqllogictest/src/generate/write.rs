@@ -108,7 +108,7 @@ impl Generator<'_> {
                 vec![Tree::list(", ", 1, values)],
             ));
         }
-        let target = inserted(table, &columns);
+        let target = insert_target(table, &columns);
         let returning = self.returning(table, table.name);
         Tree::form(
             Role::Plain,
@@ -120,11 +120,11 @@ impl Generator<'_> {
     fn insert_select(&mut self, table: &Table, number: usize) -> Tree {
         let tables = self.tables;
         let source = self.random.pick(tables).unwrap_or(table);
-        let source = self.target(source);
+        let source = self.aliased_table(source);
         let columns = self.chosen_columns(table);
         self.scopes.push(scope(&source.fields));
         let rows = source.rows;
-        let (values, filter) = self.for_each_of(rows, |generator| {
+        let (values, filter) = self.with_outer_rows(rows, |generator| {
             let values: Vec<Tree> = columns
                 .iter()
                 .map(|column| generator.assigned(column))
@@ -144,7 +144,7 @@ impl Generator<'_> {
             Role::Plain,
             "INSERT INTO {} SELECT {} FROM {}{}{}",
             vec![
-                inserted(table, &columns),
+                insert_target(table, &columns),
                 Tree::list(", ", 1, items),
                 source.tree,
                 filter,
@@ -190,7 +190,7 @@ impl Generator<'_> {
             Role::Plain,
             "INSERT INTO {} VALUES {} ON CONFLICT {}{}",
             vec![
-                inserted(table, &columns),
+                insert_target(table, &columns),
                 Tree::list(", ", 1, rows),
                 action,
                 returning,
@@ -199,7 +199,7 @@ impl Generator<'_> {
     }
 
     fn update(&mut self, table: &Table) -> Tree {
-        let target = self.target(table);
+        let target = self.aliased_table(table);
         let alias = alias_of(&target);
         let columns = self.chosen_columns(table);
         // Another table joins by its key, so that at most one row meets a row of the target.
@@ -207,13 +207,13 @@ impl Generator<'_> {
             true => self
                 .random
                 .pick(self.tables)
-                .map(|other| self.target(other)),
+                .map(|other| self.aliased_table(other)),
             false => None,
         };
         let mut offered = scope(&target.fields);
         offered.extend(other.iter().flat_map(|other| scope(&other.fields)));
         self.scopes.push(offered);
-        let (values, filter) = self.for_each_of(target.rows, |generator| {
+        let (values, filter) = self.with_outer_rows(target.rows, |generator| {
             let mut values = Vec::new();
             for column in &columns {
                 let value = generator.assigned(column);
@@ -251,12 +251,12 @@ impl Generator<'_> {
     }
 
     fn delete(&mut self, table: &Table) -> Tree {
-        let target = self.target(table);
+        let target = self.aliased_table(table);
         let other = match self.random.chance(30) {
             true => self
                 .random
                 .pick(self.tables)
-                .map(|other| self.target(other)),
+                .map(|other| self.aliased_table(other)),
             false => None,
         };
         let mut offered = scope(&target.fields);
@@ -265,7 +265,7 @@ impl Generator<'_> {
             .iter()
             .fold(target.rows, |rows, other| rows * other.rows.max(1));
         self.scopes.push(offered);
-        let filter = self.for_each_of(rows, |generator| generator.value(Type::Bool, 2).tree);
+        let filter = self.with_outer_rows(rows, |generator| generator.value(Type::Bool, 2).tree);
         self.scopes.pop();
         let alias = alias_of(&target);
         let returning = self.returning(table, &alias);
@@ -282,10 +282,11 @@ impl Generator<'_> {
 
     /// A write inside of WITH, whose rows the query reads while it sees the table as it was.
     fn write_in_with(&mut self, table: &Table) -> Tree {
-        let target = self.target(table);
+        let target = self.aliased_table(table);
         let alias = alias_of(&target);
         self.scopes.push(scope(&target.fields));
-        let filter = self.for_each_of(target.rows, |generator| generator.value(Type::Bool, 1).tree);
+        let filter =
+            self.with_outer_rows(target.rows, |generator| generator.value(Type::Bool, 1).tree);
         self.scopes.pop();
         let name = table.name;
         let form = self.random.one_of([
@@ -337,7 +338,7 @@ impl Generator<'_> {
         self.scopes.push(scope(&fields(table, alias)));
         let items: Vec<Tree> = (0..1 + self.random.below(3))
             .map(|_| {
-                let ty = self.near_type(false);
+                let ty = self.type_in_scope(false);
                 self.value(ty, 1).tree
             })
             .collect();
@@ -346,7 +347,7 @@ impl Generator<'_> {
     }
 
     /// A table under an alias.
-    pub(super) fn target(&mut self, table: &Table) -> Relation {
+    pub(super) fn aliased_table(&mut self, table: &Table) -> Relation {
         self.under_alias(Relation {
             tree: Tree::text(table.name),
             fields: fields(table, table.name),
@@ -360,7 +361,7 @@ fn first_key(number: usize) -> usize {
 }
 
 /// `a (k, i, t)`: the columns that an INSERT names.
-fn inserted(table: &Table, columns: &[&Column]) -> Tree {
+fn insert_target(table: &Table, columns: &[&Column]) -> Tree {
     let names = ["k"]
         .into_iter()
         .chain(columns.iter().map(|column| column.name));

@@ -86,7 +86,7 @@ pub enum ServerFailure {
     },
     /// The process runs but does not answer.
     #[error("the server did not answer within {0:?}")]
-    Silent(Duration),
+    Timeout(Duration),
 }
 
 impl ServerFailure {
@@ -158,7 +158,7 @@ impl Server {
 /// Ports that are drawn begin here.
 const PORTS_FROM: u16 = 10_000;
 /// The usual start of the ephemeral port range.
-const OUTGOING_FROM: u16 = 32_768;
+const EPHEMERAL_PORT_MIN: u16 = 32_768;
 /// How often another port is drawn.
 const DRAWS_MAX: usize = 1_000;
 
@@ -171,7 +171,7 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     let outgoing = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok();
     let outgoing = outgoing.and_then(|range| range.split_whitespace().next()?.parse().ok());
-    let below = outgoing.unwrap_or(OUTGOING_FROM);
+    let below = outgoing.unwrap_or(EPHEMERAL_PORT_MIN);
     let count = below.saturating_sub(PORTS_FROM).max(1);
     let mut last = None;
     for draw in 0..DRAWS_MAX {
@@ -206,12 +206,12 @@ pub(super) fn wait_until_ready(
 /// Waits until the condition holds or the process exits.
 pub(super) fn wait_until(
     child: &mut Child,
-    is_so: impl Fn() -> bool,
+    condition: impl Fn() -> bool,
     log_tail: impl Fn() -> String,
 ) -> Result<(), ServerFailure> {
     let started = Instant::now();
     loop {
-        if is_so() {
+        if condition() {
             return Ok(());
         }
         if let Some(status) = child
@@ -224,7 +224,7 @@ pub(super) fn wait_until(
             });
         }
         if started.elapsed() > START_MAX {
-            return Err(ServerFailure::Silent(START_MAX));
+            return Err(ServerFailure::Timeout(START_MAX));
         }
         std::thread::sleep(START_POLL);
     }

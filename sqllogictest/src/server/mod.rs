@@ -10,5 +10,5 @@ mod postgres;
 
 pub use disk::SmallDisk;
 pub use engine::{Engine, Server, ServerFailure};
-pub use pontoon::{Home, PontoonNode, pontoon_binary};
+pub use pontoon::{NodeHost, PontoonNode, pontoon_binary};
 pub use postgres::{PostgresCluster, postgres_program};

@@ -31,22 +31,22 @@ pub fn pontoon_binary() -> PathBuf {
 
 /// How long a node may take to end.
 const END_MAX: Duration = Duration::from_secs(60);
-/// How often it is looked whether it has.
+/// Polling interval while waiting for a node to exit.
 const END_POLL: Duration = Duration::from_millis(5);
 /// How long a page may take.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// Where a node runs.
 #[derive(Debug, Clone)]
-pub struct Home {
+pub struct NodeHost {
     /// The address it listens on.
     pub host: String,
-    /// The command that runs it, as `ip netns exec NAME`, which must give its process to it; empty
+    /// The command that runs it, as `ip netns exec NAME`, which must `exec` the node; empty
     /// for none.
     pub wrapper: Vec<String>,
 }
 
-impl Home {
+impl NodeHost {
     /// On the loopback.
     pub fn local() -> Self {
         Self {
@@ -60,12 +60,12 @@ impl Home {
 #[derive(Debug)]
 pub struct PontoonNode {
     child: Child,
-    home: Home,
+    home: NodeHost,
     data_dir: PathBuf,
     log: PathBuf,
     ports: Ports,
     flags: Vec<String>,
-    owned: Option<TempDir>,
+    temp_dir: Option<TempDir>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -112,7 +112,7 @@ impl PontoonNode {
             .tempdir()
             .map_err(ServerFailure::io("make a directory"))?;
         let mut node = Self::start_in(&folder.path().join("data"))?;
-        node.owned = Some(folder);
+        node.temp_dir = Some(folder);
         Ok(node)
     }
 
@@ -137,14 +137,18 @@ impl PontoonNode {
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
     pub fn start_secure(data_dir: &Path, flags: &[&str]) -> Result<Self, ServerFailure> {
-        Self::start_at(Home::local(), data_dir, flags)
+        Self::start_at(NodeHost::local(), data_dir, flags)
     }
 
     /// Starts a node elsewhere than on the loopback, with no flags but these.
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_at(home: Home, data_dir: &Path, flags: &[&str]) -> Result<Self, ServerFailure> {
+    pub fn start_at(
+        home: NodeHost,
+        data_dir: &Path,
+        flags: &[&str],
+    ) -> Result<Self, ServerFailure> {
         let log = data_dir.with_extension("log");
         let ports = Ports::free()?;
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
@@ -156,7 +160,7 @@ impl PontoonNode {
             log,
             ports,
             flags,
-            owned: None,
+            temp_dir: None,
         };
         node.wait()?;
         Ok(node)
@@ -182,7 +186,7 @@ impl PontoonNode {
         let log = data_dir.with_extension("refusal.log");
         let ports = Ports::free()?;
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let mut child = spawn(&Home::local(), data_dir, &log, ports, &flags)?;
+        let mut child = spawn(&NodeHost::local(), data_dir, &log, ports, &flags)?;
         let address = Address::local(ports.sql);
         match wait_until_ready(&mut child, &address, || tail(&log)) {
             Err(ServerFailure::Ended { .. }) => {
@@ -242,7 +246,7 @@ impl PontoonNode {
             }
             std::thread::sleep(END_POLL);
         }
-        Err(ServerFailure::Silent(END_MAX))
+        Err(ServerFailure::Timeout(END_MAX))
     }
 
     /// All of its log.
@@ -283,7 +287,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_elsewhere(&mut self) -> Result<(), ServerFailure> {
+    pub fn start_on_new_ports(&mut self) -> Result<(), ServerFailure> {
         self.ports = Ports::free()?;
         self.start_again()
     }
@@ -426,7 +430,7 @@ impl Drop for PontoonNode {
 }
 
 fn spawn(
-    home: &Home,
+    home: &NodeHost,
     data_dir: &Path,
     log: &Path,
     ports: Ports,

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use super::worker::{Worker, number};
+use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -16,9 +16,9 @@ pub(super) struct Accounts {
     wrong: Mutex<Vec<i64>>,
 }
 
-fn sum(client: &mut Client, source: &str) -> Result<i64, WireError> {
-    let sum = format!("SELECT coalesce(sum(balance), 0) FROM accounts WHERE {source}");
-    number(client, &sum)
+fn sum(client: &mut Client, condition: &str) -> Result<i64, WireError> {
+    let sum = format!("SELECT coalesce(sum(balance), 0) FROM accounts WHERE {condition}");
+    query_i64(client, &sum)
 }
 
 impl Checker for Accounts {
@@ -61,7 +61,7 @@ impl Checker for Accounts {
         let amount = 1 + worker.draw(5) as i64;
         worker.transaction(|client| {
             for (id, change) in [(from, -amount), (to, amount)] {
-                let balance = number(
+                let balance = query_i64(
                     client,
                     &format!("SELECT balance FROM accounts WHERE id = {id}"),
                 )?;

@@ -8,7 +8,7 @@ use super::worker::{Worker, numbers};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
-/// Things in a bag that is a row, before another one is used: it is read and written whole.
+/// Maximum number of values in one row of `bags`, which is read and written whole.
 const BAG: u64 = 200;
 
 /// The checker.

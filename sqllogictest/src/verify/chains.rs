@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::worker::{Worker, number};
+use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -93,7 +93,7 @@ impl Checker for Chains {
             for (n, there) in rows.iter().zip(&mut there) {
                 let slot = n % SLOTS;
                 std::thread::sleep(pause);
-                *there = number(client, &format!(
+                *there = query_i64(client, &format!(
                     "SELECT count(*) FROM chains WHERE slot = {slot} AND chain = {chain} AND n = {n}"
                 ))? > 0;
             }

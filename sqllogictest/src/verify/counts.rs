@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::worker::{Ended, Worker, number};
+use super::worker::{TimedOutcome, Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -11,7 +11,7 @@ use crate::wire::{Client, WireError};
 #[derive(Default)]
 pub(super) struct Counts {
     ids: AtomicU64,
-    numbers: Mutex<Vec<(Ended, i64)>>,
+    numbers: Mutex<Vec<(TimedOutcome, i64)>>,
 }
 
 impl Checker for Counts {
@@ -40,7 +40,7 @@ impl Checker for Counts {
         let id = serial / 1_600 * 1_600 + serial * 797 % 1_600;
         let mut n = 0;
         let ended = worker.transaction(|client| {
-            n = 1 + number(client, "SELECT max(n) FROM counts")?;
+            n = 1 + query_i64(client, "SELECT max(n) FROM counts")?;
             client
                 .query(&format!("INSERT INTO counts VALUES ({id}, {n})"))
                 .map(drop)
@@ -55,14 +55,14 @@ impl Checker for Counts {
     }
 }
 
-fn find_anomalies(numbers: &mut [(Ended, i64)], level: Level) -> Vec<String> {
+fn find_anomalies(numbers: &mut [(TimedOutcome, i64)], level: Level) -> Vec<String> {
     let mut wrong = Vec::new();
     numbers.sort_unstable_by_key(|(_, n)| *n);
     for pair in numbers.windows(2) {
         if let [(first, a), (second, b)] = pair {
             if a == b && level >= Level::Serializable {
                 wrong.push(format!("{a} was taken twice"));
-            } else if second.ended < first.began && level == Level::Strict {
+            } else if second.end_ns < first.start_ns && level == Level::Strict {
                 wrong.push(format!("{b} was taken before {a} was asked for"));
             }
         }
@@ -79,10 +79,10 @@ mod tests {
         let taken = |began, ended, n| {
             let txn_outcome = TxnOutcome::Committed;
             (
-                Ended {
+                TimedOutcome {
                     txn_outcome,
-                    began,
-                    ended,
+                    start_ns: began,
+                    end_ns: ended,
                 },
                 n,
             )

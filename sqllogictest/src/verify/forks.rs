@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::worker::{Worker, number};
+use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -42,8 +42,8 @@ impl Checker for Forks {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        let number_of = self.steps.fetch_add(1, Ordering::Relaxed) / STEPS;
-        let rows = [number_of, number_of + APART];
+        let pair = self.steps.fetch_add(1, Ordering::Relaxed) / STEPS;
+        let rows = [pair, pair + APART];
         if worker.draw(4) == 0 {
             let row = if worker.draw(2) == 0 {
                 rows[0]
@@ -62,7 +62,7 @@ impl Checker for Forks {
         let ended = worker.transaction(|client| {
             let mut look = |at: usize| {
                 let row = if at == 0 { rows[0] } else { rows[1] };
-                number(
+                query_i64(
                     client,
                     &format!("SELECT count(*) FROM forks WHERE id = {row}"),
                 )
@@ -75,7 +75,7 @@ impl Checker for Forks {
         });
         if ended.txn_outcome == TxnOutcome::Committed && there[0] != there[1] {
             let mut seen = locked(&self.seen);
-            let seen = seen.entry(number_of).or_default();
+            let seen = seen.entry(pair).or_default();
             seen[0] |= there[0];
             seen[1] |= there[1];
         }

@@ -44,13 +44,13 @@ const PASSES: [&[Dependency]; 4] = [
         Dependency::Time,
     ],
 ];
-/// Ways on which a shorter cycle is looked for in one knot of transactions.
+/// Maximum number of edges tried in the search for a short cycle in one component.
 const TRIED_MAX: usize = 200;
 
 impl Graph {
-    pub(super) fn add(&mut self, from: usize, to: usize, why: Dependency) {
+    pub(super) fn add(&mut self, from: usize, to: usize, dependency: Dependency) {
         if from != to {
-            self.edges.insert((from, to, why));
+            self.edges.insert((from, to, dependency));
         }
     }
 
@@ -64,7 +64,7 @@ impl Graph {
             events.push((*ended, 1, *txn));
         }
         events.sort_unstable();
-        // Those that are over, but for those whose successors are over as well.
+        // The finished transactions that have no finished successor.
         let mut last: Vec<usize> = Vec::new();
         let mut before: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (_, ends, txn) in events {
@@ -81,7 +81,7 @@ impl Graph {
         }
     }
 
-    /// One cycle of each knot of transactions that cannot be brought into an order.
+    /// One cycle of each strongly connected component.
     pub(super) fn cycles(&self) -> Vec<Cycle> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
@@ -102,7 +102,11 @@ impl Graph {
     fn strong_components(&self, kinds: &[Dependency]) -> Vec<BTreeSet<usize>> {
         let mut graph = DiGraph::<usize, ()>::new();
         let mut nodes: BTreeMap<usize, NodeIndex> = BTreeMap::new();
-        for (from, to, _) in self.edges.iter().filter(|(.., why)| kinds.contains(why)) {
+        for (from, to, _) in self
+            .edges
+            .iter()
+            .filter(|(.., dependency)| kinds.contains(dependency))
+        {
             let [from, to] = [from, to].map(|txn| {
                 let node = nodes.entry(*txn);
                 *node.or_insert_with(|| graph.add_node(*txn))
@@ -121,29 +125,29 @@ impl Graph {
             .collect()
     }
 
-    /// The cycle of a knot with the fewest anti-dependences that is found soon.
+    /// A short cycle of a component, preferring few anti-dependencies; the search is bounded.
     fn cycle_in(&self, component: &BTreeSet<usize>, kinds: &[Dependency]) -> Option<Cycle> {
-        let inside = |(from, to, why): &&(usize, usize, Dependency)| {
-            kinds.contains(why) && component.contains(from) && component.contains(to)
+        let inside = |(from, to, dependency): &&(usize, usize, Dependency)| {
+            kinds.contains(dependency) && component.contains(from) && component.contains(to)
         };
         let edges: Vec<_> = self.edges.iter().filter(inside).copied().collect();
         let without: Vec<Dependency> = kinds
             .iter()
             .copied()
-            .filter(|why| *why != Dependency::Rw)
+            .filter(|dependency| *dependency != Dependency::Rw)
             .collect();
         // The last kind is the one that this pass adds.
         let new = *kinds.last()?;
         let mut best: Option<Vec<(usize, Dependency)>> = None;
         for allowed in [without.as_slice(), kinds] {
             let newest = edges.iter().filter(|edge| edge.2 == new);
-            for (from, to, why) in newest.take(TRIED_MAX) {
-                let Some(mut way) = shortest_path(&edges, *to, *from, allowed) else {
+            for (from, to, dependency) in newest.take(TRIED_MAX) {
+                let Some(mut path) = shortest_path(&edges, *to, *from, allowed) else {
                     continue;
                 };
-                way.insert(0, (*from, *why));
-                if best.as_ref().is_none_or(|best| way.len() < best.len()) {
-                    best = Some(way);
+                path.insert(0, (*from, *dependency));
+                if best.as_ref().is_none_or(|best| path.len() < best.len()) {
+                    best = Some(path);
                 }
             }
             if best.is_some() {
@@ -151,7 +155,12 @@ impl Graph {
             }
         }
         let steps = best?;
-        let count = |kind: Dependency| steps.iter().filter(|(_, why)| *why == kind).count();
+        let count = |kind: Dependency| {
+            steps
+                .iter()
+                .filter(|(_, dependency)| *dependency == kind)
+                .count()
+        };
         let name = match (count(Dependency::Time), count(Dependency::Rw)) {
             (0, 0) if count(Dependency::Wr) == 0 => "G0 (dirty write)",
             (0, 0) => "G1c (circular information flow)",
@@ -174,21 +183,21 @@ fn shortest_path(
     let mut open = VecDeque::from([from]);
     while let Some(at) = open.pop_front() {
         if at == to {
-            let mut way = Vec::new();
+            let mut path = Vec::new();
             let mut at = to;
             while at != from {
-                let (before, why) = *predecessors.get(&at)?;
-                way.push((before, why));
+                let (before, dependency) = *predecessors.get(&at)?;
+                path.push((before, dependency));
                 at = before;
             }
-            way.reverse();
-            return Some(way);
+            path.reverse();
+            return Some(path);
         }
         let first = edges.partition_point(|edge| edge.0 < at);
         let next = edges.get(first..).unwrap_or_default().iter();
-        for (_, next, why) in next.take_while(|edge| edge.0 == at) {
-            if allowed.contains(why) && *next != from && !predecessors.contains_key(next) {
-                predecessors.insert(*next, (at, *why));
+        for (_, next, dependency) in next.take_while(|edge| edge.0 == at) {
+            if allowed.contains(dependency) && *next != from && !predecessors.contains_key(next) {
+                predecessors.insert(*next, (at, *dependency));
                 open.push_back(*next);
             }
         }
@@ -202,8 +211,8 @@ mod tests {
 
     fn named(edges: &[(usize, usize, Dependency)]) -> Vec<&'static str> {
         let mut graph = Graph::default();
-        for (from, to, why) in edges {
-            graph.add(*from, *to, *why);
+        for (from, to, dependency) in edges {
+            graph.add(*from, *to, *dependency);
         }
         graph.cycles().into_iter().map(|cycle| cycle.name).collect()
     }

@@ -7,13 +7,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::graph::{Cycle, Dependency, Graph};
-use super::worker::{Ended, Worker};
+use super::worker::{TimedOutcome, Worker};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, Outcome, WireError};
 
 /// Lists that are in use at one time.
 const LISTS: u64 = 6;
-/// Values that they are given before others take their place.
+/// Number of appends after which the clients move to new lists.
 const VALUES: u64 = 240;
 /// Statements of a transaction, at most.
 const STATEMENTS: u64 = 4;
@@ -29,7 +29,7 @@ enum Op {
 
 #[derive(Clone, Debug)]
 struct Txn {
-    ended: Ended,
+    ended: TimedOutcome,
     ops: Vec<Op>,
 }
 
@@ -115,10 +115,10 @@ impl Checker for Lists {
         let count = self.values.load(Ordering::Relaxed) / VALUES * LISTS + LISTS;
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();
-        let ended = Ended {
+        let ended = TimedOutcome {
             txn_outcome: TxnOutcome::Committed,
-            began: u64::MAX - 1,
-            ended: u64::MAX,
+            start_ns: u64::MAX - 1,
+            end_ns: u64::MAX,
         };
         history.push(Txn { ended, ops });
         Ok(find_anomalies(&history, level))
@@ -132,27 +132,27 @@ struct ValueIndex<'a> {
     writers: BTreeMap<u64, usize>,
     /// Each list as it was in the end.
     orders: BTreeMap<u64, Vec<u64>>,
-    wrong: BTreeSet<String>,
+    anomalies: BTreeSet<String>,
 }
 
 impl<'a> ValueIndex<'a> {
     fn of(history: &'a [Txn]) -> Self {
-        let mut known = Self {
+        let mut index = Self {
             history,
             writers: BTreeMap::new(),
             orders: BTreeMap::new(),
-            wrong: BTreeSet::new(),
+            anomalies: BTreeSet::new(),
         };
-        for (txn, _, value) in known.appends() {
-            known.writers.insert(value, txn);
+        for (txn, _, value) in index.appends() {
+            index.writers.insert(value, txn);
         }
-        for (_, k, list) in known.reads() {
-            let order = known.orders.entry(k).or_default();
+        for (_, k, list) in index.reads() {
+            let order = index.orders.entry(k).or_default();
             if list.len() > order.len() {
                 *order = list.to_vec();
             }
         }
-        known
+        index
     }
 
     fn appends(&self) -> Vec<(usize, u64, u64)> {
@@ -206,7 +206,7 @@ impl<'a> ValueIndex<'a> {
         for (txn, k, list) in self.reads() {
             let order = self.orders.get(&k).map_or(&[][..], Vec::as_slice);
             if !order.starts_with(list) {
-                self.wrong.insert(format!(
+                self.anomalies.insert(format!(
                     "list {k} was read as {list:?} and as {order:?} (lost update)"
                 ));
             }
@@ -216,14 +216,14 @@ impl<'a> ValueIndex<'a> {
                 let txn_outcome = writer.and_then(|writer| self.history.get(writer));
                 match txn_outcome.map(|record| record.ended.txn_outcome) {
                     None => {
-                        let odd = format!("list {k} has {value}, which nobody wrote");
-                        self.wrong.insert(odd);
+                        let anomaly = format!("list {k} has {value}, which nobody wrote");
+                        self.anomalies.insert(anomaly);
                     }
                     Some(TxnOutcome::Aborted) => {
-                        let odd = format!(
+                        let anomaly = format!(
                             "list {k} has {value}, whose transaction failed (G1a, aborted read)"
                         );
-                        self.wrong.insert(odd);
+                        self.anomalies.insert(anomaly);
                     }
                     Some(_) => {}
                 }
@@ -236,7 +236,7 @@ impl<'a> ValueIndex<'a> {
                 .flat_map(|record| &record.ops);
             let later = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
             if writer != txn && later != Some(&Op::Append(k, *last)) && later.is_some() {
-                self.wrong.insert(format!(
+                self.anomalies.insert(format!(
                     "list {k} was read as {list:?}, in the middle of a transaction (G1b)"
                 ));
             }
@@ -244,7 +244,8 @@ impl<'a> ValueIndex<'a> {
         for order in self.orders.values() {
             let once: BTreeSet<&u64> = order.iter().collect();
             if once.len() < order.len() {
-                self.wrong.insert(format!("a value is twice in {order:?}"));
+                self.anomalies
+                    .insert(format!("a value is twice in {order:?}"));
             }
         }
         for (txn, k, value) in self.appends() {
@@ -252,7 +253,7 @@ impl<'a> ValueIndex<'a> {
             let txn_outcome = self.history.get(txn).map(|record| record.ended.txn_outcome);
             if txn_outcome == Some(TxnOutcome::Committed) && !is_there {
                 let lost = format!("{value} was appended to list {k}, and is not there");
-                self.wrong.insert(lost);
+                self.anomalies.insert(lost);
             }
         }
         if level >= Level::RepeatableRead {
@@ -266,7 +267,7 @@ impl<'a> ValueIndex<'a> {
         for (txn, k, list) in self.reads() {
             let before = *seen.entry((txn, k)).or_insert(list);
             if before != list {
-                self.wrong.insert(format!(
+                self.anomalies.insert(format!(
                     "one transaction has read list {k} as {before:?} and as {list:?}"
                 ));
             }
@@ -338,20 +339,20 @@ fn is_forbidden(name: &str, level: Level) -> bool {
 }
 
 fn find_anomalies(history: &[Txn], level: Level) -> Vec<String> {
-    let mut known = ValueIndex::of(history);
-    known.check_lists(level);
-    let mut graph = known.graph();
+    let mut index = ValueIndex::of(history);
+    index.check_lists(level);
+    let mut graph = index.graph();
     if level == Level::Strict {
         let committed =
             |(_, record): &(usize, &Txn)| record.ended.txn_outcome == TxnOutcome::Committed;
         let times = history.iter().enumerate().filter(committed);
-        let times = times.map(|(txn, record)| (txn, record.ended.began, record.ended.ended));
+        let times = times.map(|(txn, record)| (txn, record.ended.start_ns, record.ended.end_ns));
         graph.add_times(&times.collect::<Vec<_>>());
     }
     let cycles = graph.cycles().into_iter();
     let forbidden = cycles.filter(|cycle| is_forbidden(cycle.name, level));
-    let cycles: Vec<String> = forbidden.map(|cycle| known.describe(&cycle)).collect();
-    known.wrong.into_iter().chain(cycles).collect()
+    let cycles: Vec<String> = forbidden.map(|cycle| index.describe(&cycle)).collect();
+    index.anomalies.into_iter().chain(cycles).collect()
 }
 
 #[cfg(test)]
@@ -359,7 +360,7 @@ mod tests {
     use super::*;
 
     /// A transaction per line: when, how it ended, and what it did, as in `0-5 ok 1+7 1=7,8 2=`.
-    fn level(history: &str, level: Level) -> Vec<String> {
+    fn anomalies_of(history: &str, level: Level) -> Vec<String> {
         let txn = |line: &str| {
             let mut words = line.split_whitespace();
             let (began, ended) = words.next().unwrap().split_once('-').unwrap();
@@ -378,10 +379,10 @@ mod tests {
                 }
             };
             let (began, ended) = (began.parse().unwrap(), ended.parse().unwrap());
-            let ended = Ended {
+            let ended = TimedOutcome {
                 txn_outcome,
-                began,
-                ended,
+                start_ns: began,
+                end_ns: ended,
             };
             Txn {
                 ended,
@@ -399,7 +400,7 @@ mod tests {
     fn found_from(level: Level, what: &str, history: &str) {
         use Level::{ReadCommitted, RepeatableRead, Serializable, Strict};
         for at in [ReadCommitted, RepeatableRead, Serializable, Strict] {
-            let found = level(history, at);
+            let found = anomalies_of(history, at);
             if at < level {
                 assert_eq!(found, [""; 0], "{at:?}");
             } else {
@@ -415,7 +416,7 @@ mod tests {
                     3-7 unknown 2+9
                     4-5 failed 1+4
                     10-11 ok 1=1,3 2=2,9";
-        assert_eq!(level(fine, Level::Strict), [""; 0]);
+        assert_eq!(anomalies_of(fine, Level::Strict), [""; 0]);
     }
 
     #[test]

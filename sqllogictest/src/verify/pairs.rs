@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use super::worker::{Worker, number};
+use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -42,11 +42,11 @@ impl Checker for Pairs {
 
     fn step(&self, worker: &mut Worker<'_>) {
         let (pair, who) = (1 + worker.draw(PAIRS), 1 + worker.draw(2));
-        let mut there = 0;
+        let mut on_duty_count = 0;
         let ended = worker.transaction(|client| {
             let count = format!("SELECT count(*) FROM pairs WHERE pair = {pair} AND on_duty");
-            there = number(client, &count)?;
-            client.query(&match there {
+            on_duty_count = query_i64(client, &count)?;
+            client.query(&match on_duty_count {
                 2.. => {
                     format!("UPDATE pairs SET on_duty = false WHERE pair = {pair} AND who = {who}")
                 }
@@ -54,7 +54,7 @@ impl Checker for Pairs {
             })?;
             Ok(())
         });
-        if ended.txn_outcome == TxnOutcome::Committed && there == 0 {
+        if ended.txn_outcome == TxnOutcome::Committed && on_duty_count == 0 {
             locked(&self.empty).push(pair);
         }
     }
@@ -63,7 +63,7 @@ impl Checker for Pairs {
         let mut empty = locked(&self.empty).clone();
         for pair in 1..=PAIRS {
             let count = format!("SELECT count(*) FROM pairs WHERE pair = {pair} AND on_duty");
-            if number(client, &count)? == 0 {
+            if query_i64(client, &count)? == 0 {
                 empty.push(pair);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use super::worker::{Ended, Worker, number, numbers};
+use super::worker::{TimedOutcome, Worker, numbers, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -12,7 +12,7 @@ const REGISTERS: u64 = 5;
 #[derive(Clone, Copy, Debug)]
 struct RegisterAccess {
     register: u64,
-    ended: Ended,
+    ended: TimedOutcome,
     writes: bool,
     version: i64,
 }
@@ -59,7 +59,7 @@ impl Checker for Registers {
             ended
         } else {
             worker.transaction(|client| {
-                version = number(client, &read)? + 1;
+                version = query_i64(client, &read)? + 1;
                 let write =
                     format!("UPDATE registers SET version = {version} WHERE k = {register}");
                 client.query(&write).map(drop)
@@ -105,14 +105,16 @@ fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
     if level < Level::Strict {
         return wrong;
     }
-    // In the order in which they began, beside those that were over by then.
-    uses.sort_unstable_by_key(|access| access.ended.began);
+    // Compares each access, in start order, with those that ended before it began.
+    uses.sort_unstable_by_key(|access| access.ended.start_ns);
     let mut over: Vec<RegisterAccess> = uses.to_vec();
-    over.sort_unstable_by_key(|access| access.ended.ended);
+    over.sort_unstable_by_key(|access| access.ended.end_ns);
     let mut over = over.into_iter().peekable();
     let mut newest = [0; REGISTERS as usize + 1];
     for access in uses {
-        while let Some(earlier) = over.next_if(|earlier| earlier.ended.ended < access.ended.began) {
+        while let Some(earlier) =
+            over.next_if(|earlier| earlier.ended.end_ns < access.ended.start_ns)
+        {
             if let Some(newest) = newest.get_mut(earlier.register as usize) {
                 *newest = earlier.version.max(*newest);
             }
@@ -140,10 +142,10 @@ mod tests {
     fn found(uses: &[(u64, u64, bool, i64)]) -> usize {
         let access = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,
-            ended: Ended {
+            ended: TimedOutcome {
                 txn_outcome: TxnOutcome::Committed,
-                began: *began,
-                ended: *ended,
+                start_ns: *began,
+                end_ns: *ended,
             },
             writes: *writes,
             version: *version,

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::worker::{Worker, number};
+use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
@@ -61,8 +61,8 @@ impl Checker for Schemas {
             _ => {
                 let mut counts = [0; 2];
                 let ended = worker.transaction(|client| {
-                    for (look, count) in CHECK_QUERIES.iter().zip(&mut counts) {
-                        *count = number(client, look)?;
+                    for (query, count) in CHECK_QUERIES.iter().zip(&mut counts) {
+                        *count = query_i64(client, query)?;
                     }
                     Ok(())
                 });
@@ -78,7 +78,7 @@ impl Checker for Schemas {
         let mut wrong = locked(&self.wrong).clone();
         wrong.retain(|_| level >= Level::RepeatableRead);
         client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
-        let [by_index, without] = CHECK_QUERIES.map(|look| number(client, look));
+        let [by_index, without] = CHECK_QUERIES.map(|query| query_i64(client, query));
         let (by_index, without) = (by_index?, without?);
         if by_index != without {
             wrong.push(format!(

@@ -11,10 +11,10 @@ use crate::wire::{Client, Outcome, WireError};
 
 /// The outcome and the times of a transaction, in nanoseconds since the checkers began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Ended {
+pub(super) struct TimedOutcome {
     pub(super) txn_outcome: TxnOutcome,
-    pub(super) began: u64,
-    pub(super) ended: u64,
+    pub(super) start_ns: u64,
+    pub(super) end_ns: u64,
 }
 
 /// A client.
@@ -30,8 +30,8 @@ pub(super) struct Worker<'a> {
     connections: usize,
 }
 
-/// Whether a commit that was answered so has changed nothing.
-fn is_refusal(code: &str) -> bool {
+/// Whether this SQLSTATE guarantees that the transaction did not commit.
+fn is_definite_abort(code: &str) -> bool {
     // Conflicts, constraint violations, refusals and exhausted resources.
     let refusals = ["22", "23", "25", "40", "42", "53", "55"];
     code != "40003" && refusals.iter().any(|class| code.starts_with(class))
@@ -56,7 +56,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Draws one of so many.
+    /// A random number below `count`.
     pub(super) fn draw(&mut self, count: u64) -> u64 {
         self.rng.random_range(0..count.max(1))
     }
@@ -78,7 +78,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Runs an operation on the connection, which is opened on demand and dropped on failure.
-    fn with<T>(
+    fn with_connection<T>(
         &mut self,
         what: impl FnOnce(&mut Client) -> Result<T, WireError>,
     ) -> Result<T, WireError> {
@@ -102,7 +102,7 @@ impl<'a> Worker<'a> {
         done
     }
 
-    fn end(&self, began: u64, txn_outcome: TxnOutcome) -> Ended {
+    fn end(&self, began: u64, txn_outcome: TxnOutcome) -> TimedOutcome {
         let count = match txn_outcome {
             TxnOutcome::Committed => &self.tally.committed,
             TxnOutcome::Aborted => &self.tally.failed,
@@ -110,10 +110,10 @@ impl<'a> Worker<'a> {
         };
         count.fetch_add(1, Ordering::Relaxed);
         let ended = self.now();
-        Ended {
+        TimedOutcome {
             txn_outcome,
-            began,
-            ended,
+            start_ns: began,
+            end_ns: ended,
         }
     }
 
@@ -121,9 +121,9 @@ impl<'a> Worker<'a> {
     pub(super) fn transaction(
         &mut self,
         body: impl FnOnce(&mut Client) -> Result<(), WireError>,
-    ) -> Ended {
+    ) -> TimedOutcome {
         let began = self.now();
-        let done = self.with(|client| {
+        let done = self.with_connection(|client| {
             let done = client.simple("BEGIN").and_then(|_| body(client));
             if done.is_err() && !client.is_dead() {
                 client.simple("ROLLBACK")?;
@@ -134,21 +134,21 @@ impl<'a> Worker<'a> {
             // No commit was sent.
             return self.end(began, TxnOutcome::Aborted);
         }
-        let txn_outcome = match self.with(|client| client.query("COMMIT")) {
+        let txn_outcome = match self.with_connection(|client| client.query("COMMIT")) {
             Ok(outcome) if outcome.tag == "COMMIT" => TxnOutcome::Committed,
             Ok(_) => TxnOutcome::Aborted,
-            Err(error) if error.code().is_some_and(is_refusal) => TxnOutcome::Aborted,
+            Err(error) if error.code().is_some_and(is_definite_abort) => TxnOutcome::Aborted,
             Err(_) => TxnOutcome::Unknown,
         };
         self.end(began, txn_outcome)
     }
 
     /// Runs a statement that is a transaction.
-    pub(super) fn statement(&mut self, sql: &str) -> (Ended, Outcome) {
+    pub(super) fn statement(&mut self, sql: &str) -> (TimedOutcome, Outcome) {
         let began = self.now();
-        let (txn_outcome, outcome) = match self.with(|client| client.query(sql)) {
+        let (txn_outcome, outcome) = match self.with_connection(|client| client.query(sql)) {
             Ok(outcome) => (TxnOutcome::Committed, outcome),
-            Err(error) if error.code().is_some_and(is_refusal) => {
+            Err(error) if error.code().is_some_and(is_definite_abort) => {
                 (TxnOutcome::Aborted, Outcome::default())
             }
             Err(_) => (TxnOutcome::Unknown, Outcome::default()),
@@ -167,7 +167,7 @@ pub(super) fn numbers(outcome: &Outcome) -> Vec<i64> {
 }
 
 /// The number that a statement returns; 0 when it returns none.
-pub(super) fn number(client: &mut Client, sql: &str) -> Result<i64, WireError> {
+pub(super) fn query_i64(client: &mut Client, sql: &str) -> Result<i64, WireError> {
     let outcome = client.query(sql)?;
     Ok(numbers(&outcome).first().copied().unwrap_or_default())
 }

@@ -26,7 +26,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// User `postgres`, database `postgres` on the loopback, 30 s patience.
+    /// User `postgres`, database `postgres` on the loopback, with a 30 s timeout.
     pub fn local(port: u16) -> Self {
         Self {
             host: "127.0.0.1".to_owned(),

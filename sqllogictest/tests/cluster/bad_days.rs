@@ -303,7 +303,7 @@ fn a_node_keeps_its_locality_and_comes_back_from_a_drain() {
         cluster.nodes[1].kill9().unwrap();
         cluster.nodes[1].set_flags(&[&["--insecure"], flags].concat());
         // The new address shows that the row is the one of this start.
-        cluster.nodes[1].start_elsewhere().unwrap();
+        cluster.nodes[1].start_on_new_ports().unwrap();
         status_says(&cluster.nodes[0], &cluster.nodes[1].rpc_address())
     };
     assert!(restart(&mut cluster, &[]).contains("region=eu,zone=a"));

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
-use pontoon_sqllogictest::server::{Home, PontoonNode};
+use pontoon_sqllogictest::server::{NodeHost, PontoonNode};
 
 use super::Cluster;
 
@@ -55,7 +55,7 @@ pub(super) fn start_cluster() -> (Cluster, Vec<Clock>) {
 }
 
 /// A clock that is kept in the file `path`, and how to run a process with it.
-pub(super) fn make(path: &Path, library: &str) -> (Clock, Home) {
+pub(super) fn make(path: &Path, library: &str) -> (Clock, NodeHost) {
     fs::write(path, 0_i64.to_ne_bytes()).unwrap();
     let ahead = File::options().write(true).open(path).unwrap();
     let wrapper = vec![
@@ -63,9 +63,9 @@ pub(super) fn make(path: &Path, library: &str) -> (Clock, Home) {
         format!("LD_PRELOAD={library}"),
         format!("PONTOON_TEST_CLOCK={}", path.display()),
     ];
-    let home = Home {
+    let home = NodeHost {
         wrapper,
-        ..Home::local()
+        ..NodeHost::local()
     };
     (Clock { ahead }, home)
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{io, process};
 
-use pontoon_sqllogictest::server::Home;
+use pontoon_sqllogictest::server::NodeHost;
 
 /// The prefix of namespace names; the creating process's id follows.
 const PREFIX: &str = "pontoon-";
@@ -112,9 +112,9 @@ impl Lab {
     }
 
     /// Where a node is at home.
-    pub(super) fn home(&self, node: usize) -> Home {
+    pub(super) fn home(&self, node: usize) -> NodeHost {
         let wrapper = ["ip", "netns", "exec", self.space(node)];
-        Home {
+        NodeHost {
             host: self.address(node),
             wrapper: wrapper.map(str::to_owned).to_vec(),
         }

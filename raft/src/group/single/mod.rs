@@ -3,7 +3,7 @@
 //! Without peers, an entry is committed once it is durable locally. While the disk is fast, a proposer
 //! queues, writes and applies its entry in its own task; otherwise the log thread writes it and the apply
 //! task applies it. There are no timers or messages. Before a second member is added,
-//! [`GroupInner::switch_to_openraft`](crate::group::GroupInner::take_peers) ends this mode and starts openraft on the
+//! [`GroupInner::switch_to_openraft`](crate::group::GroupInner::switch_to_openraft) ends this mode and starts openraft on the
 //! same log.
 //!
 //! ```text
@@ -86,7 +86,7 @@ struct Queue {
     synced: u64,
     /// A task is applying a batch from `pending`. It checks for more when it finishes.
     applying: bool,
-    end: Option<End>,
+    end: Option<StopReason>,
 }
 
 struct Pending {
@@ -105,7 +105,7 @@ struct Batch {
 }
 
 /// Why appends are no longer accepted.
-enum End {
+enum StopReason {
     /// Stops after the pending entries are applied.
     Drains,
     Stops,
@@ -139,7 +139,7 @@ pub(in crate::group) fn is_sole_member(
 
 impl SingleReplica {
     /// Starts a new term. Either [`is_sole_member`] holds for the log and state machine, or both are empty and
-    /// `founds` is the initial membership. Returns when the term is durable; `cell` shows when the replica
+    /// `initial_membership` is given. Returns when the term is durable; `cell` shows when the replica
     /// can serve reads.
     pub(in crate::group) async fn start(
         me: ReplicaId,
@@ -304,7 +304,7 @@ impl SingleReplica {
     /// The error that stopped the replica, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         match &self.shared.queue.lock().end {
-            Some(End::Failed(reason)) => Some(reason.clone()),
+            Some(StopReason::Failed(reason)) => Some(reason.clone()),
             _ => None,
         }
     }
@@ -319,14 +319,14 @@ impl SingleReplica {
     /// # Errors
     /// When the log or the state machine has failed.
     pub(in crate::group) async fn drain(&self) -> Result<(), String> {
-        self.shared.end(End::Drains);
+        self.shared.end(StopReason::Drains);
         self.join().await;
         self.failure().map_or(Ok(()), Err)
     }
 
     /// Stops the replica. The outcome of in-flight proposals is unknown.
     pub(crate) async fn stop(&self) {
-        self.shared.end(End::Stops);
+        self.shared.end(StopReason::Stops);
         self.join().await;
     }
 
@@ -377,7 +377,7 @@ impl SingleReplica {
 
 impl Drop for SingleReplica {
     fn drop(&mut self) {
-        self.shared.end(End::Stops);
+        self.shared.end(StopReason::Stops);
     }
 }
 
@@ -459,19 +459,19 @@ impl Shared {
                 }
                 Err(error) => queue.fail(error.to_string()),
             }
-            let left = queue.applying || self.writers.load(Ordering::Acquire) > 0;
-            queue.end.is_some() || !left
+            let will_be_applied = queue.applying || self.writers.load(Ordering::Acquire) > 0;
+            queue.end.is_some() || !will_be_applied
         };
         if wakes {
             self.apply_waker.wake();
         }
     }
 
-    fn end(&self, end: End) {
+    fn end(&self, end: StopReason) {
         {
             let mut queue = self.queue.lock();
             match (&queue.end, &end) {
-                (None, _) | (Some(End::Drains), End::Stops) => queue.end = Some(end),
+                (None, _) | (Some(StopReason::Drains), StopReason::Stops) => queue.end = Some(end),
                 _ => return,
             }
         }
@@ -572,7 +572,10 @@ impl Shared {
     }
 
     fn stops(&self) -> bool {
-        matches!(self.queue.lock().end, Some(End::Stops | End::Failed(_)))
+        matches!(
+            self.queue.lock().end,
+            Some(StopReason::Stops | StopReason::Failed(_))
+        )
     }
 
     /// The next batch to apply; `None` once the replica stops.
@@ -583,9 +586,9 @@ impl Shared {
             return Poll::Pending;
         }
         match queue.end {
-            Some(End::Stops | End::Failed(_)) => return Poll::Ready(None),
-            Some(End::Drains) if queue.pending.is_empty() => return Poll::Ready(None),
-            Some(End::Drains) | None => {}
+            Some(StopReason::Stops | StopReason::Failed(_)) => return Poll::Ready(None),
+            Some(StopReason::Drains) if queue.pending.is_empty() => return Poll::Ready(None),
+            Some(StopReason::Drains) | None => {}
         }
         match queue.take_batch() {
             Some(batch) => Poll::Ready(Some(batch)),
@@ -609,7 +612,7 @@ impl Queue {
     /// Takes a durable prefix of the pending entries for the caller to apply, unless another task is applying
     /// or the replica has stopped.
     fn take_batch(&mut self) -> Option<Batch> {
-        let over = matches!(self.end, Some(End::Stops | End::Failed(_)));
+        let over = matches!(self.end, Some(StopReason::Stops | StopReason::Failed(_)));
         if self.applying || over || !self.has_durable() {
             return None;
         }
@@ -639,8 +642,8 @@ impl Queue {
     }
 
     fn fail(&mut self, reason: String) {
-        if !matches!(self.end, Some(End::Failed(_))) {
-            self.end = Some(End::Failed(reason));
+        if !matches!(self.end, Some(StopReason::Failed(_))) {
+            self.end = Some(StopReason::Failed(reason));
         }
     }
 }

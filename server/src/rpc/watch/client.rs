@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use super::message::{MessageCodec, Request, Response};
 use super::service::PATH;
 use crate::certs::Credentials;
-use crate::rpc::link::chain;
+use crate::rpc::link::error_chain;
 use crate::rpc::socket;
 
 /// Timeout for opening the watch once connected.
@@ -33,7 +33,7 @@ pub(crate) async fn watch(
     let mut client = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
     let opening = async {
         let ready = client.ready().await;
-        ready.map_err(|error| Status::unavailable(chain(&error)))?;
+        ready.map_err(|error| Status::unavailable(error_chain(&error)))?;
         let codec = MessageCodec::<Request, Response>::new();
         let path = PathAndQuery::from_static(PATH);
         client

@@ -13,7 +13,7 @@ use tonic::{Status, body::Body, codegen::http, server::Grpc};
 
 use super::message::{MessageCodec, Request, Response};
 use crate::certs::Credentials;
-use crate::rpc::handshake::gone;
+use crate::rpc::handshake::decommissioned_status;
 use crate::rpc::server::{RpcListener, wait_for};
 use crate::rpc::socket::{Caller, PeerAuthentication};
 
@@ -29,13 +29,13 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(in crate::rpc) struct Service(pub(in crate::rpc) Arc<RpcListener>);
 
 /// The state of a watch between pages.
-struct Page {
-    sql_listener: Arc<RpcListener>,
+struct WatchCursor {
+    rpc_listener: Arc<RpcListener>,
     caller: Option<Caller>,
     topics: Vec<Topic>,
     since: Timestamp,
     ended: bool,
-    _counted: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Service {
@@ -46,7 +46,7 @@ impl Service {
         grpc.server_streaming(self, request).await
     }
 
-    fn begin(&self, request: &tonic::Request<Request>) -> Result<Page, Status> {
+    fn begin(&self, request: &tonic::Request<Request>) -> Result<WatchCursor, Status> {
         let caller = request.extensions().get::<Caller>().copied();
         check_proof(&self.0, caller)?;
         let Request { topics, since } = request.get_ref();
@@ -62,8 +62,8 @@ impl Service {
             }
             TryAcquireError::Closed => Status::unavailable("the node shuts down"),
         })?;
-        Ok(Page {
-            sql_listener: Arc::clone(&self.0),
+        Ok(WatchCursor {
+            rpc_listener: Arc::clone(&self.0),
             caller,
             topics: match topics.is_empty() {
                 true => Topic::ALL.to_vec(),
@@ -71,42 +71,42 @@ impl Service {
             },
             since: Timestamp(*since),
             ended: false,
-            _counted: counted,
+            _permit: counted,
         })
     }
 }
 
 /// Authorizes a watch: a secure cluster requires the certificate of one of its current nodes.
-fn check_proof(sql_listener: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
-    if let Credentials::Insecure = sql_listener.network.identity().credentials() {
+fn check_proof(rpc_listener: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
+    if let Credentials::Insecure = rpc_listener.network.identity().credentials() {
         return Ok(());
     }
     match caller.map_or(PeerAuthentication::Plain, |caller| caller.proof) {
         PeerAuthentication::Node(name)
-            if name.cluster != sql_listener.network.identity().cluster() =>
+            if name.cluster != rpc_listener.network.identity().cluster() =>
         {
             Err(Status::permission_denied(
                 "the certificate of the caller is one of another cluster",
             ))
         }
-        PeerAuthentication::Node(name) if sql_listener.network.view_cache().is_gone(name.node) => {
-            Err(gone(name.node))
+        PeerAuthentication::Node(name) if rpc_listener.network.view_cache().is_gone(name.node) => {
+            Err(decommissioned_status(name.node))
         }
         PeerAuthentication::Node(_) => Ok(()),
-        PeerAuthentication::Nothing | PeerAuthentication::Plain => Err(Status::unauthenticated(
-            "the caller shows no certificate of this cluster",
-        )),
+        PeerAuthentication::NoCertificate | PeerAuthentication::Plain => Err(
+            Status::unauthenticated("the caller shows no certificate of this cluster"),
+        ),
     }
 }
 
-impl Page {
+impl WatchCursor {
     async fn next(mut self) -> Option<(Result<Response, Status>, Self)> {
         if self.ended {
             return None;
         }
         let response = tokio::select! {
             response = self.ask() => response,
-            () = wait_for(self.sql_listener.shutdown.clone()) => {
+            () = wait_for(self.rpc_listener.shutdown.clone()) => {
                 Err(Status::unavailable("the node shuts down: go on at another"))
             }
         };
@@ -119,8 +119,8 @@ impl Page {
 
     async fn ask(&self) -> Result<Response, Status> {
         // The caller may have been decommissioned since the last page.
-        check_proof(&self.sql_listener, self.caller)?;
-        let handler = &self.sql_listener.handler;
+        check_proof(&self.rpc_listener, self.caller)?;
+        let handler = &self.rpc_listener.handler;
         let watched = handler.watch(self.topics.clone(), self.since, INTERVAL);
         let watched = watched.await.and_then(Response::try_from);
         watched.map_err(|error| match error {
@@ -138,7 +138,7 @@ impl ServerStreamingService<Request> for Service {
     fn call(&mut self, request: tonic::Request<Request>) -> Self::Future {
         let begun = self.begin(&request);
         future::ready(begun.map(|page| {
-            let pages = stream::unfold(page, Page::next);
+            let pages = stream::unfold(page, WatchCursor::next);
             tonic::Response::new(pages.boxed())
         }))
     }

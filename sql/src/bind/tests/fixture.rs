@@ -14,13 +14,13 @@ use crate::parse::statement::{
     SchemaChange, Statement, TableElement,
 };
 use crate::types::NoUserTypes;
-use crate::types::testing::Fixed;
+use crate::types::testing::FixedContext;
 use crate::types::{Oid, PgType};
 
 /// Resolves every relation name to the same sequence.
-pub(crate) const NOWHERE: Fixed = Fixed {
+pub(crate) const NOWHERE: FixedContext = FixedContext {
     relation: Some((Oid(16_384), "t_id_seq")),
-    ..Fixed::UTC
+    ..FixedContext::UTC
 };
 
 pub(crate) struct Fixture {

@@ -20,7 +20,7 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
         panic!("nothing waits")
     };
     let has_call = format!("{statement:?}").contains("Call {");
-    (binder.is_long.get(), has_call)
+    (binder.has_long_call.get(), has_call)
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn constants_are_computed_no_longer_than_their_statement_may_run() {
         deadline: None,
     };
     over.cancel.cancel();
-    let left = over.watch(|| bound(sql, Place::Pool));
+    let left = over.sync_scope(|| bound(sql, Place::Pool));
     assert_eq!(left, (true, true), "the call ends the statement");
 }
 

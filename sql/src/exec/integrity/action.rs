@@ -72,7 +72,7 @@ impl ChildChange {
         let mut new = (!self.set.is_empty()).then(|| old.clone());
         if let Some(row) = &mut new {
             for (n, (position, expr)) in self.set.iter().enumerate() {
-                let params = parent.other.get(n..).unwrap_or_default();
+                let params = parent.related_key.get(n..).unwrap_or_default();
                 let value = eval(expr, &ByPosition(row), link.cx.eval.as_ref(), params)?;
                 if let Some(place) = row.get_mut(*position) {
                     *place = value;

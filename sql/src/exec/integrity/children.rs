@@ -74,7 +74,7 @@ impl<'a> ChildSearch<'a> {
         let (layout, mut children) = (link.cx.layout(link.child)?, Vec::new());
         for n in 0..block.len() {
             let row = layout.datums(block.value(n))?;
-            let parent = link.key_of_child(&values_at(&row, &link.desc.columns))?;
+            let parent = link.referenced_key(&values_at(&row, &link.desc.columns))?;
             if let Some(event) = parent.and_then(|key| self.removed.get(&key)) {
                 children.push((row, *event));
             }

@@ -92,7 +92,7 @@ impl Deferred {
             .iter()
             .rev()
             .filter(|l| l.checked_in.is_none());
-        pending.any(|list| table.is_none_or(|table| list.subject.written == table))
+        pending.any(|list| table.is_none_or(|table| list.subject.written_table == table))
     }
 
     /// SET CONSTRAINTS; `None` is ALL.

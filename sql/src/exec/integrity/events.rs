@@ -37,7 +37,7 @@ pub(super) struct Subject {
     /// The table whose descriptor has the constraint.
     pub(super) table: Oid,
     /// The table that was written.
-    pub(super) written: Oid,
+    pub(super) written_table: Oid,
 }
 
 /// The change of one row.
@@ -46,7 +46,7 @@ pub(super) struct Event {
     /// The constraint's columns: old values for a parent, new values otherwise.
     pub(super) values: Vec<Datum>,
     /// The new key of an updated parent; the storage key of a child.
-    pub(super) other: Vec<Datum>,
+    pub(super) related_key: Vec<Datum>,
 }
 
 #[derive(Default)]
@@ -61,7 +61,7 @@ struct EventList {
 pub struct Events(Mutex<BTreeMap<Subject, EventList>>);
 
 /// Encodes the values of these columns as an equality key; NULL equals NULL.
-pub(super) fn identity(table: &TableDesc, positions: &[usize], values: &[Datum]) -> Vec<u8> {
+pub(super) fn equality_key(table: &TableDesc, positions: &[usize], values: &[Datum]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (column, value) in table.columns_at(positions).zip(values) {
         key::append_secondary(value, column.ty.oid, false, false, &mut bytes);
@@ -75,7 +75,7 @@ fn touching<'a>(
     positions: &'a [usize],
     changes: &'a [RowChange],
 ) -> impl Iterator<Item = &'a RowChange> {
-    let key_of = |row: &[Datum]| identity(table, positions, &values_at(row, positions));
+    let key_of = |row: &[Datum]| equality_key(table, positions, &values_at(row, positions));
     changes
         .iter()
         .filter(move |change| match (&change.old, &change.new) {
@@ -106,22 +106,22 @@ impl Events {
         for foreign_key in table
             .foreign_keys
             .iter()
-            .filter(|key| table.checks_late(key.oid))
+            .filter(|key| table.is_constraint_enabled(key.oid))
         {
             let subject = Subject {
                 cause: Cause::ChildWritten,
                 constraint: foreign_key.oid,
                 table: table.oid,
-                written: table.oid,
+                written_table: table.oid,
             };
             let changed = touching(table, &foreign_key.columns, changes);
             for row in changed.filter_map(|change| change.new.as_ref()) {
                 let values = values_at(row, &foreign_key.columns);
-                if parents::is_needed(foreign_key, &values) {
+                if parents::needs_parent(foreign_key, &values) {
                     self.push(subject, values, values_at(row, &table.storage_key))?;
                 }
             }
-            if let Some(events) = self.take_many(subject) {
+            if let Some(events) = self.take_lookup_batch(subject) {
                 let link = Link::new(table.oid, foreign_key, cx)?;
                 let left = parents::pending_children(&link, events).boxed().await?;
                 let mut lists = self.0.lock();
@@ -140,7 +140,9 @@ impl Events {
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
         let references = cx.catalog.references_to(table);
-        for (child, foreign_key) in references.filter(|(_, key)| table.checks_late(key.oid)) {
+        for (child, foreign_key) in
+            references.filter(|(_, key)| table.is_constraint_enabled(key.oid))
+        {
             let positions = &foreign_key.parent_columns;
             for change in changes {
                 let Some(old) = &change.old else { continue };
@@ -153,7 +155,7 @@ impl Events {
                     cause,
                     constraint: foreign_key.oid,
                     table: child.oid,
-                    written: table.oid,
+                    written_table: table.oid,
                 };
                 let values = values_at(old, positions);
                 if !values.iter().any(Datum::is_null) {
@@ -173,9 +175,9 @@ impl Events {
                 },
                 constraint: index.constraint.unwrap_or_default(),
                 table: table.oid,
-                written: table.oid,
+                written_table: table.oid,
             };
-            if !table.checks_late(subject.constraint) {
+            if !table.is_constraint_enabled(subject.constraint) {
                 continue;
             }
             let positions = index.positions();
@@ -196,11 +198,18 @@ impl Events {
         let bytes = values.iter().chain(&other).map(Datum::memory).sum();
         let mut lists = self.0.lock();
         let events = &mut lists.entry(subject).or_default().events;
-        memory_limit::push(events, Event { values, other }, bytes)
+        memory_limit::push(
+            events,
+            Event {
+                values,
+                related_key: other,
+            },
+            bytes,
+        )
     }
 
     /// Drains the children whose parents are not looked up yet, once there are enough of them.
-    fn take_many(&self, subject: Subject) -> Option<Vec<Event>> {
+    fn take_lookup_batch(&self, subject: Subject) -> Option<Vec<Event>> {
         let mut lists = self.0.lock();
         let list = lists.get_mut(&subject)?;
         let are_many = list.events.len() >= list.looked_up + UNCHECKED_MAX;

@@ -192,7 +192,7 @@ impl<'a> Link<'a> {
     }
 
     /// The key that a child refers to; `None` if no parent can match.
-    pub(super) fn key_of_child(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
+    pub(super) fn referenced_key(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
         let value = |place| match (values.get(place), self.casts_at(place)) {
             (None | Some(Datum::Null), _) => Ok(None),
             (Some(value), None) => Ok(Some(value.clone())),

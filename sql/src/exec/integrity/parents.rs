@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use futures::FutureExt;
 use pontoon_kv::{Key, ParentLookup, ScanOptions};
 
-use super::events::{Event, identity};
+use super::events::{Event, equality_key};
 use super::link::Link;
 use super::run::{ATTEMPTS_MAX, conflict};
 use crate::catalog::foreign_key::ForeignKeyDesc;
@@ -19,7 +19,7 @@ use crate::types::{Datum, Oid};
 const BATCH_ROWS: usize = 16_384;
 
 /// Whether a child with these values needs a parent.
-pub(super) fn is_needed(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bool {
+pub(super) fn needs_parent(foreign_key: &ForeignKeyDesc, values: &[Datum]) -> bool {
     match foreign_key.match_full {
         true => !values.iter().all(Datum::is_null),
         false => !values.iter().any(Datum::is_null),
@@ -34,7 +34,7 @@ async fn look_up<'e>(
 ) -> Result<Option<Vec<&'e Event>>, SqlError> {
     let keys = children
         .iter()
-        .map(|child| link.key_of_child(&child.values));
+        .map(|child| link.referenced_key(&child.values));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let mut parents: Vec<Key> = keys.iter().flatten().cloned().collect();
     parents.sort_unstable();
@@ -88,7 +88,7 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     };
     // Record a read: the error reveals that the parent is missing, and the client may resume from a
     // savepoint.
-    if let Some(parent) = link.key_of_child(&values)? {
+    if let Some(parent) = link.referenced_key(&values)? {
         txn.get(&parent).await?;
     }
     Err(link.orphan_error(&values))
@@ -101,14 +101,14 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
     let lists: Vec<&[Datum]> = suspects.iter().map(|child| &*child.values).collect();
     let wanted: HashSet<_> = lists
         .iter()
-        .map(|values| identity(table, columns, values))
+        .map(|values| equality_key(table, columns, values))
         .collect();
     let layout = link.cx.layout(table)?;
     let matching = |stored: &[u8]| {
         let values = values_at(&layout.datums(stored)?, columns);
         Ok::<_, SqlError>(
             wanted
-                .contains(&identity(table, columns, &values))
+                .contains(&equality_key(table, columns, &values))
                 .then_some(values),
         )
     };
@@ -117,7 +117,7 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
         && let Some(stored) = link
             .cx
             .txn
-            .get(&key::row_start(table, &first.other)?)
+            .get(&key::row_start(table, &first.related_key)?)
             .await?
         && let Some(values) = matching(&stored)?
     {
@@ -152,10 +152,10 @@ pub(crate) async fn validate_rows(
         let mut children = Vec::with_capacity(batch.len());
         for (_, stored) in batch.iter() {
             let values = values_at(&layout.datums(stored)?, &foreign_key.columns);
-            if is_needed(foreign_key, &values) {
+            if needs_parent(foreign_key, &values) {
                 children.push(Event {
                     values,
-                    other: Vec::new(),
+                    related_key: Vec::new(),
                 });
             }
         }

@@ -25,7 +25,7 @@ use crate::exec::remote::stats::DistributionReport;
 /// How a plan runs in parallel across nodes.
 pub enum Distribution {
     /// Each node processes the ranges it leads.
-    Spread(DistributedScan),
+    Scan(DistributedScan),
     /// Each node processes a partition of a shuffle.
     Shuffled(Shuffled),
 }
@@ -59,7 +59,7 @@ impl SpansByLeader {
             Base::Scan(scan) => LeaderSpans::group_by_leader(executor, scan, me),
             Base::Shuffled(_) => Ok(None),
         };
-        let ground = match &draft.base {
+        let spans = match &draft.base {
             Base::Scan(_) => led(draft)?.map(Self::Scan),
             Base::Shuffled(sides) => {
                 let all: Vec<Option<LeaderSpans>> =
@@ -67,7 +67,7 @@ impl SpansByLeader {
                 all.into_iter().collect::<Option<_>>().map(Self::Shuffled)
             }
         };
-        Ok(ground.filter(|ground| ground.others().next().is_some()))
+        Ok(spans.filter(|spans| spans.others().next().is_some()))
     }
 
     fn others(&self) -> impl Iterator<Item = NodeId> {
@@ -86,14 +86,15 @@ pub async fn distribution(
     plan: &Plan,
     wanted: RequestedResult,
 ) -> Result<Option<Distribution>, SqlError> {
-    let mut known = empty_broadcasts(executor);
+    let mut broadcast_state = empty_broadcasts(executor);
     loop {
-        let Some((sql_peers, draft, ground)) = draft_with_spans(executor, plan, &wanted, &known)?
+        let Some((sql_peers, draft, spans)) =
+            draft_with_spans(executor, plan, &wanted, &broadcast_state)?
         else {
             return Ok(None);
         };
-        if run_broadcast_inputs(executor, &draft, &mut known).await? {
-            return distributed(executor, sql_peers, draft, ground, &known).map(Some);
+        if run_broadcast_inputs(executor, &draft, &mut broadcast_state).await? {
+            return distributed(executor, sql_peers, draft, spans, &broadcast_state).map(Some);
         }
     }
 }
@@ -110,31 +111,32 @@ pub fn explain_distribution<'p>(
     plan: &'p Plan,
     wanted: RequestedResult,
 ) -> Result<Option<Vec<&'p Plan>>, SqlError> {
-    let known = empty_broadcasts(executor);
-    let Some((sql_peers, draft, ground)) = draft_with_spans(executor, plan, &wanted, &known)?
+    let broadcast_state = empty_broadcasts(executor);
+    let Some((sql_peers, draft, spans)) =
+        draft_with_spans(executor, plan, &wanted, &broadcast_state)?
     else {
         return Ok(None);
     };
-    let needs = draft.broadcast_inputs().into_iter().map(|need| need.plan);
-    let needs = needs.collect();
+    let inputs = draft.broadcast_inputs().into_iter().map(|input| input.plan);
+    let inputs = inputs.collect();
     // Assigning a fragment records it in the statistics.
-    match distributed(executor, sql_peers, draft, ground, &known)? {
-        Distribution::Spread(spread) if matches!(wanted, RequestedResult::Scan) => {
+    match distributed(executor, sql_peers, draft, spans, &broadcast_state)? {
+        Distribution::Scan(spread) if matches!(wanted, RequestedResult::Scan) => {
             drop(spread.in_order())
         }
-        Distribution::Spread(spread) => drop(spread.remote_fragments()),
+        Distribution::Scan(spread) => drop(spread.remote_fragments()),
         Distribution::Shuffled(shuffled) => {
             for side in &shuffled.sides {
                 drop(side.remote_fragments());
             }
             if let Some(fragment_stats) = &shuffled.fragment_stats {
                 for partition in &shuffled.partitions {
-                    fragment_stats.part(*partition, Vec::new());
+                    fragment_stats.add_fragment(*partition, Vec::new());
                 }
             }
         }
     }
-    Ok(Some(needs))
+    Ok(Some(inputs))
 }
 
 /// The draft of a plan and the spans it reads.
@@ -142,36 +144,37 @@ fn draft_with_spans<'p>(
     executor: &Executor,
     plan: &'p Plan,
     wanted: &RequestedResult,
-    known: &Broadcasts,
+    broadcast_state: &Broadcasts,
 ) -> Result<Option<(SqlPeers, Draft<'p>, SpansByLeader)>, SqlError> {
     let cx = &executor.cx;
     // Only the gateway sees the transaction's writes, including schema changes. A fragment is never
     // distributed again.
-    let may = cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
-    let Some(sql_peers) = cx.runtime.sql_peers().filter(|_| may) else {
+    let may_distribute =
+        cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
+    let Some(sql_peers) = cx.runtime.sql_peers().filter(|_| may_distribute) else {
         return Ok(None);
     };
-    let Some(draft) = Draft::of(plan, wanted.clone(), &cx.params, known) else {
+    let Some(draft) = Draft::of(plan, wanted.clone(), &cx.params, broadcast_state) else {
         return Ok(None);
     };
-    let ground = SpansByLeader::of(executor, &draft, sql_peers.me)?;
-    Ok(ground.map(|ground| (sql_peers, draft, ground)))
+    let spans = SpansByLeader::of(executor, &draft, sql_peers.me)?;
+    Ok(spans.map(|spans| (sql_peers, draft, spans)))
 }
 
-/// Executes the broadcast inputs. Returns false if one is too large, and records that in `known`.
+/// Executes the broadcast inputs. Returns false if one is too large, and records that in `broadcast_state`.
 async fn run_broadcast_inputs(
     executor: &Arc<Executor>,
     draft: &Draft<'_>,
-    known: &mut Broadcasts,
+    broadcast_state: &mut Broadcasts,
 ) -> Result<bool, SqlError> {
-    for need in draft.broadcast_inputs() {
-        if known.rows(&need).is_some() {
+    for input in draft.broadcast_inputs() {
+        if broadcast_state.rows(&input).is_some() {
             continue;
         }
-        match small(executor, need.plan).await? {
-            Some(rows) => known.set_rows(&need, rows),
+        match collect_broadcast(executor, input.plan).await? {
+            Some(rows) => broadcast_state.set_rows(&input, rows),
             None => {
-                known.is_large(&need);
+                broadcast_state.mark_large(&input);
                 return Ok(false);
             }
         }
@@ -180,7 +183,10 @@ async fn run_broadcast_inputs(
 }
 
 /// Executes a plan into an Arrow IPC stream; `None` if the result is too large to broadcast.
-async fn small(executor: &Arc<Executor>, plan: &Plan) -> Result<Option<Bytes>, SqlError> {
+async fn collect_broadcast(
+    executor: &Arc<Executor>,
+    plan: &Plan,
+) -> Result<Option<Bytes>, SqlError> {
     let lowered = lower(executor, plan).await?;
     let exec = with_columns(lowered, &plan.columns)?;
     let stream = exec.execute(0, executor.cx.runtime.task_context());
@@ -202,23 +208,25 @@ fn distributed(
     executor: &Executor,
     sql_peers: SqlPeers,
     draft: Draft<'_>,
-    ground: SpansByLeader,
-    known: &Broadcasts,
+    spans: SpansByLeader,
+    broadcast_state: &Broadcasts,
 ) -> Result<Distribution, SqlError> {
     // Inputs are missing only in a dry run.
-    let given = |needs: &[Branch<'_>]| -> Vec<ExchangeInput> {
-        let rows = needs.iter().map(|need| known.rows(need).cloned());
+    let given = |inputs: &[Branch<'_>]| -> Vec<ExchangeInput> {
+        let rows = inputs
+            .iter()
+            .map(|input| broadcast_state.rows(input).cloned());
         rows.map(|rows| ExchangeInput::Rows(rows.unwrap_or_default()))
             .collect()
     };
-    let partitions: BTreeSet<NodeId> = ground.others().chain([sql_peers.me]).collect();
+    let partitions: BTreeSet<NodeId> = spans.others().chain([sql_peers.me]).collect();
     let Draft {
         work,
         base,
-        broadcasts: needs,
+        broadcasts: inputs,
     } = draft;
-    let exchange_inputs = given(&needs);
-    Ok(match (base, ground) {
+    let exchange_inputs = given(&inputs);
+    Ok(match (base, spans) {
         (Base::Shuffled(sides), SpansByLeader::Shuffled(led)) => {
             let partitions: Vec<NodeId> = partitions.into_iter().collect();
             let side = |mut side: Draft<'_>, led: LeaderSpans| {
@@ -248,7 +256,7 @@ fn distributed(
                 fragment_stats,
             })
         }
-        (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Spread(DistributedScan::new(
+        (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Scan(DistributedScan::new(
             executor,
             sql_peers,
             work,

@@ -58,16 +58,16 @@ pub(super) struct Draft<'p> {
 /// A subplan and its path from the root: the input index at each operator.
 #[derive(Clone)]
 pub(super) struct Branch<'p> {
-    place: Vec<u8>,
+    path: Vec<u8>,
     pub(super) plan: &'p Plan,
 }
 
 impl<'p> Branch<'p> {
     /// Branch `number` of the operator.
     fn below(&self, number: u8, plan: &'p Plan) -> Self {
-        let mut place = self.place.clone();
+        let mut place = self.path.clone();
         place.push(number);
-        Self { place, plan }
+        Self { path: place, plan }
     }
 }
 
@@ -89,7 +89,7 @@ pub enum RequestedResult {
     /// A partial aggregate.
     Groups,
     /// The top N rows.
-    First(Top),
+    TopN(Top),
 }
 
 /// The broadcast limit and the results of broadcast candidates executed so far.
@@ -121,24 +121,24 @@ impl Broadcasts {
         }
     }
 
-    pub(super) fn is_large(&mut self, side: &Branch<'_>) {
-        self.sides.insert(side.place.clone(), Side::Large);
+    pub(super) fn mark_large(&mut self, side: &Branch<'_>) {
+        self.sides.insert(side.path.clone(), Side::Large);
     }
 
     pub(super) fn set_rows(&mut self, side: &Branch<'_>, rows: Bytes) {
-        self.sides.insert(side.place.clone(), Side::Small(rows));
+        self.sides.insert(side.path.clone(), Side::Small(rows));
     }
 
     /// The rows of a side that was run.
     pub(super) fn rows(&self, side: &Branch<'_>) -> Option<&Bytes> {
-        match self.sides.get(&side.place) {
+        match self.sides.get(&side.path) {
             Some(Side::Small(rows)) => Some(rows),
             _ => None,
         }
     }
 
     fn may_be_small(&self, side: &Branch<'_>) -> bool {
-        match self.sides.get(&side.place) {
+        match self.sides.get(&side.path) {
             Some(Side::Small(_)) => true,
             Some(Side::Large) => false,
             None => !self.is_guessed_large(side.plan),
@@ -156,30 +156,36 @@ impl<'p> Draft<'p> {
         plan: &'p Plan,
         wanted: RequestedResult,
         params: &[Datum],
-        known: &Broadcasts,
+        broadcast_state: &Broadcasts,
     ) -> Option<Self> {
-        let is_it = match &wanted {
+        let matches_request = match &wanted {
             RequestedResult::Scan => matches!(plan.op, Op::Scan(_)),
             RequestedResult::Joined => matches!(plan.op, Op::Join { .. }),
             RequestedResult::Groups => matches!(plan.op, Op::Aggregate { .. }),
-            RequestedResult::First(_) => returns_rows(plan),
+            RequestedResult::TopN(_) => returns_rows(plan),
         };
         let top = Branch {
-            place: Vec::new(),
+            path: Vec::new(),
             plan,
         };
-        let draft = is_it
-            .then(|| Self::from_branch(&top, params, known))
+        let draft = matches_request
+            .then(|| Self::from_branch(&top, params, broadcast_state))
             .flatten()?;
         match wanted {
-            RequestedResult::First(top) => draft.first(top, params),
-            RequestedResult::Groups if known.is_guessed_large(plan) => Some(draft.merged(known)),
+            RequestedResult::TopN(top) => draft.with_top_n(top, params),
+            RequestedResult::Groups if broadcast_state.is_guessed_large(plan) => {
+                Some(draft.with_final_stage(broadcast_state))
+            }
             _ => Some(draft),
         }
     }
 
-    fn from_branch(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
-        if at.place.len() > DEPTH_MAX {
+    fn from_branch(
+        at: &Branch<'p>,
+        params: &[Datum],
+        broadcast_state: &Broadcasts,
+    ) -> Option<Self> {
+        if at.path.len() > DEPTH_MAX {
             return None;
         }
         let plan = at.plan;
@@ -208,17 +214,19 @@ impl<'p> Draft<'p> {
             Op::Filter { input, conditions } => {
                 let mut conditions = conditions.clone();
                 let portable = make_portable(&mut conditions, params);
-                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
+                let draft = portable
+                    .then(|| Self::from_branch(&at.below(0, input), params, broadcast_state));
                 draft.flatten()?.and_then(Step::Filter(conditions))
             }
             Op::Project { input, exprs } => {
                 let mut exprs = exprs.clone();
                 let portable = make_portable(&mut exprs, params);
-                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
+                let draft = portable
+                    .then(|| Self::from_branch(&at.below(0, input), params, broadcast_state));
                 let step = Step::Project(exprs, plan.columns.clone());
                 draft.flatten()?.and_then(step)
             }
-            Op::Join { lateral: false, .. } => Self::join(at, params, known),
+            Op::Join { lateral: false, .. } => Self::join(at, params, broadcast_state),
             Op::Aggregate {
                 input, keys, calls, ..
             } => {
@@ -230,7 +238,8 @@ impl<'p> Draft<'p> {
                     let parts = call.args.iter_mut().chain(&mut call.filter);
                     portable = portable && make_portable(parts, params);
                 }
-                let draft = portable.then(|| Self::from_branch(&at.below(0, input), params, known));
+                let draft = portable
+                    .then(|| Self::from_branch(&at.below(0, input), params, broadcast_state));
                 let mut draft = draft.flatten().filter(|draft| draft.returns_rows())?;
                 draft.work.groups = Some(Groups {
                     stage: AggregateStage::First,
@@ -264,13 +273,13 @@ impl<'p> Draft<'p> {
 
     /// Adds a distributed final stage to a grouped aggregate. Partial results are shuffled across nodes
     /// unless they fit the broadcast limit.
-    fn merged(mut self, known: &Broadcasts) -> Self {
+    fn with_final_stage(mut self, broadcast_state: &Broadcasts) -> Self {
         let keys = self
             .work
             .groups
             .as_ref()
             .map_or(0, |groups| groups.keys.len());
-        if keys == 0 || !self.may_be_shuffled(known) {
+        if keys == 0 || !self.may_be_shuffled(broadcast_state) {
             return self;
         }
         let mut work = self.work.clone();
@@ -280,7 +289,7 @@ impl<'p> Draft<'p> {
         self.work.shuffle = Some(Shuffle {
             keys: Keys::First(keys),
             partitions: 0,
-            few: known.max,
+            few: broadcast_state.max,
         });
         Self {
             work,
@@ -290,7 +299,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Pushes a top-N into the draft.
-    fn first(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
+    fn with_top_n(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
         let can = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
         if let Source::Table(rows) = &mut self.work.source {
@@ -301,7 +310,7 @@ impl<'p> Draft<'p> {
         can.then_some(self)
     }
 
-    fn join(at: &Branch<'p>, params: &[Datum], known: &Broadcasts) -> Option<Self> {
+    fn join(at: &Branch<'p>, params: &[Datum], broadcast_state: &Broadcasts) -> Option<Self> {
         let plan = at.plan;
         let Op::Join {
             kind,
@@ -331,19 +340,19 @@ impl<'p> Draft<'p> {
         };
         let (of_left, of_right) = (at.below(0, left), at.below(1, right));
         let mut has_local_side = false;
-        for gives_left in broadcast_sides(*kind, left, right) {
-            let (spread, given) = if gives_left {
+        for broadcasts_left in broadcast_sides(*kind, left, right) {
+            let (spread, given) = if broadcasts_left {
                 (&of_right, &of_left)
             } else {
                 (&of_left, &of_right)
             };
-            if !known.may_be_small(given) {
+            if !broadcast_state.may_be_small(given) {
                 continue;
             }
-            if let Some(mut draft) = Self::from_branch(spread, params, known) {
-                let exchange_input = draft.exchange_inputs();
+            if let Some(mut draft) = Self::from_branch(spread, params, broadcast_state) {
+                let exchange_input = draft.exchange_input_count();
                 draft.broadcasts.push(given.clone());
-                let step = joined(given.plan, exchange_input, gives_left);
+                let step = joined(given.plan, exchange_input, broadcasts_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
             has_local_side = true;
@@ -353,10 +362,16 @@ impl<'p> Draft<'p> {
             return None;
         }
         let sides = vec![
-            Self::from_branch(&of_left, params, known)?
-                .shuffled(known, &keys, |key| key.left.clone())?,
-            Self::from_branch(&of_right, params, known)?
-                .shuffled(known, &keys, |key| key.right.clone())?,
+            Self::from_branch(&of_left, params, broadcast_state)?.shuffled(
+                broadcast_state,
+                &keys,
+                |key| key.left.clone(),
+            )?,
+            Self::from_branch(&of_right, params, broadcast_state)?.shuffled(
+                broadcast_state,
+                &keys,
+                |key| key.right.clone(),
+            )?,
         ];
         let work = FragmentOperators::with(Source::ExchangeInput(left.columns.clone(), left.rows));
         let draft = Self {
@@ -368,7 +383,7 @@ impl<'p> Draft<'p> {
     }
 
     /// The index of the next exchange input.
-    fn exchange_inputs(&self) -> usize {
+    fn exchange_input_count(&self) -> usize {
         let shuffled = match &self.base {
             Base::Scan(_) => 0,
             Base::Shuffled(sides) => sides.len(),
@@ -378,9 +393,9 @@ impl<'p> Draft<'p> {
 
     /// Whether its rows come from a scan and may be shuffled. Reads through an index return to the gateway
     /// with the rows, for validation, but shuffled rows bypass the gateway.
-    fn may_be_shuffled(&self, known: &Broadcasts) -> bool {
+    fn may_be_shuffled(&self, broadcast_state: &Broadcasts) -> bool {
         match &self.base {
-            Base::Scan(scan) => !(known.validates && scan.through_index()),
+            Base::Scan(scan) => !(broadcast_state.validates && scan.through_index()),
             Base::Shuffled(_) => false,
         }
     }
@@ -388,13 +403,13 @@ impl<'p> Draft<'p> {
     /// Shuffles the draft's output by the join keys.
     fn shuffled(
         mut self,
-        known: &Broadcasts,
+        broadcast_state: &Broadcasts,
         keys: &[JoinKey],
         side: impl Fn(&JoinKey) -> Expr,
     ) -> Option<Self> {
         let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
-        let can = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(known);
+        let can = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
         self.work.shuffle = Some(Shuffle {
             keys: Keys::Exprs(keys),
             partitions: 0,

@@ -51,9 +51,9 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
                 sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
                 runtime: Arc::clone(runtime),
                 txn: None,
-                read: Arc::default(),
+                rows_read: Arc::default(),
                 schema: Arc::clone(schema),
-                counts: None,
+                full_scan_storage: None,
             };
             // Poll all producers concurrently to avoid deadlock: one may be blocked on another partition,
             // whose consumer waits for a producer that is blocked on this one.
@@ -74,7 +74,7 @@ fn shuffled(
 ) -> Batches {
     let cursor = Cursor {
         node,
-        number,
+        fragment_id: number,
         partition: Some(partition),
         sql_peers: reading.sql_peers.clone(),
         open: true,

@@ -43,7 +43,7 @@ pub struct RemoteFragment {
     /// The node it is assigned to.
     pub node: NodeId,
     /// The fragment.
-    pub part: PlanFragment,
+    pub fragment: PlanFragment,
     /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
     pub fallback: Option<Arc<dyn ExecutionPlan>>,
     /// Statistics for EXPLAIN (DIST).
@@ -65,10 +65,10 @@ pub(super) struct SharedReadState {
     pub(super) runtime: Arc<Runtime>,
     /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
     pub(super) txn: Option<Txn>,
-    pub(super) read: Arc<AtomicUsize>,
+    pub(super) rows_read: Arc<AtomicUsize>,
     pub(super) schema: SchemaRef,
     /// The table's storage id, if this is a full scan.
-    pub(super) counts: Option<u32>,
+    pub(super) full_scan_storage: Option<u32>,
 }
 
 impl SharedReadState {
@@ -78,9 +78,9 @@ impl SharedReadState {
             sql_peers: spread.sql_peers.clone(),
             runtime: Arc::clone(&executor.cx.runtime),
             txn: Some(executor.cx.txn.clone()),
-            read: Arc::clone(&spread.read),
+            rows_read: Arc::clone(&spread.rows_read),
             schema,
-            counts: work.whole_table(),
+            full_scan_storage: work.whole_table(),
         }
     }
 
@@ -88,9 +88,9 @@ impl SharedReadState {
     fn counted(self, batches: Batches) -> SendableRecordBatchStream {
         let schema = Arc::clone(&self.schema);
         let end = stream::once(async move {
-            if let Some(storage) = self.counts {
-                let rows = self.read.load(Ordering::Relaxed);
-                self.runtime.set_rows_of(storage, rows);
+            if let Some(storage) = self.full_scan_storage {
+                let rows = self.rows_read.load(Ordering::Relaxed);
+                self.runtime.set_row_estimate(storage, rows);
             }
             None
         });
@@ -179,7 +179,7 @@ pub(super) fn open_later(reading: &SharedReadState, remote: &RemoteFragment) -> 
 async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
         node: remote.node,
-        number: reading.runtime.next_fragment_id(),
+        fragment_id: reading.runtime.next_fragment_id(),
         partition: None,
         sql_peers: reading.sql_peers.clone(),
         open: true,
@@ -188,7 +188,7 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
     if let Some(fragment_stats) = &remote.fragment_stats {
         fragment_stats.begin();
     }
-    let peer_request = PeerRequest::Open(cursor.number, remote.part.clone());
+    let peer_request = PeerRequest::Open(cursor.fragment_id, remote.fragment.clone());
     let mut first = cursor.page(&peer_request).await?;
     if let Err(reason) = &first {
         if let Some(fragment_stats) = &remote.fragment_stats {
@@ -211,7 +211,7 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
     let mut pages = Pages::of(cursor, reading.clone());
     pages.take(first)?;
     if pages.cursor.open {
-        let part = (pages.cursor.node, pages.cursor.number);
+        let part = (pages.cursor.node, pages.cursor.fragment_id);
         pages.renewal = Some(Renewal::start(reading.sql_peers.clone(), vec![part]));
     }
     Ok(pages.batches())
@@ -220,7 +220,7 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
 /// A cursor over a remote fragment. Dropping it early closes the fragment.
 pub(super) struct Cursor {
     pub(super) node: NodeId,
-    pub(super) number: FragmentId,
+    pub(super) fragment_id: FragmentId,
     /// The partition to read, if the output is shuffled.
     pub(super) partition: Option<u32>,
     pub(super) sql_peers: SqlPeers,
@@ -263,7 +263,7 @@ pub(super) async fn ask(
     node: NodeId,
     peer_request: &PeerRequest,
 ) -> Result<Result<(Reply, usize), String>, SqlError> {
-    match sql_peers.others.ask(node, encode(peer_request)?).await {
+    match sql_peers.transport.ask(node, encode(peer_request)?).await {
         Ok(reply) => Ok(Ok((decode(&reply)?, reply.len()))),
         Err(reason) => Ok(Err(reason)),
     }
@@ -272,8 +272,8 @@ pub(super) async fn ask(
 impl Drop for Cursor {
     fn drop(&mut self) {
         let peer_request = match self.partition {
-            None => PeerRequest::Close(self.number),
-            Some(partition) => PeerRequest::Leave(self.number, partition),
+            None => PeerRequest::Close(self.fragment_id),
+            Some(partition) => PeerRequest::Leave(self.fragment_id, partition),
         };
         if self.open
             && let Ok(peer_request) = encode(&peer_request)
@@ -284,7 +284,7 @@ impl Drop for Cursor {
                 // If no request arrives, the fragment's lease expires.
                 for _ in 0..CLOSE_ATTEMPTS_MAX {
                     if sql_peers
-                        .others
+                        .transport
                         .ask(node, peer_request.clone())
                         .await
                         .is_ok()
@@ -338,7 +338,7 @@ impl Pages {
         if let Some(read) = page.read {
             self.cursor.open = false;
             let read = usize::try_from(read).unwrap_or(usize::MAX);
-            self.reading.read.fetch_add(read, Ordering::Relaxed);
+            self.reading.rows_read.fetch_add(read, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -352,8 +352,8 @@ impl Pages {
                 return Ok(None);
             }
             let peer_request = match self.cursor.partition {
-                None => PeerRequest::Next(self.cursor.number),
-                Some(partition) => PeerRequest::Take(self.cursor.number, partition),
+                None => PeerRequest::Next(self.cursor.fragment_id),
+                Some(partition) => PeerRequest::Take(self.cursor.fragment_id, partition),
             };
             match self.cursor.page(&peer_request).await? {
                 Ok(page) => self.take(page)?,

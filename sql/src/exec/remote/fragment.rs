@@ -58,7 +58,7 @@ impl PlanFragment {
         let plan = self.work.plan(&self.spans, read);
         let executor = self.executor(cx);
         match self.work.stage() {
-            Some(half) => aggregate_stage(&executor, &plan, half).await,
+            Some(stage) => aggregate_stage(&executor, &plan, stage).await,
             None => {
                 let lowered = lower(&executor, &plan).await?;
                 with_columns(lowered, &plan.columns)

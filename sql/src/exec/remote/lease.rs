@@ -16,7 +16,7 @@ impl Renewal {
         Self(tokio::spawn(async move {
             let renew = |(node, number): &(NodeId, FragmentId)| {
                 let peer_request = encode(&PeerRequest::Keep(*number)).ok()?;
-                Some(sql_peers.others.ask(*node, peer_request))
+                Some(sql_peers.transport.ask(*node, peer_request))
             };
             loop {
                 tokio::time::sleep(RENEW_INTERVAL).await;

@@ -16,7 +16,7 @@
 //! affects only speed: ranges may move, and the gateway runs a fragment whose node does not respond. The
 //! gateway records the reads for validation.
 //!
-//! An [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST).
+//! [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST).
 //!
 //! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
 //! gateway.
@@ -70,5 +70,5 @@ pub struct SqlPeers {
     /// This node.
     pub me: NodeId,
     /// The transport to all nodes, including this one.
-    pub others: Arc<dyn SqlTransport>,
+    pub transport: Arc<dyn SqlTransport>,
 }

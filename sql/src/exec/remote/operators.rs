@@ -205,7 +205,7 @@ impl FragmentOperators {
                 grouping: Vec::new(),
                 calls: calls.clone(),
             };
-            return many(op, columns);
+            return large_plan(op, columns);
         }
         match &self.top {
             Some(top) => top.of(plan),
@@ -215,7 +215,7 @@ impl FragmentOperators {
 }
 
 /// A fragment's row count is unknown and assumed to be large.
-fn many(op: Op, columns: &[Column]) -> Plan {
+fn large_plan(op: Op, columns: &[Column]) -> Plan {
     Plan {
         op,
         columns: columns.to_vec(),
@@ -230,7 +230,7 @@ impl Source {
                 let part = SpanPart {
                     spans: spans.into(),
                     through_index: rows.index.is_some(),
-                    of_all: rows.of_all,
+                    is_full_scan: rows.of_all,
                     read: Arc::clone(read),
                 };
                 let scan = TableScan {
@@ -240,11 +240,11 @@ impl Source {
                     filter: rows.filter.clone(),
                     reverse: false,
                 };
-                many(Op::Scan(Box::new(scan)), &rows.columns)
+                large_plan(Op::Scan(Box::new(scan)), &rows.columns)
             }
             Self::ExchangeInput(columns, rows) => Plan {
                 rows: *rows,
-                ..many(Op::ExchangeInput(0), columns)
+                ..large_plan(Op::ExchangeInput(0), columns)
             },
         }
     }
@@ -257,11 +257,11 @@ impl Step {
         match self {
             Self::Filter(conditions) => {
                 let conditions = conditions.clone();
-                many(Op::Filter { input, conditions }, &columns)
+                large_plan(Op::Filter { input, conditions }, &columns)
             }
             Self::Project(exprs, columns) => {
                 let exprs = exprs.clone();
-                many(Op::Project { input, exprs }, columns)
+                large_plan(Op::Project { input, exprs }, columns)
             }
             Self::Join(join) => {
                 let given = Box::new(Plan {
@@ -281,7 +281,7 @@ impl Step {
                     residual: join.residual.clone(),
                     lateral: false,
                 };
-                many(op, &join.columns)
+                large_plan(op, &join.columns)
             }
         }
     }
@@ -292,7 +292,7 @@ impl Top {
         let columns = plan.columns.clone();
         if !self.keys.is_empty() {
             let (input, keys) = (Box::new(plan), self.keys.clone());
-            plan = many(Op::Sort { input, keys }, &columns);
+            plan = large_plan(Op::Sort { input, keys }, &columns);
         }
         let most = Datum::Int8(i64::try_from(self.limit).unwrap_or(i64::MAX));
         let limit = Op::Limit {
@@ -301,6 +301,6 @@ impl Top {
             offset: None,
             with_ties: None,
         };
-        many(limit, &columns)
+        large_plan(limit, &columns)
     }
 }

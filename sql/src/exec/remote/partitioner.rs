@@ -19,7 +19,7 @@ use crate::exec::error::{from_arrow, from_datafusion};
 use crate::exec::vector::evaluate::Evaluator;
 use crate::exec::vector::expr::VectorExpr;
 
-use super::produce::{PAGE_BYTES, Piece, bytes_of};
+use super::produce::{PAGE_BYTES, PageResult, bytes_of};
 use super::wire::{Failure, Finished, Page, encode_batches};
 use crate::exec::remote::operators::{Keys, Shuffle};
 
@@ -40,13 +40,13 @@ enum PartitionKey {
 /// A partition's output channel and buffered batches.
 struct Partition {
     /// `None` once the consumer needs no more rows.
-    to: Option<mpsc::Sender<Piece>>,
+    to: Option<mpsc::Sender<PageResult>>,
     batches: Vec<RecordBatch>,
     bytes: usize,
 }
 
 impl<'a> Partitioner<'a> {
-    pub(super) fn new(to: Vec<mpsc::Sender<Piece>>, finished: &'a Mutex<Finished>) -> Self {
+    pub(super) fn new(to: Vec<mpsc::Sender<PageResult>>, finished: &'a Mutex<Finished>) -> Self {
         let partition = |to| Partition {
             to: Some(to),
             batches: Vec::new(),

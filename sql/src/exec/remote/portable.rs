@@ -27,10 +27,12 @@ fn visit(expr: &mut Expr, params: &[Datum], depth: usize) -> bool {
                 }
                 None => false,
             },
-            Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => is_fixed(function),
-            Expr::IsDistinct { equals, .. } => is_fixed(equals),
-            Expr::Extreme { less, .. } => is_fixed(less),
-            Expr::Cast { kind, .. } => is_fixed_cast(kind),
+            Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => {
+                is_immutable_scalar(function)
+            }
+            Expr::IsDistinct { equals, .. } => is_immutable_scalar(equals),
+            Expr::Extreme { less, .. } => is_immutable_scalar(less),
+            Expr::Cast { kind, .. } => is_immutable_cast(kind),
             Expr::Row(..) | Expr::Field { .. } | Expr::Subquery(_) => false,
             Expr::Const(..)
             | Expr::Column(..)
@@ -51,17 +53,17 @@ fn visit(expr: &mut Expr, params: &[Datum], depth: usize) -> bool {
     all
 }
 
-fn is_fixed(function: &Function) -> bool {
+fn is_immutable_scalar(function: &Function) -> bool {
     function.volatility == Volatility::Immutable
         && matches!(function.body, FunctionBody::Scalar { .. })
 }
 
 /// I/O casts depend on session settings.
-fn is_fixed_cast(kind: &CastKind) -> bool {
+fn is_immutable_cast(kind: &CastKind) -> bool {
     match kind {
-        CastKind::Function(function) => is_fixed(function),
+        CastKind::Function(function) => is_immutable_scalar(function),
         CastKind::Binary | CastKind::Typmod => true,
         CastKind::InOut => false,
-        CastKind::Array(element) => is_fixed_cast(element),
+        CastKind::Array(element) => is_immutable_cast(element),
     }
 }

@@ -22,7 +22,7 @@ use crate::exec::remote::operators::Shuffle;
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 
 /// A page of a fragment, or its error.
-pub(super) type Piece = Result<Page, Failure>;
+pub(super) type PageResult = Result<Page, Failure>;
 
 /// The progress of a shuffle producer.
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub(super) struct Progress {
 pub(super) async fn produce(
     part: PlanFragment,
     cx: ExecContext,
-    to: Vec<mpsc::Sender<Piece>>,
+    to: Vec<mpsc::Sender<PageResult>>,
     progress: Arc<Progress>,
 ) {
     if let Some(shuffle) = part.work.shuffle() {
@@ -61,7 +61,7 @@ async fn batches_of(
 }
 
 /// Runs a fragment and sends its pages on demand.
-async fn to_one(part: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<Piece>) {
+async fn to_one(part: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<PageResult>) {
     if let Err(error) = pages(part, cx, to).await {
         // The receiver may be gone.
         let _ = to.send(Err(error.into())).await;
@@ -71,7 +71,7 @@ async fn to_one(part: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<Piece>) 
 async fn pages(
     part: &PlanFragment,
     cx: ExecContext,
-    to: &mpsc::Sender<Piece>,
+    to: &mpsc::Sender<PageResult>,
 ) -> Result<(), SqlError> {
     let read = Arc::new(AtomicUsize::new(0));
     let mut stream = batches_of(part, &cx, &read).await?;
@@ -108,7 +108,7 @@ async fn to_partitions(
     part: &PlanFragment,
     shuffle: &Shuffle,
     cx: ExecContext,
-    to: Vec<mpsc::Sender<Piece>>,
+    to: Vec<mpsc::Sender<PageResult>>,
     progress: &Progress,
 ) {
     let finished = &progress.finished;
@@ -117,17 +117,17 @@ async fn to_partitions(
         let read = Arc::new(AtomicUsize::new(0));
         let mut stream = batches_of(part, &cx, &read).await?;
         partitioner.shuffle_by(&cx, shuffle, &part.columns());
-        let (mut first, mut bytes, mut few) = (Vec::new(), 0, false);
-        while part.work.stage().is_some() && bytes <= shuffle.few && !few {
+        let (mut first, mut bytes, mut is_small) = (Vec::new(), 0, false);
+        while part.work.stage().is_some() && bytes <= shuffle.few && !is_small {
             match stream.next().await {
                 Some(batch) => {
                     bytes += batch.as_ref().map_or(0, bytes_of);
                     first.push(batch);
                 }
-                None => few = true,
+                None => is_small = true,
             }
         }
-        progress.is_small.send_replace(Some(few));
+        progress.is_small.send_replace(Some(is_small));
         let mut stream = stream::iter(first).chain(stream);
         let mut all = true;
         while let Some(batch) = stream.next().await {

@@ -21,7 +21,7 @@ use crate::exec::context::ExecContext;
 use crate::interrupt::{Bounds, CancelHandle};
 use crate::threads::LongThreads;
 
-use super::produce::{Piece, Progress, produce};
+use super::produce::{PageResult, Progress, produce};
 use super::sessions::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
@@ -97,7 +97,7 @@ impl Drop for Running {
 /// State shared by the requests for a fragment.
 struct Cursor {
     /// One per partition, or a single one without a shuffle.
-    output_queues: Vec<tokio::sync::Mutex<mpsc::Receiver<Piece>>>,
+    output_queues: Vec<tokio::sync::Mutex<mpsc::Receiver<PageResult>>>,
     /// A shuffle producer stays registered until it is closed.
     shuffles: bool,
     progress: Arc<Progress>,
@@ -173,7 +173,10 @@ impl Cursors {
                 Reply::Page(Page::default())
             }
             PeerRequest::Few(number) => match self.find(number) {
-                Some(cursor) => cursor.few().await.map_or_else(abandoned, Reply::Few),
+                Some(cursor) => cursor
+                    .is_partial_small()
+                    .await
+                    .map_or_else(abandoned, Reply::Few),
                 None => abandoned(),
             },
             PeerRequest::Finish(number) => match self.registry.lock().running.remove(&number) {
@@ -268,7 +271,10 @@ impl Registry {
 }
 
 impl Cursor {
-    fn output_queue(&self, partition: u32) -> Option<&tokio::sync::Mutex<mpsc::Receiver<Piece>>> {
+    fn output_queue(
+        &self,
+        partition: u32,
+    ) -> Option<&tokio::sync::Mutex<mpsc::Receiver<PageResult>>> {
         self.output_queues.get(usize::try_from(partition).ok()?)
     }
 
@@ -277,13 +283,13 @@ impl Cursor {
     }
 
     /// The next page of a partition.
-    async fn next(&self, partition: u32) -> Option<Piece> {
+    async fn next(&self, partition: u32) -> Option<PageResult> {
         let mut output_queue = self.output_queue(partition)?.lock().await;
         self.produced(output_queue.recv()).await?
     }
 
     /// Whether the partial aggregate is small.
-    async fn few(&self) -> Option<bool> {
+    async fn is_partial_small(&self) -> Option<bool> {
         let mut few = self.progress.is_small.subscribe();
         *self.produced(few.wait_for(Option::is_some)).await?.ok()?
     }
@@ -328,7 +334,7 @@ mod tests {
 
     use super::*;
 
-    fn cursor(shuffles: bool) -> (mpsc::Sender<Piece>, Cursor) {
+    fn cursor(shuffles: bool) -> (mpsc::Sender<PageResult>, Cursor) {
         let (producer, output_queue) = mpsc::channel(1);
         let cursor = Cursor {
             output_queues: vec![output_queue.into()],
@@ -362,7 +368,7 @@ mod tests {
             let cancelled = Err(crate::interrupt::cancelled().into());
             producer.send(cancelled).await.unwrap();
         };
-        let (page, few, ()) = tokio::join!(cursor.next(0), cursor.few(), end);
+        let (page, few, ()) = tokio::join!(cursor.next(0), cursor.is_partial_small(), end);
         assert!(page.is_none() && few.is_none());
     }
 }

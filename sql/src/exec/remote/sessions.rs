@@ -35,7 +35,7 @@ impl StatisticsRequest {
         node: NodeId,
     ) -> Option<Vec<StatementStatistics>> {
         let peer_request = encode(&PeerRequest::Statistics(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
+        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Statistics(statistics)) => Some(statistics),
             _ => None,
         }
@@ -54,7 +54,7 @@ impl BackendsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
         let peer_request = encode(&PeerRequest::Backends(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
+        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Backends(backends)) => Some(backends),
             _ => None,
         }
@@ -73,7 +73,7 @@ impl SessionsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
         let peer_request = encode(&PeerRequest::Sessions(self)).ok()?;
-        match decode(&sql_peers.others.ask(node, peer_request).await.ok()?) {
+        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
             Ok(Reply::Sessions(count)) => Some(count),
             _ => None,
         }

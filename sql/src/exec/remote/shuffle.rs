@@ -80,7 +80,7 @@ impl Drop for Sources {
         for begun in &self.begun {
             if let Ok(peer_request) = encode(&PeerRequest::Close(begun.number)) {
                 // If the request is lost, the fragment's lease expires.
-                runtime.spawn(self.sql_peers.others.ask(begun.node, peer_request));
+                runtime.spawn(self.sql_peers.transport.ask(begun.node, peer_request));
             }
         }
     }
@@ -113,15 +113,15 @@ async fn open(
         sql_peers: sql_peers.clone(),
         runtime: Arc::clone(runtime),
         txn: None,
-        read: Arc::default(),
+        rows_read: Arc::default(),
         schema: Arc::clone(schema),
-        counts: None,
+        full_scan_storage: None,
     };
     let each = shuffled.partitions.iter().zip(0..);
     let each = each.map(|(node, partition)| (*node, partition..partition + 1));
     let mut partitions: Vec<(NodeId, Range<u32>)> = each.collect();
     if shuffled.work.stage() == Some(AggregateStage::Second)
-        && few(sql_peers, &sources.begun).await?
+        && are_partials_small(sql_peers, &sources.begun).await?
     {
         let all = 0..u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         partitions = vec![(sql_peers.me, all)];
@@ -133,9 +133,9 @@ async fn open(
         )
     });
     let rows = stream::select_all(parts.collect::<Vec<_>>());
-    let tables = shuffled.sides.iter().map(|side| Table {
+    let tables = shuffled.sides.iter().map(|side| SideScanStats {
         storage: side.work.whole_table(),
-        read: Arc::clone(&side.read),
+        read: Arc::clone(&side.rows_read),
         all: true,
     });
     let tables = tables.collect();
@@ -143,7 +143,7 @@ async fn open(
     let end = stream::once(async move {
         for table in finish(&mut sources, tables).await {
             if let Some(storage) = table.storage.filter(|_| table.all) {
-                runtime.set_rows_of(storage, table.read.load(Ordering::Relaxed));
+                runtime.set_row_estimate(storage, table.read.load(Ordering::Relaxed));
             }
         }
         None
@@ -153,7 +153,10 @@ async fn open(
 }
 
 /// Whether every producer's partial aggregate is small, so that one node should merge them all.
-async fn few(sql_peers: &SqlPeers, parts: &[OpenProducer]) -> Result<bool, SqlError> {
+async fn are_partials_small(
+    sql_peers: &SqlPeers,
+    parts: &[OpenProducer],
+) -> Result<bool, SqlError> {
     let asked = parts.iter().map(|part| async move {
         match ask(sql_peers, part.node, &PeerRequest::Few(part.number)).await? {
             Ok((Reply::Few(few), _)) => Ok(few),
@@ -180,7 +183,7 @@ fn remote_fragment(
     let fragment_stats = shuffled.fragment_stats.as_ref();
     RemoteFragment {
         node,
-        part: PlanFragment {
+        fragment: PlanFragment {
             work: Arc::clone(&shuffled.work),
             read_at: shuffled.read_at,
             notes_reads: false,
@@ -190,7 +193,8 @@ fn remote_fragment(
                 .collect(),
         },
         fallback: None,
-        fragment_stats: fragment_stats.map(|fragment_stats| fragment_stats.part(node, Vec::new())),
+        fragment_stats: fragment_stats
+            .map(|fragment_stats| fragment_stats.add_fragment(node, Vec::new())),
     }
 }
 
@@ -205,7 +209,7 @@ fn parts_of(side: &DistributedScan) -> Vec<PlacedFragment> {
         |(
             node,
             Placement {
-                part,
+                fragment: part,
                 fragment_stats,
                 ..
             },
@@ -254,7 +258,7 @@ async fn begin(
 }
 
 /// Scan statistics for one side's table.
-struct Table {
+struct SideScanStats {
     /// Its storage id, if this is a full scan.
     storage: Option<u32>,
     read: Arc<AtomicUsize>,
@@ -263,7 +267,7 @@ struct Table {
 }
 
 /// Collects the producers' statistics and closes them.
-async fn finish(sources: &mut Sources, mut tables: Vec<Table>) -> Vec<Table> {
+async fn finish(sources: &mut Sources, mut tables: Vec<SideScanStats>) -> Vec<SideScanStats> {
     let sql_peers = sources.sql_peers.clone();
     for begun in std::mem::take(&mut sources.begun) {
         let Some(table) = tables.get_mut(begun.side) else {

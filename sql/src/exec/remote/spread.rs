@@ -25,7 +25,7 @@ pub struct DistributedScan {
     /// The other nodes.
     pub sql_peers: SqlPeers,
     /// Rows read so far by all fragments.
-    pub read: Arc<AtomicUsize>,
+    pub rows_read: Arc<AtomicUsize>,
     pub(super) read_at: Timestamp,
     /// Each fragment returns its read set.
     notes_reads: bool,
@@ -56,7 +56,7 @@ pub struct Placement {
     /// `None`: this node.
     pub node: Option<NodeId>,
     /// The fragment.
-    pub part: PlanFragment,
+    pub fragment: PlanFragment,
     /// Statistics for EXPLAIN (DIST).
     pub fragment_stats: Option<Arc<FragmentReport>>,
 }
@@ -149,7 +149,7 @@ impl DistributedScan {
         Ok(Self {
             work: Arc::new(work),
             sql_peers,
-            read,
+            rows_read: read,
             read_at,
             notes_reads: led.through_index && cx.txn.notes_reads(),
             exchange_inputs,
@@ -208,9 +208,10 @@ impl DistributedScan {
         let fragment_stats = self.fragment_stats.as_ref().zip(run.leader);
         Placement {
             node: run.leader,
-            part: self.part(run.spans.clone()),
-            fragment_stats: fragment_stats
-                .map(|(fragment_stats, node)| fragment_stats.part(node, run.ranges.clone())),
+            fragment: self.part(run.spans.clone()),
+            fragment_stats: fragment_stats.map(|(fragment_stats, node)| {
+                fragment_stats.add_fragment(node, run.ranges.clone())
+            }),
         }
     }
 }

@@ -12,7 +12,7 @@ use pontoon_kv::NodeId;
 pub struct FragmentStats {
     /// Fragments are only assigned to nodes, not run.
     pub is_dry_run: bool,
-    spreads: Mutex<Vec<Arc<DistributionReport>>>,
+    distributions: Mutex<Vec<Arc<DistributionReport>>>,
 }
 
 /// Statistics of one distributed scan or aggregate.
@@ -26,7 +26,7 @@ pub struct DistributionReport {
     pub local_ranges: Vec<u64>,
     /// Rows read by all fragments.
     read: Arc<AtomicUsize>,
-    away: Mutex<Vec<Arc<FragmentReport>>>,
+    remote_fragments: Mutex<Vec<Arc<FragmentReport>>>,
 }
 
 /// Statistics of one remote fragment.
@@ -83,39 +83,39 @@ impl FragmentStats {
             me,
             local_ranges: here,
             read: Arc::clone(read),
-            away: Mutex::default(),
+            remote_fragments: Mutex::default(),
         });
-        self.spreads.lock().push(Arc::clone(&spread));
+        self.distributions.lock().push(Arc::clone(&spread));
         spread
     }
 
     /// All registered operations, in registration order.
     pub fn distributions(&self) -> Vec<Arc<DistributionReport>> {
-        self.spreads.lock().clone()
+        self.distributions.lock().clone()
     }
 }
 
 impl DistributionReport {
     /// Registers a remote fragment.
-    pub fn part(&self, node: NodeId, ranges: Vec<u64>) -> Arc<FragmentReport> {
+    pub fn add_fragment(&self, node: NodeId, ranges: Vec<u64>) -> Arc<FragmentReport> {
         let part = Arc::new(FragmentReport {
             node,
             ranges,
             begun: Mutex::default(),
             measured: Mutex::default(),
         });
-        self.away.lock().push(Arc::clone(&part));
+        self.remote_fragments.lock().push(Arc::clone(&part));
         part
     }
 
     /// The remote fragments.
-    pub fn parts(&self) -> Vec<Arc<FragmentReport>> {
-        self.away.lock().clone()
+    pub fn fragments(&self) -> Vec<Arc<FragmentReport>> {
+        self.remote_fragments.lock().clone()
     }
 
     /// Rows read on this node, including by fragments that fell back to it.
     pub fn read_here(&self) -> u64 {
-        let away = self.away.lock();
+        let away = self.remote_fragments.lock();
         let away: u64 = away.iter().filter_map(|part| part.measured().read).sum();
         let all = self.read.load(Ordering::Relaxed) as u64;
         all.saturating_sub(away)

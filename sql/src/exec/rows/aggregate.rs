@@ -15,7 +15,9 @@ use super::executor::{Executor, Subqueries};
 use super::order::group_key;
 
 /// The aggregate implementation of a function.
-pub(super) fn body(function: &'static Function) -> Result<&'static AggregateImpl, SqlError> {
+pub(super) fn aggregate_impl(
+    function: &'static Function,
+) -> Result<&'static AggregateImpl, SqlError> {
     match &function.body {
         FunctionBody::Aggregate(body) => Ok(body),
         _ => Err(SqlError::internal(format!(
@@ -138,7 +140,7 @@ impl Grouper {
                     }
                 };
                 if let Some(group) = groups.get_mut(at) {
-                    take(calls, &mut group.calls, &inputs)?;
+                    accumulate(calls, &mut group.calls, &inputs)?;
                 }
             }
         }
@@ -241,7 +243,7 @@ fn start(calls: &[AggCall]) -> Result<Vec<Running>, SqlError> {
         .iter()
         .map(|call| {
             Ok(Running {
-                state: (body(call.function)?.start)(&argument_types(&call.args)),
+                state: (aggregate_impl(call.function)?.start)(&argument_types(&call.args)),
                 seen: call.distinct.then(HashSet::new),
                 waiting: Vec::new(),
             })
@@ -249,14 +251,14 @@ fn start(calls: &[AggCall]) -> Result<Vec<Running>, SqlError> {
         .collect()
 }
 
-fn take(
+fn accumulate(
     calls: &[AggCall],
     running: &mut [Running],
     inputs: &[Option<(Vec<u8>, Values)>],
 ) -> Result<(), SqlError> {
     for ((call, running), input) in calls.iter().zip(running).zip(inputs) {
         let Some((order, args)) = input else { continue };
-        if body(call.function)?.strict && args.iter().any(Datum::is_null) {
+        if aggregate_impl(call.function)?.strict && args.iter().any(Datum::is_null) {
             continue;
         }
         if let Some(seen) = &mut running.seen {

@@ -7,7 +7,7 @@ use pontoon_kv::cluster::Overview;
 use pontoon_kv::range::Refusal;
 use tokio::sync::OnceCell;
 
-use crate::catalog::virtual_tables::{Rows, VirtualTable};
+use crate::catalog::virtual_tables::{VirtualRowSource, VirtualTable};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::Runtime;
 
@@ -32,9 +32,11 @@ impl Executor {
     ) -> Result<Vec<Values>, SqlError> {
         let (catalog, eval) = (&self.cx.catalog, self.cx.eval.as_ref());
         let rows = match table.rows {
-            Rows::Catalog(rows) => rows(catalog, eval)?,
-            Rows::Cluster(rows) => rows(self.overview().await?.as_ref(), catalog, eval)?,
-            Rows::Locks(rows) => {
+            VirtualRowSource::Catalog(rows) => rows(catalog, eval)?,
+            VirtualRowSource::Cluster(rows) => {
+                rows(self.overview().await?.as_ref(), catalog, eval)?
+            }
+            VirtualRowSource::Locks(rows) => {
                 let store = self.cx.runtime.store().ok_or_else(no_coordinator)?;
                 rows(&store.node().gateway.locks().await, catalog, eval)?
             }

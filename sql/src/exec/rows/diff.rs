@@ -66,7 +66,7 @@ impl HistoricalScan {
     }
 
     /// Key and value of the next row.
-    fn next(&self) -> Option<(&[u8], &[u8])> {
+    fn peek(&self) -> Option<(&[u8], &[u8])> {
         let (key, value) = self.batch.row(self.row);
         let key = key.get(self.prefix..)?;
         (self.row < self.batch.len()).then_some((key, value))
@@ -74,7 +74,7 @@ impl HistoricalScan {
 
     /// The next row as JSON.
     fn json(&self, eval: &dyn EvalContext) -> Result<Option<String>, SqlError> {
-        let Some((_, value)) = self.next() else {
+        let Some((_, value)) = self.peek() else {
             return Ok(None);
         };
         let row = self.layout.datums(value)?;
@@ -158,8 +158,8 @@ impl Executor {
             for side in [&mut old, &mut new].into_iter().flatten() {
                 side.fill().await?;
             }
-            let before = old.as_ref().and_then(HistoricalScan::next);
-            let after = new.as_ref().and_then(HistoricalScan::next);
+            let before = old.as_ref().and_then(HistoricalScan::peek);
+            let after = new.as_ref().and_then(HistoricalScan::peek);
             let order = match (before, after) {
                 (None, None) => return Ok(rows),
                 (Some(_), None) => Ordering::Less,

@@ -95,7 +95,7 @@ impl Executor {
                 )),
             );
         }
-        memory_limit::counted(held - bytes, held)
+        memory_limit::check_growth(held - bytes, held)
     }
 
     /// Evaluates an expression whose subqueries have been run.
@@ -134,7 +134,7 @@ impl Executor {
 
     /// Checks for an interrupt every few rows, because one row may take milliseconds.
     #[inline]
-    pub(super) fn checkpoint(&self, row: usize) -> Result<(), SqlError> {
+    pub(super) fn check_interrupt(&self, row: usize) -> Result<(), SqlError> {
         if row % CHECK_ROWS == CHECK_ROWS - 1 {
             self.cx.eval.check_cancelled()?;
         }
@@ -176,7 +176,7 @@ impl Executor {
                 let args = self.eval_all(args, &Slots::default(), &[], outer).await?;
                 let mut rows = self.call_set(function, &args).await?;
                 if *ordinality {
-                    let _reservation = memory_limit::take(rows.len() * size_of::<Datum>())?;
+                    let _reservation = memory_limit::reserve(rows.len() * size_of::<Datum>())?;
                     for (i, row) in rows.iter_mut().enumerate() {
                         row.reserve_exact(1);
                         row.push(Datum::Int8(i64::try_from(i).unwrap_or(i64::MAX - 1) + 1));
@@ -195,14 +195,14 @@ impl Executor {
                     })
                     .collect();
                 if let Some(order) = simple {
-                    return memory_limit::rows(
+                    return memory_limit::collect_rows(
                         rows.into_iter().map(|row| columns_at(&row, &order)),
                     );
                 }
                 let needed = Subqueries::of(exprs);
                 let mut out = Vec::with_capacity(rows.len());
                 for (n, row) in rows.iter().enumerate() {
-                    self.checkpoint(n)?;
+                    self.check_interrupt(n)?;
                     let env = Env::new(&slots, row, outer);
                     let results = needed.run(self, &env).await?;
                     let env = env.with(&results);
@@ -223,7 +223,7 @@ impl Executor {
                     let (mut failed, mut n) = (None, 0);
                     rows.retain(|row| {
                         let env = Env::new(&slots, row, outer);
-                        let checked = self.checkpoint(n);
+                        let checked = self.check_interrupt(n);
                         n += 1;
                         failed.is_none()
                             && match checked.and_then(|()| self.all_true(conditions, &env)) {
@@ -241,7 +241,7 @@ impl Executor {
                     conditions.iter().partition(|c| c.has_subquery());
                 let mut out = Vec::new();
                 'rows: for (n, row) in rows.into_iter().enumerate() {
-                    self.checkpoint(n)?;
+                    self.check_interrupt(n)?;
                     let env = Env::new(&slots, &row, outer);
                     for condition in &light {
                         if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
@@ -309,7 +309,7 @@ impl Executor {
             Op::CteRef { cte, positions } => {
                 let rows = self.ctes.lock().get(cte).map(|c| Arc::clone(&c.rows));
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
-                memory_limit::rows(rows.iter().map(|row| columns_at(row, positions)))
+                memory_limit::collect_rows(rows.iter().map(|row| columns_at(row, positions)))
             }
             Op::ExchangeInput(_) => Err(SqlError::internal(
                 "what a part is given is not read by rows",
@@ -374,7 +374,7 @@ impl Executor {
         let slots = Slots::new(&input.columns);
         let mut out = Vec::new();
         for (n, row) in self.run(input, outer, None).await?.into_iter().enumerate() {
-            self.checkpoint(n)?;
+            self.check_interrupt(n)?;
             let mut parts = Vec::with_capacity(sets.len());
             for (function, args) in sets {
                 let args = self.eval_all(args, &slots, &row, outer).await?;
@@ -383,7 +383,7 @@ impl Executor {
             let longest = parts.iter().map(Vec::len).max().unwrap_or(0);
             self.reserve_rows(longest, row.len() + sets.len())?;
             for i in 0..longest {
-                self.checkpoint(i)?;
+                self.check_interrupt(i)?;
                 let mut new = Vec::with_capacity(row.len() + sets.len());
                 new.extend_from_slice(&row);
                 for (part, (function, _)) in parts.iter_mut().zip(sets) {
@@ -436,7 +436,7 @@ impl Executor {
             read += block.len();
             let before = out.len();
             for i in 0..block.len() {
-                self.checkpoint(i)?;
+                self.check_interrupt(i)?;
                 let view = layout.view(block.value(i))?;
                 let row = scan
                     .positions
@@ -454,7 +454,7 @@ impl Executor {
             self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !exact) {
-            self.cx.runtime.set_rows_of(scan.table.storage, read);
+            self.cx.runtime.set_row_estimate(scan.table.storage, read);
         }
         Ok(out)
     }

@@ -179,7 +179,7 @@ impl Executor {
     ) -> Result<HashMap<Vec<u8>, Vec<u32>>, SqlError> {
         let mut by_key: HashMap<Vec<u8>, Vec<u32>> = HashMap::with_capacity(right_rows.len());
         for (i, row) in right_rows.iter().enumerate() {
-            self.checkpoint(i)?;
+            self.check_interrupt(i)?;
             let env = Env::new(right_slots, row, outer);
             if let Some(key) = self.join_key(keys, false, &env)? {
                 by_key

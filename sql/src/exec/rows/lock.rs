@@ -42,7 +42,8 @@ impl Executor {
                 with_ties: None,
             } => (
                 &**input,
-                self.bounds(limit.as_ref(), offset.as_ref(), outer).await?,
+                self.limit_and_offset(limit.as_ref(), offset.as_ref(), outer)
+                    .await?,
             ),
             _ => (input, (None, 0)),
         };

@@ -50,7 +50,7 @@ impl Executor {
         let needed = Subqueries::of(keys.iter().map(|k| &k.expr));
         let mut keyed = Vec::with_capacity(rows.len());
         for (n, row) in rows.into_iter().enumerate() {
-            self.checkpoint(n)?;
+            self.check_interrupt(n)?;
             let env = Env::new(&slots, &row, outer);
             let results = if needed.is_empty() {
                 Vec::new()

@@ -64,7 +64,7 @@ impl RowFilter {
     }
 
     /// How many keys it holds.
-    pub fn keys(&self) -> usize {
+    pub fn key_count(&self) -> usize {
         self.right.len() + self.kept.len()
     }
 

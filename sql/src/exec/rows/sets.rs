@@ -71,7 +71,7 @@ impl Executor {
     }
 
     /// The values of LIMIT and OFFSET.
-    pub async fn bounds(
+    pub async fn limit_and_offset(
         &self,
         limit: Option<&Expr>,
         offset: Option<&Expr>,
@@ -105,7 +105,7 @@ impl Executor {
         with_ties: Option<&[SortKey]>,
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Values>, SqlError> {
-        let (limit, offset) = self.bounds(limit, offset, outer).await?;
+        let (limit, offset) = self.limit_and_offset(limit, offset, outer).await?;
         if limit == Some(0) {
             return Ok(Vec::new());
         }
@@ -171,7 +171,9 @@ impl Executor {
         if !is_use_of(input, cte) {
             return Ok(usize::MAX);
         }
-        let (limit, offset) = self.bounds(limit.as_ref(), offset.as_ref(), outer).await?;
+        let (limit, offset) = self
+            .limit_and_offset(limit.as_ref(), offset.as_ref(), outer)
+            .await?;
         let enough = limit.map_or(u64::MAX, |l| l.saturating_add(offset));
         Ok(usize::try_from(enough).unwrap_or(usize::MAX))
     }

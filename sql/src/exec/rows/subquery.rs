@@ -52,7 +52,7 @@ pub(super) struct SubPlan {
     /// CTEs that it reads and that are computed outside of it.
     ctes: Vec<u32>,
     /// Whether the same enclosing values give the same result.
-    remembers: bool,
+    is_cacheable: bool,
     results: Mutex<SubqueryCache>,
 }
 
@@ -65,7 +65,7 @@ struct SubqueryCache {
 
 impl SubPlan {
     fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
-        let sizes = |storage| cx.runtime.rows_of(storage);
+        let sizes = |storage| cx.runtime.row_estimate(storage);
         let plan = build::plan(&query.rel, &query.columns, &sizes)?;
         let slots = Slots::new(&plan.columns);
         let order = query
@@ -78,7 +78,7 @@ impl SubPlan {
         Ok(Self {
             plan: Arc::new(plan),
             order,
-            remembers: !walk::is_volatile_rel(&query.rel)
+            is_cacheable: !walk::is_volatile_rel(&query.rel)
                 || (free.is_empty() && !matches!(query.kind, SubqueryKind::Operand)),
             free,
             ctes: free::ctes_of(&query.rel).into_iter().collect(),
@@ -131,7 +131,7 @@ impl Executor {
             .iter()
             .map(|cte| self.generation_of(*cte))
             .collect();
-        if subplan.remembers {
+        if subplan.is_cacheable {
             let mut results = subplan.results.lock();
             results.renew(&generations);
             if let Some(found) = results.rows.get(&key) {
@@ -150,7 +150,7 @@ impl Executor {
             })
             .collect();
         let found = Arc::new(gathered(query, rows)?);
-        if subplan.remembers {
+        if subplan.is_cacheable {
             let mut results = subplan.results.lock();
             results.renew(&generations);
             if results.rows.len() >= REMEMBERED_MAX {

@@ -16,14 +16,14 @@ use crate::plan::access::Keys;
 use crate::plan::node::{Access, TableScan};
 use crate::table::key;
 use crate::types::Datum;
-use crate::types::testing::Fixed;
+use crate::types::testing::FixedContext;
 
 use super::setup::*;
 
 const KEYS: i32 = 120;
 
 fn row_of(a: i32, c: i64) -> Vec<Datum> {
-    let d = crate::types::io::input("1.5", NUMERIC, &Fixed::UTC).expect("numeric");
+    let d = crate::types::io::input("1.5", NUMERIC, &FixedContext::UTC).expect("numeric");
     vec![Datum::Int4(a), Datum::text("b"), Datum::Int8(c), d]
 }
 
@@ -163,7 +163,10 @@ async fn reads_match_the_transactions_view() {
                 }
             }
         }
-        assert!(bench.db.runtime.columns().memory() > 0, "nothing was kept");
+        assert!(
+            bench.db.runtime.column_cache().memory() > 0,
+            "nothing was kept"
+        );
     }
 }
 
@@ -178,7 +181,7 @@ async fn a_read_of_kept_columns_is_validated() {
     cx.txn.commit().await.expect("commit");
     let fill = bench.db.context(Vec::new()).await;
     bench.read_all(&fill).await;
-    assert!(bench.db.runtime.columns().memory() > 0);
+    assert!(bench.db.runtime.column_cache().memory() > 0);
 
     let reader = bench.db.context(Vec::new()).await;
     bench.read_all(&reader).await;

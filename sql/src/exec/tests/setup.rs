@@ -15,7 +15,7 @@ use crate::exec::context::{ExecContext, Runtime};
 use crate::exec::{ColumnCache, Executable, SpillFiles};
 use crate::result::{Outcome, RowBatch};
 use crate::types::registry::{FunctionBody, registry};
-use crate::types::testing::Fixed;
+use crate::types::testing::FixedContext;
 use crate::types::{Datum, Oid, PgType};
 
 pub(crate) const INT4: PgType = PgType::new(Oid::INT4);
@@ -127,7 +127,7 @@ impl Database {
         ExecContext {
             txn: self.db.begin(TxnOptions::default()).await.expect("begin"),
             catalog: Arc::new(CatalogSnapshot::default()),
-            eval: Arc::new(Fixed::UTC),
+            eval: Arc::new(FixedContext::UTC),
             params: params.into(),
             runtime: Arc::clone(&self.runtime),
             fast_path: true,
@@ -237,7 +237,7 @@ pub(crate) fn null(ty: PgType) -> Expr {
     Expr::Const(Datum::Null, ty)
 }
 pub(crate) fn numeric(v: &str) -> Expr {
-    let value = crate::types::io::input(v, NUMERIC, &Fixed::UTC).expect("numeric");
+    let value = crate::types::io::input(v, NUMERIC, &FixedContext::UTC).expect("numeric");
     Expr::Const(value, NUMERIC)
 }
 pub(crate) fn param(n: usize, ty: PgType) -> Expr {

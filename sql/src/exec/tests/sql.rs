@@ -16,7 +16,7 @@ use crate::plan::node::{Op, Plan};
 use crate::plan::prune::children;
 use crate::result::RowBatch;
 use crate::types::Oid;
-use crate::types::testing::Fixed;
+use crate::types::testing::FixedContext;
 
 use super::setup::*;
 use super::writes::{filled, insert};
@@ -45,7 +45,7 @@ fn bound(sql: &str) -> Result<Executable, SqlError> {
         catalog: &catalog,
         search_path: &["public".to_owned()],
         params: &[],
-        eval: &Fixed::UTC,
+        eval: &FixedContext::UTC,
         virtual_table: |_, _| None,
     };
     let parsed = crate::parse::split(sql)?;

@@ -23,9 +23,10 @@ use crate::types::registry::FunctionBody;
 use super::expr::{Form, VectorExpr};
 use super::leaf::schema_of;
 use super::lower::{
-    Lowered, bridge_one, lower, physical, plain_key, ready, remote_fragments, unexpected,
+    Lowered, bridge_unary, compares_natively, lower, physical, prepare_exprs, remote_fragments,
+    unexpected,
 };
-use super::sums::{self, Exact};
+use super::sums::{self, SumKind};
 
 /// DataFusion's aggregate for a call, and the form of its argument.
 fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
@@ -56,8 +57,8 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
         "count" => Some((count::count_udaf(), Form::Plain)),
         "sum" if small_int => Some((sum::sum_udaf(), Form::Widened)),
         "sum" if oid == Some(Oid::FLOAT8) => Some((sum::sum_udaf(), Form::Plain)),
-        "sum" if exact => Some((sums::exact_aggregate(Exact::Sum), Form::Plain)),
-        "avg" if exact || small_int => Some((sums::exact_aggregate(Exact::Average), Form::Plain)),
+        "sum" if exact => Some((sums::exact_aggregate(SumKind::Sum), Form::Plain)),
+        "avg" if exact || small_int => Some((sums::exact_aggregate(SumKind::Average), Form::Plain)),
         "avg" if oid == Some(Oid::FLOAT8) => Some((average::avg_udaf(), Form::Plain)),
         "min" if int || moment || text => Some((min_max::min_udaf(), Form::Plain)),
         "max" if int || moment || text => Some((min_max::max_udaf(), Form::Plain)),
@@ -110,7 +111,7 @@ pub(super) async fn aggregate(executor: &Arc<Executor>, plan: &Plan) -> Result<L
         None => None,
     };
     let Some(grouped) = grouped else {
-        return bridge_one(executor, plan, below, false);
+        return bridge_unary(executor, plan, below, false);
     };
     Ok(Lowered {
         exec: grouped.exec(AggregateMode::Single, below.exec)?,
@@ -127,11 +128,11 @@ pub(super) fn has_two_stages(plan: &Plan) -> bool {
 pub async fn aggregate_stage(
     executor: &Arc<Executor>,
     plan: &Plan,
-    half: AggregateStage,
+    stage: AggregateStage,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let natives = natives(plan).ok_or_else(unexpected)?;
     let (grouped, first) = partial_aggregate(executor, plan, natives).await?;
-    match half {
+    match stage {
         AggregateStage::First => Ok(first),
         AggregateStage::Second => {
             let firsts = remote::exchange_input(executor, 0, first.schema());
@@ -149,12 +150,12 @@ async fn in_two_stages(
 ) -> Result<Lowered, SqlError> {
     let cx = &executor.cx;
     let (grouped, gathered) = match distribution {
-        Distribution::Spread(spread) => {
+        Distribution::Scan(spread) => {
             let here = spread.local_fragment();
-            let own = here.work.plan(&here.spans, &spread.read);
-            let (grouped, half) = partial_aggregate(&here.executor(cx), &own, natives).await?;
+            let own = here.work.plan(&here.spans, &spread.rows_read);
+            let (grouped, partial) = partial_aggregate(&here.executor(cx), &own, natives).await?;
             let away = remote_fragments(executor, &spread).await?;
-            (grouped, remote::gather(executor, &spread, half, away))
+            (grouped, remote::gather(executor, &spread, partial, away))
         }
         Distribution::Shuffled(shuffled)
             if shuffled.work.stage() == Some(AggregateStage::Second) =>
@@ -167,9 +168,12 @@ async fn in_two_stages(
         Distribution::Shuffled(shuffled) => {
             // The fragments' plan, lowered for its grouping and schema but not executed here.
             let own = shuffled.work.plan(&[], &Arc::default());
-            let (grouped, half) =
+            let (grouped, partial) =
                 partial_aggregate(&Executor::new(cx.clone()), &own, natives).await?;
-            (grouped, remote::shuffle(executor, shuffled, half.schema()))
+            (
+                grouped,
+                remote::shuffle(executor, shuffled, partial.schema()),
+            )
         }
     };
     Ok(Lowered {
@@ -190,8 +194,8 @@ async fn partial_aggregate(
     let below = lower(executor, input).await?;
     let grouped = grouped(executor, plan, natives, &below).await?;
     let grouped = grouped.ok_or_else(unexpected)?;
-    let half = grouped.exec(AggregateMode::Partial, below.exec)?;
-    Ok((grouped, half))
+    let partial = grouped.exec(AggregateMode::Partial, below.exec)?;
+    Ok((grouped, partial))
 }
 
 type NativeAggregates = Vec<(Arc<AggregateUDF>, Form)>;
@@ -213,7 +217,7 @@ fn natives(plan: &Plan) -> Option<NativeAggregates> {
     let simple = has_columns
         && sets.is_none()
         && grouping.is_empty()
-        && keys.iter().all(|k| plain_key(k.ty().oid));
+        && keys.iter().all(|k| compares_natively(k.ty().oid));
     if !simple {
         return None;
     }
@@ -234,7 +238,7 @@ async fn grouped(
     for call in calls {
         all.extend(call.args.iter().chain(&call.filter).cloned());
     }
-    let Some((evaluator, exprs)) = ready(executor, all, &below.columns).await? else {
+    let Some((evaluator, exprs)) = prepare_exprs(executor, all, &below.columns).await? else {
         return Ok(None);
     };
     let mut exprs = exprs.into_iter();

@@ -65,7 +65,7 @@ pub fn bridge(
         let running = Running {
             executor: Arc::clone(&executor),
             plan: Arc::clone(&plan),
-            names: Arc::clone(&names),
+            input_ctes: Arc::clone(&names),
             streams,
             by_batch,
             started: false,
@@ -85,7 +85,7 @@ pub fn bridge(
 struct Running {
     executor: Arc<Executor>,
     plan: Arc<Plan>,
-    names: Arc<Vec<(u32, Vec<Column>)>>,
+    input_ctes: Arc<Vec<(u32, Vec<Column>)>>,
     streams: Vec<SendableRecordBatchStream>,
     by_batch: bool,
     started: bool,
@@ -111,7 +111,7 @@ impl Running {
     async fn more(&mut self) -> Result<bool, SqlError> {
         if self.by_batch {
             let (Some(stream), Some((cte, columns))) =
-                (self.streams.first_mut(), self.names.first())
+                (self.streams.first_mut(), self.input_ctes.first())
             else {
                 return Ok(false);
             };
@@ -127,7 +127,7 @@ impl Running {
         } else if let (Op::Aggregate { .. }, [stream], [(_, columns)]) = (
             &self.plan.op,
             self.streams.as_mut_slice(),
-            self.names.as_slice(),
+            self.input_ctes.as_slice(),
         ) {
             // Aggregation consumes its input one batch at a time.
             let mut grouper = Grouper::new(&self.plan)?;
@@ -143,7 +143,7 @@ impl Running {
             self.out = grouper.finish(&self.plan, eval)?.into_iter();
             return Ok(true);
         } else {
-            for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.names.iter()) {
+            for (stream, (cte, columns)) in self.streams.iter_mut().zip(self.input_ctes.iter()) {
                 let mut rows = Vec::new();
                 while let Some(batch) = stream.next().await {
                     let batch = batch.map_err(from_datafusion)?;

@@ -28,11 +28,11 @@ pub struct ColumnCache {
     budget: usize,
     chunk_rows: usize,
     rows_min: usize,
-    held: Mutex<CachedChunk>,
+    held: Mutex<CachedTables>,
 }
 
 #[derive(Debug, Default)]
-struct CachedChunk {
+struct CachedTables {
     tables: HashMap<u32, Table>,
     memory: usize,
     /// LRU clock, advanced by each lookup.
@@ -47,7 +47,7 @@ struct Table {
 
 /// The result of a lookup at the start of a span.
 #[derive(Debug)]
-pub enum Found {
+pub enum ChunkLookup {
     /// A hit: the span starts in this chunk.
     Chunk(Arc<Chunk>),
     /// A miss up to this key, where a chunk begins or the span ends.
@@ -100,12 +100,12 @@ impl ColumnCache {
         layout: &Arc<Layout>,
         positions: &[usize],
         span: &Span,
-    ) -> Found {
+    ) -> ChunkLookup {
         let mut held = self.held.lock();
         held.now += 1;
         let now = held.now;
         let Some(table) = held.tables.get_mut(&storage) else {
-            return Found::Nothing(span.end.clone());
+            return ChunkLookup::Nothing(span.end.clone());
         };
         table.used = now;
         let below = table.by_start.range::<Key, _>(..=&span.start).next_back();
@@ -113,12 +113,12 @@ impl ColumnCache {
             && chunk.span().end > span.start
             && chunk.serves(layout, positions)
         {
-            return Found::Chunk(Arc::clone(chunk));
+            return ChunkLookup::Chunk(Arc::clone(chunk));
         }
         let mut later = table.by_start.range::<Key, _>(&span.start..&span.end);
         let next =
             later.find(|(start, chunk)| **start > span.start && chunk.serves(layout, positions));
-        Found::Nothing(next.map_or(&span.end, |(start, _)| start).clone())
+        ChunkLookup::Nothing(next.map_or(&span.end, |(start, _)| start).clone())
     }
 
     /// The columns cached for a table, which a new chunk should also include.
@@ -165,7 +165,7 @@ impl ColumnCache {
     }
 }
 
-impl CachedChunk {
+impl CachedTables {
     fn remove_span(&mut self, storage: u32, span: &Span) {
         let Some(table) = self.tables.get_mut(&storage) else {
             return;

@@ -20,7 +20,7 @@ use crate::plan::node::{Access, TableScan};
 use crate::table::{Layout, columns};
 
 use super::batch_size::BATCH_ROWS;
-use super::cache::Found;
+use super::cache::ChunkLookup;
 use super::chunk::{Chunk, ChunkBuilder, ChunkChange};
 
 /// A chunk is reread when more than `1 / STALE_SHARE` of its rows have changed.
@@ -51,17 +51,17 @@ pub struct ColumnReader {
     /// Columns of a chunk, which come before both.
     ready: VecDeque<Columns>,
     /// Whether rows read from the store are cached.
-    keeps: bool,
+    fills_cache: bool,
 }
 
 /// A read of the store.
 struct StoreRead {
     rows: RowReader,
-    kept: Option<Kept>,
+    pending_chunk: Option<PendingChunk>,
 }
 
 /// A chunk under construction, and the watch on its span and the unread remainder.
-struct Kept {
+struct PendingChunk {
     builder: ChunkBuilder,
     bytes: usize,
     watch: Watch,
@@ -89,17 +89,23 @@ impl ColumnReader {
             }
             keys => {
                 let rows = RowReader::new(cx.txn.clone(), storage, keys, through_index, options);
-                (VecDeque::new(), Some(StoreRead { rows, kept: None }))
+                (
+                    VecDeque::new(),
+                    Some(StoreRead {
+                        rows,
+                        pending_chunk: None,
+                    }),
+                )
             }
         };
         let reads_all = match &scan.access {
             Access::Full => true,
-            Access::Part(part) => part.of_all,
+            Access::Part(part) => part.is_full_scan,
             Access::Key(_) => false,
         };
         let keeps = reads_all
-            && cx.runtime.rows_of(storage).is_none_or(|rows| {
-                let least = cx.runtime.columns().rows_min();
+            && cx.runtime.row_estimate(storage).is_none_or(|rows| {
+                let least = cx.runtime.column_cache().rows_min();
                 rows >= least as f64
             });
         Self {
@@ -111,7 +117,7 @@ impl ColumnReader {
             spans,
             store,
             ready: VecDeque::new(),
-            keeps,
+            fills_cache: keeps,
         }
     }
 
@@ -134,9 +140,9 @@ impl ColumnReader {
                 self.spans.pop_front();
                 continue;
             }
-            let cache = self.runtime.columns();
+            let cache = self.runtime.column_cache();
             match cache.find(self.storage, &self.layout, &self.positions, &span) {
-                Found::Chunk(chunk) => {
+                ChunkLookup::Chunk(chunk) => {
                     let end = span.end.min(chunk.span().end.clone());
                     let part = Span {
                         start: span.start,
@@ -145,10 +151,10 @@ impl ColumnReader {
                     if self.read_chunk(&chunk, &part).await? {
                         self.pass(part.end);
                     } else {
-                        self.runtime.columns().drop_chunk(self.storage, &chunk);
+                        self.runtime.column_cache().drop_chunk(self.storage, &chunk);
                     }
                 }
-                Found::Nothing(end) => {
+                ChunkLookup::Nothing(end) => {
                     let start = span.start;
                     // A watch covers only one range.
                     let end = match self.txn.range_end(&start) {
@@ -171,13 +177,13 @@ impl ColumnReader {
 
     /// Begins to read a span from the store.
     fn open(&mut self, span: Span) {
-        let kept = if self.keeps {
+        let kept = if self.fills_cache {
             // Before the scan begins, so that no write comes between the two.
             self.txn.watch(&span).map(|watch| {
-                let mut positions = self.runtime.columns().positions_of(self.storage);
+                let mut positions = self.runtime.column_cache().positions_of(self.storage);
                 positions.retain(|p| *p < self.layout.width());
                 positions.extend(&self.positions);
-                Kept {
+                PendingChunk {
                     builder: ChunkBuilder::new(Arc::clone(&self.layout), positions),
                     bytes: 0,
                     watch,
@@ -189,11 +195,14 @@ impl ColumnReader {
         let options = ScanOptions {
             reverse: false,
             limit: None,
-            batch_rows: BATCH_ROWS.min(self.runtime.columns().chunk_rows()),
+            batch_rows: BATCH_ROWS.min(self.runtime.column_cache().chunk_rows()),
         };
         let keys = Keys::Spans(vec![span]);
         let rows = RowReader::new(self.txn.clone(), self.storage, keys, false, options);
-        self.store = Some(StoreRead { rows, kept });
+        self.store = Some(StoreRead {
+            rows,
+            pending_chunk: kept,
+        });
     }
 
     async fn read_store(&mut self) -> Result<Option<Columns>, SqlError> {
@@ -201,13 +210,13 @@ impl ColumnReader {
             return Ok(None);
         };
         let Some(block) = store.rows.next().await? else {
-            if let Some(kept) = self.store.take().and_then(StoreRead::into_kept) {
+            if let Some(kept) = self.store.take().and_then(StoreRead::into_pending_chunk) {
                 self.keep_last(kept)?;
             }
             return Ok(None);
         };
         let rows = block.len();
-        let Some(kept) = &mut store.kept else {
+        let Some(kept) = &mut store.pending_chunk else {
             let values = (0..rows).map(|i| block.value(i));
             let arrays = decode(&self.layout, values, &self.positions)?;
             return Ok(Some(Columns { arrays, rows }));
@@ -228,21 +237,21 @@ impl ColumnReader {
         kept.bytes += batch.bytes();
         if store.rows.saw_newer_version() {
             // The watch may have missed these newer commits.
-            store.kept = None;
-        } else if kept.builder.len() >= self.runtime.columns().chunk_rows()
+            store.pending_chunk = None;
+        } else if kept.builder.len() >= self.runtime.column_cache().chunk_rows()
             || kept.bytes >= CHUNK_BYTES_MAX
         {
             let (last, _) = batch.row(rows.saturating_sub(1));
             if let Some(chunk) = kept.close(last)? {
-                self.runtime.columns().keep(self.storage, chunk);
+                self.runtime.column_cache().keep(self.storage, chunk);
             }
         }
         Ok(Some(Columns { arrays, rows }))
     }
 
     /// Caches the final chunk, which extends to the end of its span.
-    fn keep_last(&self, mut kept: Kept) -> Result<(), SqlError> {
-        let cache = self.runtime.columns();
+    fn keep_last(&self, mut kept: PendingChunk) -> Result<(), SqlError> {
+        let cache = self.runtime.column_cache();
         // Cache it if it is large enough or the tail of an already cached table.
         let rows = kept.builder.len();
         if rows >= cache.rows_min() || (rows > 0 && cache.has(self.storage)) {
@@ -318,12 +327,13 @@ impl ColumnReader {
 }
 
 impl StoreRead {
-    fn into_kept(self) -> Option<Kept> {
-        self.kept.filter(|_| !self.rows.saw_newer_version())
+    fn into_pending_chunk(self) -> Option<PendingChunk> {
+        self.pending_chunk
+            .filter(|_| !self.rows.saw_newer_version())
     }
 }
 
-impl Kept {
+impl PendingChunk {
     /// Finishes a chunk ending at key `last`, and splits off the watch for the rest of the span. `None` if
     /// nothing remains.
     fn close(&mut self, last: &[u8]) -> Result<Option<Chunk>, SqlError> {

@@ -29,7 +29,7 @@ use crate::types::{Datum, Oid, sort_key};
 const CHECK_ROWS: usize = 16;
 
 /// Results of uncorrelated subqueries, by id.
-pub type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
+pub type SubqueryResults = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
 /// Evaluates expressions over batches of one schema.
 pub struct Evaluator {
@@ -40,7 +40,7 @@ pub struct Evaluator {
     /// Their types.
     pub types: Vec<Oid>,
     /// Subqueries that were run.
-    pub subqueries: Results,
+    pub subqueries: SubqueryResults,
 }
 
 /// A column or one value for all rows.
@@ -76,7 +76,7 @@ impl Row for BatchRow<'_> {
 
 impl Evaluator {
     /// An evaluator over batches of these columns.
-    pub fn new(cx: ExecContext, columns: &[Column], subqueries: Results) -> Self {
+    pub fn new(cx: ExecContext, columns: &[Column], subqueries: SubqueryResults) -> Self {
         Self {
             cx,
             slots: Slots::new(columns),
@@ -131,10 +131,10 @@ impl Evaluator {
 
     fn value(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
         // Expressions nest as deep as the parser allows.
-        with_stack(|| self.computed(expr, batch))
+        with_stack(|| self.value_inner(expr, batch))
     }
 
-    fn computed(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
+    fn value_inner(&self, expr: &Expr, batch: &RecordBatch) -> Result<Value, SqlError> {
         match expr {
             Expr::Const(..) | Expr::Param(..) => {
                 eval(expr, &NoRow, self.cx.eval.as_ref(), &self.cx.params).map(Value::Single)
@@ -334,17 +334,18 @@ impl Evaluator {
                 continue;
             };
             // Rows that are not decided.
-            let open: BooleanArray = before.iter().map(|v| Some(v != Some(decisive))).collect();
-            let left = open.true_count();
-            if left == 0 {
+            let undecided: BooleanArray =
+                before.iter().map(|v| Some(v != Some(decisive))).collect();
+            let undecided_count = undecided.true_count();
+            if undecided_count == 0 {
                 return Ok(Value::Column(Arc::new(before)));
             }
-            let next = if left == rows || is_infallible(item) {
+            let next = if undecided_count == rows || is_infallible(item) {
                 booleans(&self.array(item, batch)?)?.clone()
             } else {
-                let some = filter_record_batch(batch, &open).map_err(from_arrow)?;
+                let some = filter_record_batch(batch, &undecided).map_err(from_arrow)?;
                 let found = self.array(item, &some)?;
-                booleans(&scattered(&found, &open)?)?.clone()
+                booleans(&scattered(&found, &undecided)?)?.clone()
             };
             let joined = if decisive {
                 boolean::or_kleene(&before, &next)
@@ -377,7 +378,7 @@ impl Evaluator {
             if open.is_empty() {
                 break;
             }
-            let some = taken(batch, &open)?;
+            let some = take_rows(batch, &open)?;
             let truth = self.array(condition, &some)?;
             let truth = booleans(&truth)?;
             let (mut hit, mut rest) = (Vec::new(), Vec::new());
@@ -393,7 +394,7 @@ impl Evaluator {
             if hit.is_empty() {
                 continue;
             }
-            let values = self.array(result, &taken(batch, &hit)?)?;
+            let values = self.array(result, &take_rows(batch, &hit)?)?;
             for (i, row) in hit.iter().enumerate() {
                 if let Some(place) = places.get_mut(*row) {
                     *place = (parts.len(), i);
@@ -438,7 +439,7 @@ fn booleans(array: &ArrayRef) -> Result<&BooleanArray, SqlError> {
         .ok_or_else(|| SqlError::internal("a condition is not boolean"))
 }
 
-fn taken(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch, SqlError> {
+fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch, SqlError> {
     if rows.len() == batch.num_rows() {
         return Ok(batch.clone());
     }

@@ -99,8 +99,8 @@ impl PhysicalExpr for VectorExpr {
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
         // Check here, because a join without matches keeps evaluating its condition and emits no batch.
-        let looked = self.evaluator.cx.eval.check_cancelled();
-        looked.map_err(into_datafusion)?;
+        let checked = self.evaluator.cx.eval.check_cancelled();
+        checked.map_err(into_datafusion)?;
         let array = match self.form {
             Form::Plain => self.evaluator.array(&self.expr, batch),
             Form::SortKey => self.evaluator.sort_keys(&self.expr, batch),

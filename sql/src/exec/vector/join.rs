@@ -24,18 +24,20 @@ use super::compact::compacted;
 use super::evaluate::Evaluator;
 use super::expr::{Form, VectorExpr};
 use super::leaf::schema_of;
-use super::lower::{Lowered, by_rows, lower, plain_key, ready, single_expr, unexpected};
+use super::lower::{
+    Lowered, compares_natively, lower, on_row_engine, prepare_exprs, single_expr, unexpected,
+};
 
 /// The equi-join key pairs.
 type On = Vec<(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)>;
 /// An evaluator with expressions for it.
-type Ready = (Arc<Evaluator>, Vec<Arc<Expr>>);
+type PreparedExprs = (Arc<Evaluator>, Vec<Arc<Expr>>);
 
 /// The conditions of a join with their subqueries run.
 struct Conditions {
-    left: Ready,
-    right: Ready,
-    residual: Ready,
+    left: PreparedExprs,
+    right: PreparedExprs,
+    residual: PreparedExprs,
 }
 
 /// Lowers a local join.
@@ -65,7 +67,7 @@ pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowere
         let widths = (left.columns.len(), right.columns.len());
         Some(filter(conditions.residual, widths, builds_right, &both)?)
     };
-    let on = on(keys, conditions.left, conditions.right, builds_right);
+    let on = key_pairs(keys, conditions.left, conditions.right, builds_right);
     let columns: Vec<Column> = match (kind, builds_right) {
         (JoinType::Semi | JoinType::Anti, _) => left.columns,
         (_, true) => right.columns.into_iter().chain(left.columns).collect(),
@@ -130,10 +132,10 @@ async fn conditions(
     both: &[Column],
 ) -> Result<Option<Conditions>, SqlError> {
     let of_left = keys.iter().map(|k| k.left.clone()).collect();
-    let left = ready(executor, of_left, &left.columns).await?;
+    let left = prepare_exprs(executor, of_left, &left.columns).await?;
     let of_right = keys.iter().map(|k| k.right.clone()).collect();
-    let right = ready(executor, of_right, &right.columns).await?;
-    let residual = ready(executor, vec![Expr::And(residual.to_vec())], both).await?;
+    let right = prepare_exprs(executor, of_right, &right.columns).await?;
+    let residual = prepare_exprs(executor, vec![Expr::And(residual.to_vec())], both).await?;
     Ok(match (left, right, residual) {
         (Some(left), Some(right), Some(residual)) => Some(Conditions {
             left,
@@ -144,7 +146,12 @@ async fn conditions(
     })
 }
 
-fn on(keys: &[JoinKey], left: Ready, right: Ready, builds_right: bool) -> On {
+fn key_pairs(
+    keys: &[JoinKey],
+    left: PreparedExprs,
+    right: PreparedExprs,
+    builds_right: bool,
+) -> On {
     let pairs = keys.iter().zip(left.1).zip(right.1);
     let pairs = pairs.map(|((key, l), r)| {
         let form = form_of(key);
@@ -157,7 +164,7 @@ fn on(keys: &[JoinKey], left: Ready, right: Ready, builds_right: bool) -> On {
 
 /// The residual conditions, over the columns of both sides.
 fn filter(
-    (evaluator, conditions): Ready,
+    (evaluator, conditions): PreparedExprs,
     (left, right): (usize, usize),
     builds_right: bool,
     both: &[Column],
@@ -205,7 +212,7 @@ fn join_by_rows(
     if !matches!(kind, JoinType::Semi | JoinType::Anti) {
         copy.columns = both;
     }
-    Ok(by_rows(executor, copy, inputs, false))
+    Ok(on_row_engine(executor, copy, inputs, false))
 }
 
 /// The representation in which equal values of a join key have equal bytes.
@@ -214,7 +221,7 @@ pub fn form_of(key: &JoinKey) -> Form {
     let int = |o| matches!(o, Oid::INT2 | Oid::INT4 | Oid::INT8);
     if l != r && int(l) && int(r) {
         Form::Widened
-    } else if plain_key(l) {
+    } else if compares_natively(l) {
         Form::Plain
     } else {
         Form::SortKey

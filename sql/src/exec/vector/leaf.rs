@@ -17,14 +17,14 @@ use crate::bind::tree::Column;
 use crate::types::arrow::arrow_type;
 
 /// Makes the stream of an operator out of the streams of its inputs.
-pub type Start =
+pub type StreamFactory =
     Arc<dyn Fn(Vec<SendableRecordBatchStream>) -> Result<SendableRecordBatchStream> + Send + Sync>;
 
 /// A custom operator.
 pub struct OwnExec {
     name: &'static str,
     inputs: Vec<Arc<dyn ExecutionPlan>>,
-    start: Start,
+    start: StreamFactory,
     properties: Arc<PlanProperties>,
 }
 
@@ -43,7 +43,7 @@ impl OwnExec {
         name: &'static str,
         schema: SchemaRef,
         inputs: Vec<Arc<dyn ExecutionPlan>>,
-        start: Start,
+        start: StreamFactory,
     ) -> Arc<dyn ExecutionPlan> {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),

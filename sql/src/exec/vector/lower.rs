@@ -16,7 +16,7 @@ use crate::bind::tree::{Column, Expr, SortKey, Subquery};
 use crate::bind::walk::is_volatile_rel;
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
-use crate::exec::query::{is_large, order_of};
+use crate::exec::query::{column_positions, is_large};
 use crate::exec::remote::{
     self, DistributedScan, Distribution, PlacedFragment, Placement, RemoteFragment,
     RequestedResult, Top,
@@ -29,7 +29,7 @@ use crate::types::{Oid, sort_key};
 
 use super::aggregate::aggregate;
 use super::bridge::{Input, bridge, detach};
-use super::evaluate::{Evaluator, Results};
+use super::evaluate::{Evaluator, SubqueryResults};
 use super::expr::{Form, VectorExpr};
 use super::filter::filter;
 use super::join::join;
@@ -37,7 +37,7 @@ use super::leaf::schema_of;
 use super::pass::interruptible;
 use super::scan::scan;
 use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
-use super::sort::{sort, sort_of};
+use super::sort::{sort, sort_lowered};
 use super::stream::rows_of;
 
 /// A DataFusion operator and the plan columns it produces, in output order.
@@ -79,13 +79,15 @@ fn operator<'a>(
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
         if !is_large(plan, &executor.cx.runtime) {
-            return Ok(by_rows(executor, plan.clone(), Vec::new(), false));
+            return Ok(on_row_engine(executor, plan.clone(), Vec::new(), false));
         }
         match &plan.op {
             Op::Scan(s) => {
                 let exec = match remote::distribution(executor, plan, RequestedResult::Scan).await?
                 {
-                    Some(Distribution::Spread(spread)) => in_parts(executor, plan, &spread).await?,
+                    Some(Distribution::Scan(spread)) => {
+                        gather_ordered(executor, plan, &spread).await?
+                    }
                     _ => scan(&executor.cx, s, &plan.columns, None)?,
                 };
                 Ok(Lowered {
@@ -97,7 +99,7 @@ fn operator<'a>(
             Op::Project { input, exprs } => project(executor, plan, input, exprs).await,
             Op::ProjectSet { input, .. } => {
                 let below = lower(executor, input).await?;
-                bridge_one(executor, plan, below, true)
+                bridge_unary(executor, plan, below, true)
             }
             Op::Join {
                 lateral: true,
@@ -107,7 +109,7 @@ fn operator<'a>(
             Op::Join { .. } => {
                 match remote::distribution(executor, plan, RequestedResult::Joined).await? {
                     Some(distribution) => Ok(Lowered {
-                        exec: in_parallel(executor, plan, distribution).await?,
+                        exec: gather_unordered(executor, plan, distribution).await?,
                         columns: plan.columns.clone(),
                     }),
                     None => join(executor, plan).await,
@@ -121,12 +123,12 @@ fn operator<'a>(
                 }
                 match key_positions(on, &below.columns) {
                     Some(positions) => Ok(distinct_on(executor, below, positions)),
-                    None => bridge_one(executor, plan, below, false),
+                    None => bridge_unary(executor, plan, below, false),
                 }
             }
             Op::Window { input, .. } => {
                 let below = lower(executor, input).await?;
-                bridge_one(executor, plan, below, false)
+                bridge_unary(executor, plan, below, false)
             }
             Op::Sort { input, keys } => sort(executor, plan, input, keys, None).await,
             Op::Limit {
@@ -137,10 +139,10 @@ fn operator<'a>(
             } => {
                 if with_ties.is_some() {
                     let below = lower(executor, input).await?;
-                    return bridge_one(executor, plan, below, false);
+                    return bridge_unary(executor, plan, below, false);
                 }
                 let (limit, offset) = executor
-                    .bounds(limit.as_ref(), offset.as_ref(), None)
+                    .limit_and_offset(limit.as_ref(), offset.as_ref(), None)
                     .await?;
                 limited(executor, plan, input, limit, offset).await
             }
@@ -168,7 +170,7 @@ fn operator<'a>(
                         executor.set_cte(*cte, rows);
                     }
                     Some(_) if matches!(body.op, Op::Limit { .. }) => {
-                        return Ok(by_rows(executor, plan.clone(), Vec::new(), false));
+                        return Ok(on_row_engine(executor, plan.clone(), Vec::new(), false));
                     }
                     Some(_) => {
                         // Running it with a trivial body materializes the CTE.
@@ -187,7 +189,7 @@ fn operator<'a>(
             | Op::Values(_)
             | Op::Function { .. }
             | Op::Lock { .. }
-            | Op::CteRef { .. } => Ok(by_rows(executor, plan.clone(), Vec::new(), false)),
+            | Op::CteRef { .. } => Ok(on_row_engine(executor, plan.clone(), Vec::new(), false)),
         }
     }
     .boxed()
@@ -223,22 +225,22 @@ async fn limited(
             columns: plan.columns.clone(),
             rows: 0.0,
         };
-        return Ok(by_rows(executor, none, Vec::new(), false));
+        return Ok(on_row_engine(executor, none, Vec::new(), false));
     }
     let wanted = limit.map(|l| l.saturating_add(offset));
     let below = match &input.op {
         Op::Sort {
             input: sorted,
             keys,
-        } => match first_in_parts(executor, sorted, keys, wanted).await? {
-            Some(below) => sort_of(executor, input, below, keys, wanted).await?,
+        } => match push_down_limit(executor, sorted, keys, wanted).await? {
+            Some(below) => sort_lowered(executor, input, below, keys, wanted).await?,
             None => sort(executor, input, sorted, keys, wanted).await?,
         },
         Op::Scan(s) if s.filter.is_empty() => Lowered {
             exec: scan(&executor.cx, s, &input.columns, wanted)?,
             columns: input.columns.clone(),
         },
-        _ => match first_in_parts(executor, input, &[], wanted).await? {
+        _ => match push_down_limit(executor, input, &[], wanted).await? {
             Some(below) => below,
             None => lower(executor, input).await?,
         },
@@ -273,7 +275,7 @@ async fn lateral_join(
         exec: below.exec,
         columns: below.columns,
     };
-    Ok(by_rows(executor, copy, vec![input], true))
+    Ok(on_row_engine(executor, copy, vec![input], true))
 }
 
 async fn filtered(
@@ -284,7 +286,7 @@ async fn filtered(
 ) -> Result<Lowered, SqlError> {
     let below = lower(executor, input).await?;
     let all = Expr::And(conditions.to_vec());
-    match ready(executor, vec![all], &below.columns).await? {
+    match prepare_exprs(executor, vec![all], &below.columns).await? {
         Some((evaluator, conditions)) => {
             let predicate = VectorExpr::physical(evaluator, single_expr(conditions)?, Form::Mask);
             Ok(Lowered {
@@ -292,13 +294,13 @@ async fn filtered(
                 columns: below.columns,
             })
         }
-        None => bridge_one(executor, plan, below, true),
+        None => bridge_unary(executor, plan, below, true),
     }
 }
 
 /// Pushes a limit, or a top-N if there are `keys`, down to the fragments of a distributed plan. Their
 /// combined output contains the wanted rows.
-async fn first_in_parts(
+async fn push_down_limit(
     executor: &Arc<Executor>,
     plan: &Plan,
     keys: &[SortKey],
@@ -308,30 +310,32 @@ async fn first_in_parts(
         return Ok(None);
     };
     let (sorts, keys) = (!keys.is_empty(), keys.to_vec());
-    let wanted = RequestedResult::First(Top { keys, limit: most });
+    let wanted = RequestedResult::TopN(Top { keys, limit: most });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
-        Some(Distribution::Spread(spread)) if !sorts => in_parts(executor, plan, &spread).await?,
-        Some(distribution) => in_parallel(executor, plan, distribution).await?,
+        Some(Distribution::Scan(spread)) if !sorts => {
+            gather_ordered(executor, plan, &spread).await?
+        }
+        Some(distribution) => gather_unordered(executor, plan, distribution).await?,
     };
     let columns = plan.columns.clone();
     Ok(Some(Lowered { exec, columns }))
 }
 
 /// Gathers the output of a distributed plan, in any order.
-async fn in_parallel(
+async fn gather_unordered(
     executor: &Arc<Executor>,
     plan: &Plan,
     distribution: Distribution,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     match distribution {
-        Distribution::Spread(spread) => {
+        Distribution::Scan(spread) => {
             let here = spread
                 .local_fragment()
-                .lowered(&executor.cx, &spread.read)
+                .lowered(&executor.cx, &spread.rows_read)
                 .await?;
-            let away = remote_fragments(executor, &spread).await?;
-            Ok(remote::gather(executor, &spread, here, away))
+            let remotes = remote_fragments(executor, &spread).await?;
+            Ok(remote::gather(executor, &spread, here, remotes))
         }
         Distribution::Shuffled(shuffled) => Ok(remote::shuffle(
             executor,
@@ -346,11 +350,11 @@ pub(super) async fn remote_fragments(
     executor: &Arc<Executor>,
     spread: &DistributedScan,
 ) -> Result<Vec<RemoteFragment>, SqlError> {
-    let mut away = Vec::new();
+    let mut remotes = Vec::new();
     for (node, placement) in spread.remote_fragments() {
-        away.push(remote_fragment(executor, spread, node, placement).await?);
+        remotes.push(remote_fragment(executor, spread, node, placement).await?);
     }
-    Ok(away)
+    Ok(remotes)
 }
 
 /// A remote fragment with its local fallback.
@@ -361,21 +365,21 @@ async fn remote_fragment(
     placement: Placement,
 ) -> Result<RemoteFragment, SqlError> {
     let Placement {
-        part,
+        fragment: part,
         fragment_stats,
         ..
     } = placement;
-    let fallback = part.lowered(&executor.cx, &spread.read).await?;
+    let fallback = part.lowered(&executor.cx, &spread.rows_read).await?;
     Ok(RemoteFragment {
         node,
-        part,
+        fragment: part,
         fallback: Some(fallback),
         fragment_stats,
     })
 }
 
 /// Concatenates the output of a distributed scan's fragments in key order.
-async fn in_parts(
+async fn gather_ordered(
     executor: &Arc<Executor>,
     plan: &Plan,
     spread: &DistributedScan,
@@ -384,8 +388,8 @@ async fn in_parts(
     for placement in spread.in_order() {
         placed.push(match placement.node {
             None => {
-                let part = placement.part;
-                PlacedFragment::Local(part.lowered(&executor.cx, &spread.read).await?)
+                let part = placement.fragment;
+                PlacedFragment::Local(part.lowered(&executor.cx, &spread.rows_read).await?)
             }
             Some(node) => {
                 PlacedFragment::Remote(remote_fragment(executor, spread, node, placement).await?)
@@ -405,7 +409,7 @@ pub fn with_columns(
     if has.iter().map(|c| c.id).eq(columns.iter().map(|c| c.id)) {
         return Ok(exec);
     }
-    let order = order_of(&Slots::new(&has), columns)?;
+    let order = column_positions(&Slots::new(&has), columns)?;
     let projections = order.into_iter().zip(columns).map(|(at, column)| {
         let alias = format!("c{}", column.id.0);
         ProjectionExpr {
@@ -423,7 +427,7 @@ pub(super) fn unexpected() -> SqlError {
 }
 
 /// Types whose Arrow bytes are equal exactly when the values are.
-pub(super) fn plain_key(oid: Oid) -> bool {
+pub(super) fn compares_natively(oid: Oid) -> bool {
     !sort_key::needs_key(oid) && !matches!(oid, Oid::FLOAT4 | Oid::FLOAT8 | Oid::TIMETZ)
 }
 
@@ -457,7 +461,7 @@ async fn collect(
 
 /// Runs the subqueries of `exprs` and builds their evaluator. `None` if the row engine must evaluate them: a
 /// subquery is correlated, or eager evaluation or the order of calls would be observable.
-pub(super) async fn ready(
+pub(super) async fn prepare_exprs(
     executor: &Arc<Executor>,
     exprs: Vec<Expr>,
     columns: &[Column],
@@ -467,7 +471,7 @@ pub(super) async fn ready(
         return Ok(None);
     }
     let exprs: Vec<Arc<Expr>> = exprs.into_iter().map(Arc::new).collect();
-    let mut results: Results = Vec::new();
+    let mut results: SubqueryResults = Vec::new();
     for expr in &exprs {
         let mut queries = Vec::new();
         free::subqueries(expr, &mut queries);
@@ -481,7 +485,7 @@ pub(super) async fn ready(
             match executor.subquery(query, &env).await {
                 Ok(rows) => results.push((query.id, rows)),
                 // The subquery might not be needed by any row.
-                Err(e) if e.is_of_data() => return Ok(None),
+                Err(e) if e.is_data_error() => return Ok(None),
                 Err(e) => return Err(e),
             }
         }
@@ -500,7 +504,7 @@ fn sequence_calls(expr: &Expr) -> usize {
 }
 
 /// Runs a plan on the row engine, over its detached inputs.
-pub(super) fn by_rows(
+pub(super) fn on_row_engine(
     executor: &Arc<Executor>,
     plan: Plan,
     inputs: Vec<Input>,
@@ -514,14 +518,14 @@ pub(super) fn by_rows(
 }
 
 /// Runs an operator of one input by the row engine over a lowered input.
-pub(super) fn bridge_one(
+pub(super) fn bridge_unary(
     executor: &Arc<Executor>,
     plan: &Plan,
     below: Lowered,
     by_batch: bool,
 ) -> Result<Lowered, SqlError> {
     let mut copy = plan.clone();
-    let passes = match &mut copy.op {
+    let passes_columns = match &mut copy.op {
         Op::ProjectSet { input, .. } | Op::Window { input, .. } => Some((input, true)),
         Op::Filter { input, .. }
         | Op::Distinct { input, .. }
@@ -530,13 +534,13 @@ pub(super) fn bridge_one(
         Op::Project { input, .. } | Op::Aggregate { input, .. } => Some((input, false)),
         _ => None,
     };
-    let Some((input, passes)) = passes else {
+    let Some((input, passes_columns)) = passes_columns else {
         return Err(unexpected());
     };
     let before = input.columns.len();
     input.columns.clone_from(&below.columns);
     let cte = detach(input);
-    if passes {
+    if passes_columns {
         let own = copy.columns.split_off(before.min(copy.columns.len()));
         copy.columns = below.columns.iter().cloned().chain(own).collect();
     }
@@ -545,7 +549,7 @@ pub(super) fn bridge_one(
         exec: below.exec,
         columns: below.columns,
     };
-    Ok(by_rows(executor, copy, vec![input], by_batch))
+    Ok(on_row_engine(executor, copy, vec![input], by_batch))
 }
 
 async fn project(
@@ -555,8 +559,9 @@ async fn project(
     exprs: &[Expr],
 ) -> Result<Lowered, SqlError> {
     let below = lower(executor, input).await?;
-    let Some((evaluator, exprs)) = ready(executor, exprs.to_vec(), &below.columns).await? else {
-        return bridge_one(executor, plan, below, true);
+    let Some((evaluator, exprs)) = prepare_exprs(executor, exprs.to_vec(), &below.columns).await?
+    else {
+        return bridge_unary(executor, plan, below, true);
     };
     let projections: Vec<ProjectionExpr> = exprs
         .into_iter()

@@ -15,7 +15,7 @@ use crate::types::Datum;
 use super::aggregate::has_two_stages;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
-pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
+pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
     if !is_large(plan, &executor.cx.runtime) {
         return Ok(());
     }
@@ -40,19 +40,19 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
                 Op::Sort { input, keys } => (input, keys.clone()),
                 _ => (input, Vec::new()),
             };
-            match most(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
+            match limit_plus_offset(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
                 Some(most) => {
-                    let wanted = RequestedResult::First(Top { keys, limit: most });
+                    let wanted = RequestedResult::TopN(Top { keys, limit: most });
                     place_as(executor, rows, wanted, Some(rows))
                 }
-                None => place(executor, rows),
+                None => assign_fragments(executor, rows),
             }
         }
         Op::Join {
             lateral: true,
             left,
             ..
-        } => place(executor, left),
+        } => assign_fragments(executor, left),
         Op::Join { .. } => match explain_distribution(executor, plan, RequestedResult::Joined)? {
             Some(needs) => place_all(executor, needs),
             None => place_all(executor, children(plan)),
@@ -61,13 +61,15 @@ pub fn place(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
             recursive: Some(_),
             body,
             ..
-        } => place(executor, body),
+        } => assign_fragments(executor, body),
         _ => place_all(executor, children(plan)),
     }
 }
 
 fn place_all(executor: &Executor, plans: Vec<&Plan>) -> Result<(), SqlError> {
-    plans.into_iter().try_for_each(|plan| place(executor, plan))
+    plans
+        .into_iter()
+        .try_for_each(|plan| assign_fragments(executor, plan))
 }
 
 /// Assigns the fragments of `plan` if it is distributable, otherwise those of `below`.
@@ -79,12 +81,12 @@ fn place_as(
 ) -> Result<(), SqlError> {
     match explain_distribution(executor, plan, wanted)? {
         Some(needs) => place_all(executor, needs),
-        None => below.map_or(Ok(()), |below| place(executor, below)),
+        None => below.map_or(Ok(()), |below| assign_fragments(executor, below)),
     }
 }
 
 /// LIMIT plus OFFSET, if they are constants or parameters.
-fn most(limit: Option<&Expr>, offset: Option<&Expr>, params: &[Datum]) -> Option<u64> {
+fn limit_plus_offset(limit: Option<&Expr>, offset: Option<&Expr>, params: &[Datum]) -> Option<u64> {
     let value = |expr: &Expr| {
         let value = match expr {
             Expr::Const(value, _) => Some(value),

@@ -71,7 +71,7 @@ impl Running {
             let Some(columns) = self.reader.next().await? else {
                 if self.whole {
                     let runtime = &self.evaluator.cx.runtime;
-                    runtime.set_rows_of(self.scan.table.storage, self.read);
+                    runtime.set_row_estimate(self.scan.table.storage, self.read);
                 }
                 return Ok(None);
             };

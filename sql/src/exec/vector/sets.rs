@@ -20,7 +20,7 @@ use crate::scheduling;
 use crate::types::KEEPS_BLANKS_TYPMOD;
 
 use super::leaf::{OwnExec, schema_of};
-use super::lower::{Lowered, plain_key};
+use super::lower::{Lowered, compares_natively};
 use super::sort::distinct;
 use super::stream::rows_of;
 
@@ -52,8 +52,9 @@ pub(super) fn set_operation(
 
 /// Removes duplicate rows.
 pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
-    let is_plain =
-        |column: &Column| plain_key(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD;
+    let is_plain = |column: &Column| {
+        compares_natively(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD
+    };
     if below.columns.iter().all(is_plain) {
         return distinct(below);
     }
@@ -159,14 +160,14 @@ impl FilterState {
         while let Some(batch) = next_batch(&self.executor, &mut self.right).await? {
             let rows = self.key_values(&batch)?;
             self.row_filter.count_right(&rows)?;
-            self.hold_new_keys()?;
+            self.reserve_new_keys()?;
         }
         while let Some(batch) = next_batch(&self.executor, &mut self.left).await? {
             let rows = self.key_values(&batch)?;
             let mask: Result<Vec<bool>, _> =
                 rows.iter().map(|row| self.row_filter.keeps(row)).collect();
             let mask = BooleanArray::from(mask?);
-            self.hold_new_keys()?;
+            self.reserve_new_keys()?;
             if mask.true_count() > 0 {
                 let kept = filter_record_batch(&batch, &mask).map_err(from_arrow)?;
                 return Ok(Some(kept));
@@ -187,8 +188,8 @@ impl FilterState {
         Ok(rows)
     }
 
-    fn hold_new_keys(&mut self) -> Result<(), SqlError> {
-        let before = std::mem::replace(&mut self.keys_held, self.row_filter.keys());
+    fn reserve_new_keys(&mut self) -> Result<(), SqlError> {
+        let before = std::mem::replace(&mut self.keys_held, self.row_filter.key_count());
         self.executor
             .reserve_rows(self.keys_held - before, self.positions.len())
     }

@@ -17,10 +17,10 @@ use crate::plan::node::Plan;
 use super::batch_size::with_batch_limit;
 use super::compact::compacted;
 use super::expr::{Form, VectorExpr};
-use super::lower::{Lowered, bridge_one, lower, physical, plain_key, ready};
+use super::lower::{Lowered, bridge_unary, compares_natively, lower, physical, prepare_exprs};
 
 /// Largest limit for an in-memory top-N. Larger limits use a full sort, which can spill.
-const FIRST_ROWS_MAX: usize = 100_000;
+const TOP_N_ROWS_MAX: usize = 100_000;
 
 /// Lowers a sort, of which at most `fetch` rows are wanted.
 pub(super) async fn sort(
@@ -31,28 +31,28 @@ pub(super) async fn sort(
     fetch: Option<u64>,
 ) -> Result<Lowered, SqlError> {
     let below = lower(executor, input).await?;
-    sort_of(executor, plan, below, keys, fetch).await
+    sort_lowered(executor, plan, below, keys, fetch).await
 }
 
 /// Sorts rows of a lowered plan.
-pub(super) async fn sort_of(
+pub(super) async fn sort_lowered(
     executor: &Arc<Executor>,
     plan: &Plan,
     below: Lowered,
     keys: &[SortKey],
     fetch: Option<u64>,
 ) -> Result<Lowered, SqlError> {
-    let Some((evaluator, exprs)) = ready(
+    let Some((evaluator, exprs)) = prepare_exprs(
         executor,
         keys.iter().map(|k| k.expr.clone()).collect(),
         &below.columns,
     )
     .await?
     else {
-        return bridge_one(executor, plan, below, false);
+        return bridge_unary(executor, plan, below, false);
     };
     let ordering = LexOrdering::new(exprs.into_iter().zip(keys).map(|(expr, key)| {
-        let expr = if plain_key(expr.ty().oid) {
+        let expr = if compares_natively(expr.ty().oid) {
             physical(&evaluator, expr, &below)
         } else {
             VectorExpr::physical(Arc::clone(&evaluator), expr, Form::SortKey)
@@ -67,7 +67,7 @@ pub(super) async fn sort_of(
         return Ok(below);
     };
     let fetch = fetch.and_then(|rows| usize::try_from(rows).ok());
-    let fetch = fetch.filter(|rows| *rows <= FIRST_ROWS_MAX);
+    let fetch = fetch.filter(|rows| *rows <= TOP_N_ROWS_MAX);
     let make = move |[input]: [_; 1]| {
         let sort = SortExec::new(ordering.clone(), compacted(input));
         Ok(Arc::new(sort.with_fetch(fetch)) as _)

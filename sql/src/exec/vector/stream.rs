@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use crate::bind::tree::Column;
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
-use crate::exec::query::order_of;
+use crate::exec::query::column_positions;
 use crate::exec::remote::is_lost;
 use crate::exec::rows::{Executor, Slots};
 use crate::memory_limit;
@@ -29,16 +29,20 @@ pub async fn stream(
     plan: &Arc<Plan>,
     wanted: &[Column],
 ) -> Result<Box<dyn RowSource>, SqlError> {
-    scheduling::leave().await;
+    scheduling::move_to_pool().await;
     let mut batches = match Batches::start(executor, plan, wanted).await {
-        Err(error) if is_lost(&error) => return alone(executor, plan, wanted, &error).await,
+        Err(error) if is_lost(&error) => {
+            return retry_locally(executor, plan, wanted, &error).await;
+        }
         started => started?,
     };
     if executor.cx.runtime.sql_peers().is_none() || !executor.cx.distribute {
         return Ok(Box::new(batches));
     }
     Ok(match batches.next().await {
-        Err(error) if is_lost(&error) => return alone(executor, plan, wanted, &error).await,
+        Err(error) if is_lost(&error) => {
+            return retry_locally(executor, plan, wanted, &error).await;
+        }
         first => Box::new(StartedStream {
             first: Some(first),
             rest: batches,
@@ -47,7 +51,7 @@ pub async fn stream(
 }
 
 /// Starts a plan with distribution disabled.
-async fn alone(
+async fn retry_locally(
     executor: &Executor,
     plan: &Arc<Plan>,
     wanted: &[Column],
@@ -88,7 +92,7 @@ impl Batches {
         wanted: &[Column],
     ) -> Result<Self, SqlError> {
         let lowered = lower(executor, plan).await?;
-        let order = order_of(&Slots::new(&lowered.columns), wanted)?;
+        let order = column_positions(&Slots::new(&lowered.columns), wanted)?;
         let stream = lowered
             .exec
             .execute(0, executor.cx.runtime.task_context())
@@ -106,7 +110,7 @@ impl RowSource for Batches {
         async move {
             loop {
                 self.executor.cx.eval.check_cancelled()?;
-                scheduling::leave().await;
+                scheduling::move_to_pool().await;
                 let Some(batch) = self.stream.next().await else {
                     return Ok(None);
                 };

@@ -22,7 +22,7 @@ use crate::types::numeric::{Numeric, NumericSum};
 
 /// Whether the sum or the average is wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Exact {
+pub enum SumKind {
     /// The sum.
     Sum,
     /// The average.
@@ -30,7 +30,7 @@ pub enum Exact {
 }
 
 /// sum or avg of integers or numeric, with a numeric result.
-pub fn exact_aggregate(what: Exact) -> Arc<AggregateUDF> {
+pub fn exact_aggregate(what: SumKind) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ExactAggregate {
         what,
         signature: Signature::any(1, Volatility::Immutable),
@@ -39,15 +39,15 @@ pub fn exact_aggregate(what: Exact) -> Arc<AggregateUDF> {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ExactAggregate {
-    what: Exact,
+    what: SumKind,
     signature: Signature,
 }
 
 impl AggregateUDFImpl for ExactAggregate {
     fn name(&self) -> &str {
         match self.what {
-            Exact::Sum => "exact_sum",
-            Exact::Average => "exact_avg",
+            SumKind::Sum => "exact_sum",
+            SumKind::Average => "exact_avg",
         }
     }
 
@@ -87,13 +87,13 @@ impl AggregateUDFImpl for ExactAggregate {
     }
 }
 
-fn result(what: Exact, sum: &NumericSum) -> Result<Option<Vec<u8>>> {
+fn result(what: SumKind, sum: &NumericSum) -> Result<Option<Vec<u8>>> {
     if sum.count() == 0 {
         return Ok(None);
     }
     let value = match what {
-        Exact::Sum => sum.total(),
-        Exact::Average => sum.average(),
+        SumKind::Sum => sum.total(),
+        SumKind::Average => sum.average(),
     };
     Ok(Some(bytes_of(&value.map_err(into_datafusion)?)))
 }
@@ -105,7 +105,10 @@ fn bytes_of(value: &Numeric) -> Vec<u8> {
 }
 
 /// Calls `add` with each number that is not NULL and its row.
-fn each(array: &ArrayRef, mut add: impl FnMut(usize, Number<'_>) -> Result<()>) -> Result<()> {
+fn for_each_number(
+    array: &ArrayRef,
+    mut add: impl FnMut(usize, Number<'_>) -> Result<()>,
+) -> Result<()> {
     fn integers<T: ArrowPrimitiveType<Native: Into<i64>>>(
         array: &ArrayRef,
         add: &mut dyn FnMut(usize, Number<'_>) -> Result<()>,
@@ -174,7 +177,7 @@ fn total_of(integers: &[i64]) -> i128 {
 /// The accumulator for an ungrouped aggregate.
 #[derive(Debug)]
 struct SingleSum {
-    what: Exact,
+    what: SumKind,
     sum: NumericSum,
 }
 
@@ -196,7 +199,7 @@ impl Accumulator for SingleSum {
             }
             return Ok(());
         }
-        each(array, |_, number| number.add_to(&mut self.sum))
+        for_each_number(array, |_, number| number.add_to(&mut self.sum))
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
@@ -238,7 +241,7 @@ fn merge(states: &[ArrayRef], mut take: impl FnMut(usize, Numeric, u64)) -> Resu
 /// A sum for each group.
 #[derive(Debug)]
 struct GroupedSums {
-    what: Exact,
+    what: SumKind,
     sums: Vec<NumericSum>,
 }
 
@@ -255,7 +258,7 @@ impl GroupsAccumulator for GroupedSums {
             return Ok(());
         };
         let taken = |row| filter.is_none_or(|f| f.is_valid(row) && f.value(row));
-        each(array, |row, number| {
+        for_each_number(array, |row, number| {
             let group = groups.get(row).filter(|_| taken(row));
             match group.and_then(|group| self.sums.get_mut(*group)) {
                 Some(sum) => number.add_to(sum),

@@ -87,7 +87,7 @@ impl<'a> KeyChanges<'a> {
         let layout = cx.layout(table)?;
         let added_max = changes.len() * (1 + table.indexes.len());
         let _reservation =
-            memory_limit::take(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
+            memory_limit::reserve(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
         let mut keys = Self {
             rows: Vec::with_capacity(changes.len()),
             removed: HashMap::with_capacity(changes.len()),
@@ -128,7 +128,7 @@ impl<'a> KeyChanges<'a> {
             let (key, value) = key::index_entry(table, index, row, &row_key)?;
             key::check_length(table, Some(index), &key)?;
             memory_limit::track_allocation(key.len())?;
-            let exclusive = key::is_exclusive(index, row).then_some((&**index, row));
+            let exclusive = key::omits_row_key(index, row).then_some((&**index, row));
             self.added.push(Added {
                 key,
                 value,

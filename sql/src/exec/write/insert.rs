@@ -45,7 +45,7 @@ pub async fn insert(
         returned
             .rows
             .extend(return_inserted(insert, &changes, &cx)?);
-        pieces.check_returned(returned.rows.len(), wanted.len())?;
+        pieces.check_returning_memory(returned.rows.len(), wanted.len())?;
     }
     pieces.end()?;
     outcome(returned, insert.returning.as_ref(), "INSERT 0")
@@ -151,7 +151,7 @@ struct Arbiter<'a> {
 
 /// The statement's effect on an arbiter key.
 #[derive(Clone, Copy)]
-enum Written {
+enum ArbiterKeyState {
     /// A row that it wrote has the key.
     Taken,
     /// The row that held the key was updated to another key.
@@ -166,7 +166,7 @@ fn arbiter_key(
 ) -> Result<Option<Key>, SqlError> {
     match index {
         None => key::row_key(table, row).map(Some),
-        Some(index) if key::is_exclusive(index, row) => {
+        Some(index) if key::omits_row_key(index, row) => {
             Ok(Some(Key::from(key::index_prefix(table, index, row)?)))
         }
         Some(_) => Ok(None),
@@ -251,21 +251,21 @@ impl<'a> Arbiter<'a> {
     async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
         let table = &self.insert.table;
         // Effects of earlier rows on arbiter keys.
-        let mut written: HashMap<Key, Written> = HashMap::new();
+        let mut written: HashMap<Key, ArbiterKeyState> = HashMap::new();
         let mut changes = Vec::with_capacity(rows.len());
         let mut steps = InterruptCounter::default();
         for row in rows {
             steps.steps(row.len() + self.indexes.len())?;
             let keys = self.keys_of(&row)?;
-            let own = keys
+            let already_written = keys
                 .iter()
-                .any(|(k, _)| matches!(written.get(k), Some(Written::Taken)));
+                .any(|(k, _)| matches!(written.get(k), Some(ArbiterKeyState::Taken)));
             let existing = keys
                 .iter()
                 .filter(|(k, _)| !written.contains_key(k))
                 .find_map(|(k, index)| self.conflicting_row(k, *index));
-            if !own && existing.is_none() {
-                written.extend(keys.into_iter().map(|(k, _)| (k, Written::Taken)));
+            if !already_written && existing.is_none() {
+                written.extend(keys.into_iter().map(|(k, _)| (k, ArbiterKeyState::Taken)));
                 changes.push(RowChange {
                     old: None,
                     new: Some(row),
@@ -275,7 +275,7 @@ impl<'a> Arbiter<'a> {
             let Some(update) = &self.conflict.update else {
                 continue;
             };
-            if own {
+            if already_written {
                 return Err(SqlError::new(
                     SqlState::CARDINALITY_VIOLATION,
                     "ON CONFLICT DO UPDATE command cannot affect row a second time",
@@ -300,9 +300,9 @@ impl<'a> Arbiter<'a> {
             // A row that fails WHERE is unchanged, and may conflict again.
             if let Some(new) = self.updated(update, &old, &row)? {
                 let freed = self.keys_of(&old)?;
-                written.extend(freed.into_iter().map(|(k, _)| (k, Written::Freed)));
+                written.extend(freed.into_iter().map(|(k, _)| (k, ArbiterKeyState::Freed)));
                 let taken = self.keys_of(&new)?;
-                written.extend(taken.into_iter().map(|(k, _)| (k, Written::Taken)));
+                written.extend(taken.into_iter().map(|(k, _)| (k, ArbiterKeyState::Taken)));
                 changes.push(RowChange {
                     old: Some(old),
                     new: Some(new),

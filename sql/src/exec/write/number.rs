@@ -23,7 +23,7 @@ impl RowIds {
         let rows = position.map_or(0, |_| rows);
         let rows = u32::try_from(rows)
             .map_err(|_| SqlError::internal("too many rows are inserted at once"))?;
-        let numbers = txn.numbers(rows).await?;
+        let numbers = txn.allocate_row_ids(rows).await?;
         Ok(Self { position, numbers })
     }
 

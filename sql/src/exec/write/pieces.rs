@@ -24,7 +24,7 @@ use crate::types::Datum;
 use super::change::{RowChange, apply, lock, rows_per_batch};
 
 /// Rows to read ahead, rounded up to whole batches; fewer if the rows are wide.
-const PIECE_ROWS: usize = 16_384;
+const READ_AHEAD_ROWS: usize = 16_384;
 
 /// Whether a plan returns each table row at most once.
 pub(super) fn reads_once(plan: &Plan) -> bool {
@@ -44,9 +44,9 @@ pub(super) struct Pieces<'a> {
     /// Rows read but not yet returned.
     collected: std::vec::IntoIter<Vec<Datum>>,
     /// All rows form one batch.
-    whole: bool,
+    single_batch: bool,
     /// The savepoint before the first batch, if there are several.
-    before: Option<Savepoint>,
+    savepoint: Option<Savepoint>,
     /// A row has changed since it was read.
     is_stale: bool,
 }
@@ -64,8 +64,8 @@ impl<'a> Pieces<'a> {
             wanted,
             source: None,
             collected: Vec::new().into_iter(),
-            whole,
-            before: None,
+            single_batch: whole,
+            savepoint: None,
             is_stale: false,
         };
         if whole || !query::is_large(&plan, &cx.runtime) {
@@ -89,7 +89,7 @@ impl<'a> Pieces<'a> {
         if self.collected.len() == 0 {
             self.collected = self.read_ahead().await?.into_iter();
         }
-        let count = match self.whole {
+        let count = match self.single_batch {
             true => self.collected.len(),
             false => leading_rows(self.collected.as_slice(), rows_per_batch(table)),
         };
@@ -97,15 +97,15 @@ impl<'a> Pieces<'a> {
             return Ok(None);
         }
         let has_more = self.source.is_some() || self.collected.len() > count;
-        if has_more && self.before.is_none() {
-            self.before = Some(self.cx.txn.savepoint());
+        if has_more && self.savepoint.is_none() {
+            self.savepoint = Some(self.cx.txn.savepoint());
         }
         Ok(Some(self.collected.by_ref().take(count).collect()))
     }
 
     async fn read_ahead(&mut self) -> Result<Vec<Vec<Datum>>, SqlError> {
         let (mut piece, mut counted, mut bytes) = (Vec::new(), 0, 0);
-        while piece.len() < PIECE_ROWS
+        while piece.len() < READ_AHEAD_ROWS
             && bytes < BATCH_BYTES
             && let Some(source) = &mut self.source
         {
@@ -139,7 +139,7 @@ impl<'a> Pieces<'a> {
             apply(table, changes, self.cx).await
         };
         match applied {
-            Err(error) if is_rerun(&error) && self.before.is_some() => {
+            Err(error) if is_rerun(&error) && self.savepoint.is_some() => {
                 self.is_stale = true;
                 Ok(())
             }
@@ -152,7 +152,7 @@ impl<'a> Pieces<'a> {
     /// # Errors
     /// [`rerun`] if a row changed after it was read; the statement's writes are then undone.
     pub(super) fn end(self) -> Result<(), SqlError> {
-        let Some(before) = self.before else {
+        let Some(before) = self.savepoint else {
             return Ok(());
         };
         if self.is_stale {
@@ -163,7 +163,7 @@ impl<'a> Pieces<'a> {
     }
 
     /// Fails if the rows of RETURNING exceed the memory limit.
-    pub(super) fn check_returned(&self, rows: usize, width: usize) -> Result<(), SqlError> {
+    pub(super) fn check_returning_memory(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let most = self.cx.runtime.memory_max();
         if rows.saturating_mul(24 + width * 24) > most {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")

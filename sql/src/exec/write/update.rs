@@ -54,7 +54,7 @@ impl ChangedRows {
 
 /// Whether an UPDATE may change a unique key. Its rows are then checked in one batch, because one may take a
 /// key that another frees.
-fn moves_keys(update: &BoundUpdate) -> bool {
+fn changes_unique_key(update: &BoundUpdate) -> bool {
     let table = &update.table;
     let is_unique = |position: &usize| {
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
@@ -80,14 +80,14 @@ pub async fn update(
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.runtime.checks(table, &cx)?;
-    let mut pieces = Pieces::start(plan, &wanted, &cx, moves_keys(update)).await?;
+    let mut pieces = Pieces::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
     while let Some(sources) = pieces.next(table).await? {
         let (changes, kept) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
         pieces.apply(table, &changes).await?;
         returned.count += changes.len();
         return_updated(update, &changes, &kept, &slots, &cx, &mut returned.rows)?;
-        pieces.check_returned(returned.rows.len(), table.columns.len())?;
+        pieces.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     pieces.end()?;
     outcome(returned, update.returning.as_ref(), "UPDATE")
@@ -193,7 +193,7 @@ pub async fn delete(
         }
         pieces.apply(table, &changes).await?;
         returned.count += changes.len();
-        pieces.check_returned(returned.rows.len(), table.columns.len())?;
+        pieces.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     pieces.end()?;
     outcome(returned, delete.returning.as_ref(), "DELETE")

@@ -90,7 +90,7 @@ impl AggregateState for Collect {
                 Datum::Text(out.finish()?)
             }
             ResultKind::Bytes => {
-                let _reservation = memory_limit::take(self.bytes)?;
+                let _reservation = memory_limit::reserve(self.bytes)?;
                 let mut out = Vec::new();
                 for (i, row) in self.rows.iter().enumerate() {
                     if let (true, Datum::Bytea(v)) = (i > 0, value(row, 1)) {
@@ -103,7 +103,7 @@ impl AggregateState for Collect {
                 Datum::Bytea(out.into())
             }
             ResultKind::Array(element) => {
-                let _reservation = memory_limit::take(self.rows.len() * size_of::<Datum>())?;
+                let _reservation = memory_limit::reserve(self.rows.len() * size_of::<Datum>())?;
                 let items: Vec<Datum> = self.rows.iter().map(|row| value(row, 0)).collect();
                 Datum::Array(Arc::new(ArrayValue::collected(element, items)?))
             }
@@ -125,7 +125,7 @@ impl AggregateState for Collect {
             }
             ResultKind::Jsonb => {
                 // Memory for one copy of the values and two of their text.
-                let _reservation = memory_limit::take(self.bytes * 3)?;
+                let _reservation = memory_limit::reserve(self.bytes * 3)?;
                 let items = self
                     .rows
                     .iter()
@@ -154,7 +154,7 @@ impl AggregateState for Collect {
                     let key = key_text(&value(row, 0), cx)?;
                     Ok((key, datum_to_value(&value(row, 1), cx)?))
                 };
-                let _reservation = memory_limit::take(self.bytes * 3)?;
+                let _reservation = memory_limit::reserve(self.bytes * 3)?;
                 let pairs = self
                     .rows
                     .iter()

@@ -30,7 +30,7 @@ struct Ordered {
 }
 
 impl Ordered {
-    fn one(&self, fraction: &Datum) -> Result<Datum, SqlError> {
+    fn percentile(&self, fraction: &Datum) -> Result<Datum, SqlError> {
         let Datum::Float8(p) = fraction else {
             return Ok(Datum::Null);
         };
@@ -132,7 +132,7 @@ impl AggregateState for Ordered {
                 let items = fractions
                     .items
                     .iter()
-                    .map(|f| self.one(f))
+                    .map(|f| self.percentile(f))
                     .collect::<Result<Vec<_>, _>>()?;
                 Ok(Datum::Array(Arc::new(ArrayValue {
                     element: self.element,
@@ -140,7 +140,7 @@ impl AggregateState for Ordered {
                     items,
                 })))
             }
-            one => self.one(one),
+            one => self.percentile(one),
         }
     }
     fn bytes(&self) -> usize {

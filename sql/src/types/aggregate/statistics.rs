@@ -16,13 +16,13 @@ struct Spread {
 }
 
 /// Exact sums of values and squares, for integers and numeric.
-struct Exact {
+struct NumericVariance {
     sum: NumericSum,
     squares: NumericSum,
     kind: Spread,
 }
 
-impl AggregateState for Exact {
+impl AggregateState for NumericVariance {
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
         let value = match args.first() {
             Some(Datum::Numeric(v)) => v.clone(),
@@ -179,12 +179,12 @@ enum Statistic {
 }
 
 /// Float statistics of one or two variables.
-struct Float {
+struct FloatStatistics {
     moments: Moments,
     wanted: Statistic,
 }
 
-impl AggregateState for Float {
+impl AggregateState for FloatStatistics {
     fn update(&mut self, args: &[Datum]) -> Result<(), SqlError> {
         let float = |i: usize| match args.get(i) {
             Some(Datum::Float8(v)) => Some(*v),
@@ -268,14 +268,14 @@ impl AggregateState for Float {
 }
 
 fn exact(sample: bool, root: bool) -> State {
-    Box::new(Exact {
+    Box::new(NumericVariance {
         sum: NumericSum::default(),
         squares: NumericSum::default(),
         kind: Spread { sample, root },
     })
 }
 fn float(wanted: Statistic) -> State {
-    Box::new(Float {
+    Box::new(FloatStatistics {
         moments: Moments::default(),
         wanted,
     })

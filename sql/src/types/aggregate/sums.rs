@@ -106,14 +106,14 @@ struct FloatSum {
     total: f64,
     infinite: bool,
     average: bool,
-    single: bool,
+    is_float4: bool,
 }
 
 impl FloatSum {
     fn add(&mut self, v: f64) -> Result<(), SqlError> {
         self.infinite |= v.is_infinite();
         self.total += v;
-        if self.single && !self.average {
+        if self.is_float4 && !self.average {
             self.total = f64::from(self.total as f32);
         }
         if self.total.is_infinite() && !self.infinite {
@@ -151,7 +151,7 @@ impl AggregateState for FloatSum {
         if self.count == 0 {
             return Ok(Datum::Null);
         }
-        Ok(match (self.average, self.single) {
+        Ok(match (self.average, self.is_float4) {
             (true, _) => Datum::Float8(self.total / self.count as f64),
             (false, true) => Datum::Float4(self.total as f32),
             (false, false) => Datum::Float8(self.total),
@@ -227,7 +227,7 @@ fn float_sum(args: &[PgType]) -> State {
         total: 0.0,
         infinite: false,
         average: false,
-        single,
+        is_float4: single,
     })
 }
 fn float_avg(args: &[PgType]) -> State {
@@ -237,7 +237,7 @@ fn float_avg(args: &[PgType]) -> State {
         total: 0.0,
         infinite: false,
         average: true,
-        single,
+        is_float4: single,
     })
 }
 fn interval_sum(_: &[PgType]) -> State {
@@ -257,7 +257,7 @@ fn interval_avg(_: &[PgType]) -> State {
 
 const EXACT: &[Oid] = &[Oid::NUMERIC, Oid::INT8];
 const FLOAT: &[Oid] = &[Oid::FLOAT8, Oid::INT8];
-const SPAN: &[Oid] = &[Oid::INTERVAL, Oid::INT8];
+const INTERVAL_PARTIAL: &[Oid] = &[Oid::INTERVAL, Oid::INT8];
 
 /// The aggregates of this file.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
@@ -282,8 +282,8 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         }
         ("sum", Oid::FLOAT4 | Oid::FLOAT8) => (float_sum, FLOAT, None),
         ("avg", Oid::FLOAT4 | Oid::FLOAT8) => (float_avg, FLOAT, None),
-        ("sum", Oid::INTERVAL) => (interval_sum, SPAN, None),
-        ("avg", Oid::INTERVAL) => (interval_avg, SPAN, None),
+        ("sum", Oid::INTERVAL) => (interval_sum, INTERVAL_PARTIAL, None),
+        ("avg", Oid::INTERVAL) => (interval_avg, INTERVAL_PARTIAL, None),
         _ => return None,
     };
     Some(AggregateImpl {

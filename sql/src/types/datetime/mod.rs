@@ -22,7 +22,7 @@ pub use interval_text::{parse_interval, write_interval};
 pub use output::{write_date, write_time, write_timestamp, write_timestamptz, write_timetz};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub use template::follows_locale;
-pub use template_in::{Read, read};
+pub use template_in::{ParsedDateTime, parse_with_template};
 pub use template_out::{interval_to_char, timestamp_to_char};
 pub use words::{Unit, ordinal};
 pub use zone::Zone;

@@ -472,7 +472,7 @@ enum Moment {
     /// An instant (`now`).
     Utc(i64),
     /// An infinity.
-    Endless(i64),
+    Infinite(i64),
 }
 
 fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
@@ -482,15 +482,15 @@ fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
             .to_local(cx.transaction_time())
             .div_euclid(DAY)
     };
-    let lone = read.year.is_none() && read.month.is_none() && read.day.is_none();
+    let has_no_date = read.year.is_none() && read.month.is_none() && read.day.is_none();
     if let Some(special) = read.special {
-        if !lone {
+        if !has_no_date {
             return Err(ParseFailure::Format);
         }
         let time = read.clock()?.unwrap_or(0);
         return Ok(match special {
-            Special::Infinity => Moment::Endless(INFINITY),
-            Special::NegInfinity => Moment::Endless(NEG_INFINITY),
+            Special::Infinity => Moment::Infinite(INFINITY),
+            Special::NegInfinity => Moment::Infinite(NEG_INFINITY),
             Special::Now => Moment::Utc(cx.transaction_time()),
             Special::Epoch => Moment::Utc(0),
             Special::Today(by) => Moment::Local(today() + by, time, read.zone),
@@ -516,8 +516,8 @@ pub fn parse_date(text: &str, cx: &dyn EvalContext) -> Result<i32, SqlError> {
         Moment::Local(days, ..) => check_date(days).map_err(|_| out_of_range()),
         Moment::Utc(0) => Ok(0),
         Moment::Utc(micros) => check_date(cx.time_zone().to_local(micros).div_euclid(DAY)),
-        Moment::Endless(INFINITY) => Ok(DATE_INFINITY),
-        Moment::Endless(_) => Ok(DATE_NEG_INFINITY),
+        Moment::Infinite(INFINITY) => Ok(DATE_INFINITY),
+        Moment::Infinite(_) => Ok(DATE_NEG_INFINITY),
     }
 }
 
@@ -535,7 +535,7 @@ pub fn parse_timestamp(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError
         Moment::Local(days, micros, _) => ranged(days_to_timestamp(days, micros)),
         Moment::Utc(0) => Ok(0),
         Moment::Utc(micros) => Ok(cx.time_zone().to_local(micros)),
-        Moment::Endless(v) => Ok(v),
+        Moment::Infinite(v) => Ok(v),
     }
 }
 
@@ -551,11 +551,15 @@ pub fn parse_timestamptz(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlErr
                     format!("timestamp out of range: \"{text}\""),
                 )
             }),
-        Moment::Utc(micros) | Moment::Endless(micros) => Ok(micros),
+        Moment::Utc(micros) | Moment::Infinite(micros) => Ok(micros),
     }
 }
 
-fn clock_text(text: &str, ty: &str, cx: &dyn EvalContext) -> Result<(i64, Option<i32>), SqlError> {
+fn parse_time_and_offset(
+    text: &str,
+    ty: &str,
+    cx: &dyn EvalContext,
+) -> Result<(i64, Option<i32>), SqlError> {
     let bad = |e: ParseFailure| e.error(ty, text);
     let mut fields = split(text).ok_or_else(|| bad(ParseFailure::Format))?;
     // "040506-08": a time without separators and its zone
@@ -630,12 +634,12 @@ fn clock_text(text: &str, ty: &str, cx: &dyn EvalContext) -> Result<(i64, Option
 
 /// Input of `time`.
 pub fn parse_time(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError> {
-    clock_text(text, "time", cx).map(|(time, _)| time)
+    parse_time_and_offset(text, "time", cx).map(|(time, _)| time)
 }
 
 /// Input of `timetz`: time and seconds east of UTC.
 pub fn parse_timetz(text: &str, cx: &dyn EvalContext) -> Result<(i64, i32), SqlError> {
-    let (time, offset) = clock_text(text, "time with time zone", cx)?;
+    let (time, offset) = parse_time_and_offset(text, "time with time zone", cx)?;
     Ok((
         time,
         offset.unwrap_or_else(|| cx.time_zone().offset_at(cx.transaction_time())),

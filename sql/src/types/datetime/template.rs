@@ -8,7 +8,7 @@ pub(super) enum Key {
     /// `AD`, `BC`; with dots `A.D.`
     Era { dots: bool },
     /// `AM`, `PM`; with dots `A.M.`
-    HalfDay { dots: bool },
+    Meridiem { dots: bool },
     /// `CC`
     Century,
     /// `DAY`
@@ -80,9 +80,9 @@ pub(super) enum Key {
 /// The keywords in upper case; each precedes the keywords that are its prefixes.
 const KEYWORDS: &[(&str, Key)] = &[
     ("A.D.", Key::Era { dots: true }),
-    ("A.M.", Key::HalfDay { dots: true }),
+    ("A.M.", Key::Meridiem { dots: true }),
     ("AD", Key::Era { dots: false }),
-    ("AM", Key::HalfDay { dots: false }),
+    ("AM", Key::Meridiem { dots: false }),
     ("B.C.", Key::Era { dots: true }),
     ("BC", Key::Era { dots: false }),
     ("CC", Key::Century),
@@ -115,8 +115,8 @@ const KEYWORDS: &[(&str, Key)] = &[
     ("MON", Key::ShortMonthName),
     ("MS", Key::Milliseconds),
     ("OF", Key::Offset),
-    ("P.M.", Key::HalfDay { dots: true }),
-    ("PM", Key::HalfDay { dots: false }),
+    ("P.M.", Key::Meridiem { dots: true }),
+    ("PM", Key::Meridiem { dots: false }),
     ("Q", Key::Quarter),
     ("RM", Key::RomanMonth),
     ("SSSSS", Key::SecondsOfDay),
@@ -154,7 +154,7 @@ pub(super) struct Field<'a> {
     pub(super) word: &'a str,
     pub(super) case: Case,
     /// FM: no padding.
-    pub(super) fill: bool,
+    pub(super) fill_mode: bool,
     /// TM: names of the locale, which are the English ones, without padding.
     pub(super) translated: bool,
     /// TH (in capitals) or th.
@@ -183,7 +183,7 @@ impl Key {
         !matches!(
             self,
             Self::Era { .. }
-                | Self::HalfDay { .. }
+                | Self::Meridiem { .. }
                 | Self::DayName
                 | Self::ShortDayName
                 | Self::Exact
@@ -271,7 +271,7 @@ pub(super) fn tokenize(template: &str) -> Vec<Piece<'_>> {
                 key,
                 word,
                 case,
-                fill,
+                fill_mode: fill,
                 translated,
                 ordinal,
             }));

@@ -4,7 +4,7 @@
 
 use super::civil::{civil_from_days, days_from_civil, days_in_month, is_leap, iso_week_start};
 use super::template::Key;
-use super::template_in::{Read, invalid};
+use super::template_in::{ParsedDateTime, invalid};
 use super::zone::Zone;
 use super::{HOUR, MINUTE, SECOND};
 use crate::error::{SqlError, SqlState};
@@ -86,7 +86,7 @@ pub(super) struct Fields {
     hour: Slot,
     minute: Slot,
     second: Slot,
-    of_day: Slot,
+    seconds_of_day: Slot,
     millis: Slot,
     micros: Slot,
     /// The digits of FF1 to FF6, to which the seconds are rounded.
@@ -139,7 +139,7 @@ impl Fields {
     }
 
     /// Stores a number that was parsed from `used` characters.
-    pub(super) fn take(
+    pub(super) fn set_number(
         &mut self,
         key: Key,
         value: i64,
@@ -159,7 +159,7 @@ impl Fields {
             Key::Hour => (&mut self.hour, value),
             Key::Minute => (&mut self.minute, value),
             Key::Second => (&mut self.second, value),
-            Key::SecondsOfDay => (&mut self.of_day, value),
+            Key::SecondsOfDay => (&mut self.seconds_of_day, value),
             Key::Milliseconds => (&mut self.millis, fraction(value, used, 3)),
             Key::Microseconds => (&mut self.micros, fraction(value, used, 6)),
             Key::Fraction(digits) => {
@@ -182,9 +182,9 @@ impl Fields {
     }
 
     /// The resulting date and time; `22007` or `22008`, quoting the text, if the fields are invalid.
-    pub(super) fn finish(mut self, text: &str) -> Result<Read, SqlError> {
+    pub(super) fn finish(mut self, text: &str) -> Result<ParsedDateTime, SqlError> {
         let micros = self.time(text)?;
-        Ok(Read {
+        Ok(ParsedDateTime {
             days: self.date(text)?,
             micros,
             zone: self.zone(text)?,
@@ -192,7 +192,7 @@ impl Fields {
     }
 
     fn time(&self, text: &str) -> Result<i64, SqlError> {
-        let of_day = self.of_day.0;
+        let of_day = self.seconds_of_day.0;
         let or = |slot: Slot, other: i64| if slot.known() { slot.0 } else { other };
         let mut hour = or(self.hour, of_day / 3600);
         let minute = or(self.minute, of_day % 3600 / 60);

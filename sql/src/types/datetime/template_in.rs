@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 
 /// The parsed date, time and zone.
 #[derive(Debug)]
-pub struct Read {
+pub struct ParsedDateTime {
     /// Days since 1970-01-01.
     pub days: i64,
     /// Microseconds of the day.
@@ -33,13 +33,13 @@ fn invalid_value(value: &str, word: &str, detail: impl Into<String>) -> SqlError
 }
 
 /// Parses a text according to a template.
-pub fn read(text: &str, template: &str) -> Result<Read, SqlError> {
+pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime, SqlError> {
     let pieces = tokenize(template);
     let mut reader = Reader {
         rest: text,
         skipped: 0,
         exact: false,
-        behind_minus: false,
+        after_minus: false,
     };
     let mut fields = Fields::default();
     for (i, piece) in pieces.iter().enumerate() {
@@ -78,7 +78,7 @@ struct Reader<'a> {
     /// FX: each template character consumes exactly one input character.
     exact: bool,
     /// The last skipped separator was a minus.
-    behind_minus: bool,
+    after_minus: bool,
 }
 
 impl Reader<'_> {
@@ -88,7 +88,7 @@ impl Reader<'_> {
 
     fn skip(&mut self) {
         let mut chars = self.rest.chars();
-        self.behind_minus = chars.next() == Some('-');
+        self.after_minus = chars.next() == Some('-');
         self.rest = chars.as_str();
     }
 
@@ -123,17 +123,22 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses an integer of `width` digits, or of any width if `open`; also returns its length in characters.
-    fn number(&mut self, word: &str, width: usize, open: bool) -> Result<(i64, usize), SqlError> {
+    /// Parses an integer of `width` digits, or of any width if `any_width`; also returns its length in characters.
+    fn number(
+        &mut self,
+        word: &str,
+        width: usize,
+        any_width: bool,
+    ) -> Result<(i64, usize), SqlError> {
         self.spaces();
         let hint = "If your source string is not fixed-width, try using the \"FM\" modifier.";
-        let source: String = if open {
+        let source: String = if any_width {
             self.rest.to_owned()
         } else {
             self.rest.chars().take(width).collect()
         };
         let have = source.chars().count();
-        if !open && have < width {
+        if !any_width && have < width {
             return Err(invalid(
                 format!("source string too short for \"{word}\" formatting field"),
                 format!("Field requires {width} characters, but only {have} remain."),
@@ -151,7 +156,7 @@ impl Reader<'_> {
         if used == 0 {
             return Err(invalid_value(&shown(), word, "Value must be an integer."));
         }
-        if !open && used < width {
+        if !any_width && used < width {
             return Err(invalid_value(
                 &shown(),
                 word,
@@ -206,15 +211,20 @@ impl Reader<'_> {
         }
     }
 
-    fn field(&mut self, field: Field<'_>, open: bool, fields: &mut Fields) -> Result<(), SqlError> {
+    fn field(
+        &mut self,
+        field: Field<'_>,
+        any_width: bool,
+        fields: &mut Fields,
+    ) -> Result<(), SqlError> {
         let word = field.word;
-        let open = open || field.fill;
+        let any_width = any_width || field.fill_mode;
         let width = word.len();
         let full = usize::MAX;
         fields.use_calendar(Calendar::of(field.key))?;
         match field.key {
             Key::Exact => self.exact = true,
-            Key::HalfDay { dots } => {
+            Key::Meridiem { dots } => {
                 let names = if dots { ["A.M.", "P.M."] } else { ["AM", "PM"] };
                 fields.pm.set(self.name(&names, full, word)?, word)?;
                 fields.is_12_hour = true;
@@ -246,17 +256,17 @@ impl Reader<'_> {
                         self.skip();
                         sign == '-'
                     }
-                    _ => self.skipped > 0 && self.behind_minus,
+                    _ => self.skipped > 0 && self.after_minus,
                 };
                 fields.zone_sign = if minus { -1 } else { 1 };
-                let hours = self.number(word, 2, open)?.0;
+                let hours = self.number(word, 2, any_width)?.0;
                 fields.zone_hours.set(hours, word)?;
             }
             Key::ZoneMinute => {
                 if fields.zone_sign == 0 {
                     fields.zone_sign = 1;
                 }
-                let minutes = self.number(word, 2, open)?.0;
+                let minutes = self.number(word, 2, any_width)?.0;
                 fields.zone_minutes.set(minutes, word)?;
             }
             Key::GroupedYear => self.grouped_year(word, fields)?,
@@ -269,8 +279,8 @@ impl Reader<'_> {
                     Key::IsoWeekday => 1,
                     _ => width,
                 };
-                let (value, used) = self.number(word, width, open)?;
-                fields.take(key, value, used, word)?;
+                let (value, used) = self.number(word, width, any_width)?;
+                fields.set_number(key, value, used, word)?;
             }
         }
         if field.key.is_number() {
@@ -301,6 +311,6 @@ impl Reader<'_> {
             ));
         };
         self.rest = rest;
-        fields.take(Key::Year(4), year, 4, word)
+        fields.set_number(Key::Year(4), year, 4, word)
     }
 }

@@ -155,7 +155,7 @@ impl Parts {
                         Key::Day | Key::DayOfYear | Key::IsoDayOfYear | Key::Week | Key::IsoWeek
                     );
                     let sign = usize::from(value < 0 && !counts_sign);
-                    let width = if field.fill { 0 } else { width + sign };
+                    let width = if field.fill_mode { 0 } else { width + sign };
                     out.push_str(&format!("{value:0width$}"));
                 }
                 None => {
@@ -191,7 +191,7 @@ impl Parts {
     fn write_word(&self, field: Field<'_>, out: &mut String) {
         let padded = |text: &str, width: usize| {
             let text = cased(text, field.case);
-            if field.fill || field.translated {
+            if field.fill_mode || field.translated {
                 text
             } else {
                 format!("{text:<width$}")
@@ -205,7 +205,7 @@ impl Parts {
         let sign = if offset < 0 { '-' } else { '+' };
         let short = |name: &'static str| name.get(..3).unwrap_or(name);
         out.push_str(&match field.key {
-            Key::HalfDay { dots } => {
+            Key::Meridiem { dots } => {
                 marker(dots, if self.hour % 24 >= 12 { "P" } else { "A" }, "M")
             }
             Key::Era { dots: true } => {
@@ -230,7 +230,7 @@ impl Parts {
                 }
             }
             Key::Offset => {
-                let width = if field.fill { 0 } else { 2 };
+                let width = if field.fill_mode { 0 } else { 2 };
                 let minutes = offset.abs() % 3600 / 60;
                 let rest = if offset % 3600 == 0 {
                     String::new()

@@ -22,7 +22,7 @@ pub enum Zone {
 const LAST_YEAR: i64 = 2090;
 
 /// Maps an instant to a year that the tables cover and that has the same calendar.
-fn known_year(micros: i64) -> i64 {
+fn shift_to_covered_year(micros: i64) -> i64 {
     if micros < days_from_civil(LAST_YEAR, 1, 1) * DAY {
         return micros;
     }
@@ -37,7 +37,7 @@ fn known_year(micros: i64) -> i64 {
 }
 
 fn naive(micros: i64) -> Option<NaiveDateTime> {
-    DateTime::from_timestamp_micros(known_year(micros)).map(|t| t.naive_utc())
+    DateTime::from_timestamp_micros(shift_to_covered_year(micros)).map(|t| t.naive_utc())
 }
 
 impl Zone {
@@ -60,7 +60,7 @@ impl Zone {
         if let Some(offset) = abbreviation(name) {
             return Some(Self::Fixed(offset));
         }
-        Self::full_name(name).map(|zone| match zone {
+        Self::from_full_name(name).map(|zone| match zone {
             Self::Named(chrono_tz::Tz::UTC | chrono_tz::Tz::Etc__UTC) => Self::UTC,
             zone => zone,
         })
@@ -68,7 +68,7 @@ impl Zone {
 
     /// Looks up a zone by tz database name (case-insensitive) or POSIX offset, which is positive west of UTC
     /// (`UTC+3`, `<+03>-03`). Abbreviations are not accepted.
-    pub fn full_name(name: &str) -> Option<Self> {
+    pub fn from_full_name(name: &str) -> Option<Self> {
         named(name)
             .map(Self::Named)
             .or_else(|| posix(name).map(Self::Fixed))

@@ -13,14 +13,14 @@ fn lock(a: &[Datum]) -> Result<AdvisoryLock, SqlError> {
         return Ok(AdvisoryLock {
             class: bits(a.int4(0)?),
             object: bits(a.int4(1)?),
-            numbers: 2,
+            key_count: 2,
         });
     }
     let [c0, c1, c2, c3, o0, o1, o2, o3] = a.int(0)?.to_be_bytes();
     Ok(AdvisoryLock {
         class: u32::from_be_bytes([c0, c1, c2, c3]),
         object: u32::from_be_bytes([o0, o1, o2, o3]),
-        numbers: 1,
+        key_count: 1,
     })
 }
 

@@ -162,7 +162,7 @@ fn same(a: &Datum, b: &Datum) -> bool {
     }
 }
 
-fn search_dims(array: &ArrayValue) -> Result<i32, SqlError> {
+fn search_lower_bound(array: &ArrayValue) -> Result<i32, SqlError> {
     if array.dims.len() > 1 {
         return Err(SqlError::unsupported(
             "searching for elements in multidimensional arrays",
@@ -175,7 +175,7 @@ fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(Datum::Null);
     }
     let array = a.array(0)?;
-    let lower = search_dims(array)?;
+    let lower = search_lower_bound(array)?;
     let start = if a.len() > 2 {
         if a.datum(2).is_null() {
             return Err(SqlError::new(
@@ -199,7 +199,7 @@ fn positions(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(Datum::Null);
     }
     let array = a.array(0)?;
-    let lower = search_dims(array)?;
+    let lower = search_lower_bound(array)?;
     let items = array
         .items
         .iter()
@@ -302,7 +302,7 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         ));
     }
     let dims = lengths.into_iter().zip(lowers).collect();
-    let _reservation = memory_limit::take(count as usize * size_of::<Datum>())?;
+    let _reservation = memory_limit::reserve(count as usize * size_of::<Datum>())?;
     Ok(make(
         io::type_of(a.datum(0)),
         dims,
@@ -345,7 +345,11 @@ fn has(array: &ArrayValue, value: &Datum) -> bool {
             .any(|v| !v.is_null() && compare(v, value).is_eq())
 }
 /// Whether `array` has one of the values (`found` true), or lacks one (`found` false).
-fn any_is(values: &ArrayValue, array: &ArrayValue, found: bool) -> Result<bool, SqlError> {
+fn any_membership_is(
+    values: &ArrayValue,
+    array: &ArrayValue,
+    found: bool,
+) -> Result<bool, SqlError> {
     let mut steps = InterruptCounter::default();
     for value in &values.items {
         steps.steps(array.items.len() + 1)?;
@@ -356,13 +360,25 @@ fn any_is(values: &ArrayValue, array: &ArrayValue, found: bool) -> Result<bool, 
     Ok(false)
 }
 fn contains(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(!any_is(a.array(1)?, a.array(0)?, false)?))
+    Ok(Datum::Bool(!any_membership_is(
+        a.array(1)?,
+        a.array(0)?,
+        false,
+    )?))
 }
 fn contained(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(!any_is(a.array(0)?, a.array(1)?, false)?))
+    Ok(Datum::Bool(!any_membership_is(
+        a.array(0)?,
+        a.array(1)?,
+        false,
+    )?))
 }
 fn overlap(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(any_is(a.array(0)?, a.array(1)?, true)?))
+    Ok(Datum::Bool(any_membership_is(
+        a.array(0)?,
+        a.array(1)?,
+        true,
+    )?))
 }
 /// `width_bucket(anyelement, anyarray)`
 fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -13,7 +13,7 @@ fn unnest(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     if a.datum(0).is_null() {
         return Ok(Vec::new());
     }
-    memory_limit::rows(a.array(0)?.items.iter().map(|v| vec![v.clone()]))
+    memory_limit::collect_rows(a.array(0)?.items.iter().map(|v| vec![v.clone()]))
 }
 
 fn subscripts(_: &dyn EvalContext, a: &[Datum]) -> Rows {
@@ -25,7 +25,7 @@ fn subscripts(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     let Some((length, lower)) = usize::try_from(i - 1).ok().and_then(|i| array.dims.get(i)) else {
         return Ok(Vec::new());
     };
-    let mut rows = memory_limit::rows((0..*length).map(|n| vec![Datum::Int4(lower + n)]))?;
+    let mut rows = memory_limit::collect_rows((0..*length).map(|n| vec![Datum::Int4(lower + n)]))?;
     if a.len() > 2 && a.bool(2)? {
         rows.reverse();
     }
@@ -35,7 +35,7 @@ fn subscripts(_: &dyn EvalContext, a: &[Datum]) -> Rows {
 /// `information_schema._pg_expandarray`: elements and their positions, from 1.
 fn expandarray(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     let items = a.array(0)?.items.iter().zip(1..);
-    memory_limit::rows(items.map(|(v, n)| vec![v.clone(), Datum::Int4(n)]))
+    memory_limit::collect_rows(items.map(|(v, n)| vec![v.clone(), Datum::Int4(n)]))
 }
 
 /// `pg_partition_ancestors`: there are no partitions.

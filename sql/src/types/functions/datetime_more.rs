@@ -48,10 +48,11 @@ fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
     datetime::interval_to_char(a.interval(0)?, a.text(1)?).map(Datum::text)
 }
 fn to_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    civil::check_date(datetime::read(a.text(0)?, time_template(cx, a)?)?.days).map(Datum::Date)
+    civil::check_date(datetime::parse_with_template(a.text(0)?, time_template(cx, a)?)?.days)
+        .map(Datum::Date)
 }
 fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let read = datetime::read(a.text(0)?, time_template(cx, a)?)?;
+    let read = datetime::parse_with_template(a.text(0)?, time_template(cx, a)?)?;
     let local = civil::days_to_timestamp(read.days, read.micros)?;
     let zone = read.zone.unwrap_or_else(|| cx.time_zone());
     zone.to_utc(local).map(Datum::Timestamptz)
@@ -72,7 +73,7 @@ fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
             "timestamps cannot be binned into intervals containing months or years",
         ));
     }
-    let step = i64::try_from(stride.comparable()).map_err(|_| arith::interval_out_of_range())?;
+    let step = i64::try_from(stride.total_micros()).map_err(|_| arith::interval_out_of_range())?;
     if step <= 0 {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,

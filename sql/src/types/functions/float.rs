@@ -85,7 +85,7 @@ fn plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
 const LARGE: f64 = (1u32 << 28) as f64;
 
 /// asinh that matches the C library to the last digit, which Rust's does not.
-fn area_sine(v: f64) -> f64 {
+fn libc_asinh(v: f64) -> f64 {
     let x = v.abs();
     let area = if !v.is_finite() || x < 1.0 / LARGE {
         return v;
@@ -101,7 +101,7 @@ fn area_sine(v: f64) -> f64 {
 }
 
 /// acosh that matches the C library, for arguments of at least 1.
-fn area_cosine(v: f64) -> f64 {
+fn libc_acosh(v: f64) -> f64 {
     if v > LARGE {
         v.ln() + LN_2
     } else if v > 2.0 {
@@ -113,7 +113,7 @@ fn area_cosine(v: f64) -> f64 {
 }
 
 /// atanh that matches the C library, for arguments from -1 to 1.
-fn area_tangent(v: f64) -> f64 {
+fn libc_atanh(v: f64) -> f64 {
     let x = v.abs();
     let area = if x < 0.5 {
         let double = x + x;
@@ -147,15 +147,15 @@ plain! {
     sinh |v| v.sinh();
     cosh |v| v.cosh();
     tanh |v| v.tanh();
-    asinh |v| area_sine(v);
+    asinh |v| libc_asinh(v);
     sin |v| finite(v)?.sin();
     cos |v| finite(v)?.cos();
     tan |v| finite(v)?.tan();
     cot |v| 1.0 / finite(v)?.tan();
     asin |v| within(v, -1.0, 1.0)?.asin();
     acos |v| within(v, -1.0, 1.0)?.acos();
-    acosh |v| if v < 1.0 { return Err(input_range()) } else { area_cosine(v) };
-    atanh |v| area_tangent(within(v, -1.0, 1.0)?);
+    acosh |v| if v < 1.0 { return Err(input_range()) } else { libc_acosh(v) };
+    atanh |v| libc_atanh(within(v, -1.0, 1.0)?);
     sind |v| { let q = Quadrant::of(finite(v)?); sin_first(q.angle) * q.sin };
     cosd |v| { let q = Quadrant::of(finite(v)?); cos_first(q.angle) * q.cos };
     tand |v| {
@@ -172,8 +172,8 @@ plain! {
     acosd |v| { let x = within(v, -1.0, 1.0)?; if x >= 0.0 { acos_first(x) } else { 90.0 + asin_first(-x) } };
     atand |v| v.atan() / 1f64.atan() * 45.0;
     exp |v| checked(v.exp(), v.is_infinite(), v == f64::NEG_INFINITY)?;
-    ln |v| logarithm(v)?.ln();
-    log10 |v| logarithm(v)?.log10();
+    ln |v| check_log_argument(v)?.ln();
+    log10 |v| check_log_argument(v)?.log10();
 }
 
 fn finite(v: f64) -> Result<f64, SqlError> {
@@ -192,7 +192,7 @@ fn within(v: f64, min: f64, max: f64) -> Result<f64, SqlError> {
     }
 }
 
-fn logarithm(v: f64) -> Result<f64, SqlError> {
+fn check_log_argument(v: f64) -> Result<f64, SqlError> {
     let error = |message: &'static str| {
         Err(SqlError::new(
             SqlState::INVALID_ARGUMENT_FOR_LOGARITHM,

@@ -72,6 +72,6 @@ pub(super) fn window(source: &str) -> Option<&'static str> {
 }
 
 /// The shared body of routines that are recognized by a name pattern.
-pub(super) fn family(source: &str) -> Option<super::registry::ScalarFn> {
+pub(super) fn by_name_pattern(source: &str) -> Option<super::registry::ScalarFn> {
     system_catalog::asks_privilege(source).then_some(system_catalog::privilege)
 }

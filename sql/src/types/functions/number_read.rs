@@ -9,7 +9,7 @@ use crate::types::typmod;
 use super::number_template::{NumberPattern, Template};
 
 /// Characters that only a digit pattern may consume.
-const DATA: &str = "0123456789.,+-";
+const NUMBER_CHARS: &str = "0123456789.,+-";
 
 /// `to_number(text, template)`.
 pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError> {
@@ -32,7 +32,7 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         if reader.peek().is_none() {
             break;
         }
-        reader.mark(*mark);
+        reader.read_pattern(*mark);
     }
     let Reader {
         sign,
@@ -41,7 +41,7 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         ..
     } = reader;
     let number = format!("{sign}{}", digits.strip_suffix('.').unwrap_or(&digits));
-    let precision = template.before + template.shift + after;
+    let precision = template.integer_digits + template.shift + after;
     let ty = PgType::with_typmod(
         Oid::NUMERIC,
         typmod::numeric(precision as i32, after as i32),
@@ -91,34 +91,34 @@ impl Reader<'_> {
     /// Skips up to `count` characters, stopping at one that may belong to the number.
     fn skip_other(&mut self, count: usize) {
         for _ in 0..count {
-            if self.peek().is_none_or(|c| DATA.contains(c)) {
+            if self.peek().is_none_or(|c| NUMBER_CHARS.contains(c)) {
                 break;
             }
             self.skip();
         }
     }
 
-    fn mark(&mut self, mark: NumberPattern) {
+    fn read_pattern(&mut self, mark: NumberPattern) {
         match mark {
             NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
                 self.number(mark != NumberPattern::Point)
             }
             NumberPattern::Group => {
-                if !self.template.fill {
+                if !self.template.fill_mode {
                     self.skip_if(',');
                 }
             }
             NumberPattern::Currency => self.skip_other(1),
-            NumberPattern::Minus => self.own_sign(&['-']),
-            NumberPattern::Plus => self.own_sign(&['+']),
-            NumberPattern::Either => self.own_sign(&['-', '+']),
+            NumberPattern::Minus => self.explicit_sign(&['-']),
+            NumberPattern::Plus => self.explicit_sign(&['+']),
+            NumberPattern::PlusOrMinus => self.explicit_sign(&['-', '+']),
             NumberPattern::Ordinal { .. } => self.skip_other(2),
             NumberPattern::Roman { .. } => {}
             NumberPattern::Literal(_) => self.skip(),
         }
     }
 
-    fn own_sign(&mut self, wanted: &[char]) {
+    fn explicit_sign(&mut self, wanted: &[char]) {
         match self.peek() {
             Some(sign) if wanted.contains(&sign) => {
                 self.sign = sign;
@@ -138,7 +138,7 @@ impl Reader<'_> {
         let Some(c) = self.peek() else { return };
         let mut read = false;
         if c.is_ascii_digit() {
-            if self.point && self.after == self.template.after {
+            if self.point && self.after == self.template.fraction_digits {
                 return self.skip();
             }
             self.digits.push(c);

@@ -21,7 +21,7 @@ pub(super) enum NumberPattern {
     /// `PL`
     Plus,
     /// `SG`
-    Either,
+    PlusOrMinus,
     /// `TH`, `th`
     Ordinal { upper: bool },
     /// `RN`, `rn`
@@ -44,22 +44,22 @@ pub(super) enum Anchor {
 pub(super) struct Template {
     pub(super) patterns: Vec<NumberPattern>,
     /// Digits before and after the decimal point.
-    pub(super) before: usize,
-    pub(super) after: usize,
+    pub(super) integer_digits: usize,
+    pub(super) fraction_digits: usize,
     /// Digits after `V`: the number is multiplied by ten to this power.
     pub(super) shift: usize,
     /// Digits before the first `0`, if there is one before the point.
     pub(super) zeros_from: Option<usize>,
     /// Digits up to the last `0`.
     pub(super) zeros_to: usize,
-    /// `S`, with the digits in front of it.
+    /// The position of `S`; the next field counts the digits before it.
     pub(super) sign: Option<Anchor>,
-    pub(super) sign_after: usize,
+    pub(super) digits_before_sign: usize,
     pub(super) point: bool,
     /// `D` or `G`, which follow `lc_numeric`.
     pub(super) follows_locale: bool,
     /// `FM`
-    pub(super) fill: bool,
+    pub(super) fill_mode: bool,
     /// `PR`
     pub(super) has_angle_brackets: bool,
     /// `MI` or `SG`, `PL` or `SG`
@@ -104,7 +104,7 @@ impl Template {
         while let Some(c) = rest.chars().next() {
             steps.step()?;
             if let Some((word, upper)) = keyword(rest) {
-                out.take(word, upper)?;
+                out.add_keyword(word, upper)?;
                 rest = rest.get(word.len()..).unwrap_or("");
                 continue;
             }
@@ -136,7 +136,7 @@ impl Template {
         chars.as_str()
     }
 
-    fn take(&mut self, word: &str, upper: bool) -> Result<(), SqlError> {
+    fn add_keyword(&mut self, word: &str, upper: bool) -> Result<(), SqlError> {
         if self.scientific && word != "EEEE" {
             return refuse("\"EEEE\" must be the last pattern used");
         }
@@ -146,7 +146,7 @@ impl Template {
             "." | "D" => self.decimal_point()?,
             "," | "G" => NumberPattern::Group,
             "L" => NumberPattern::Currency,
-            "MI" | "PL" | "SG" => self.own_sign(word)?,
+            "MI" | "PL" | "SG" => self.explicit_sign(word)?,
             "TH" => NumberPattern::Ordinal { upper },
             "RN" => {
                 self.roman = true;
@@ -166,20 +166,20 @@ impl Template {
             let counted = if self.multiplied {
                 &mut self.shift
             } else if self.point {
-                &mut self.after
+                &mut self.fraction_digits
             } else {
-                &mut self.before
+                &mut self.integer_digits
             };
             *counted += 1;
             return Ok(NumberPattern::Nine);
         }
         if self.point {
-            self.after += 1;
+            self.fraction_digits += 1;
         } else {
-            self.zeros_from.get_or_insert(self.before);
-            self.before += 1;
+            self.zeros_from.get_or_insert(self.integer_digits);
+            self.integer_digits += 1;
         }
-        self.zeros_to = self.before + self.after;
+        self.zeros_to = self.integer_digits + self.fraction_digits;
         Ok(NumberPattern::Zero)
     }
 
@@ -194,7 +194,7 @@ impl Template {
         Ok(NumberPattern::Point)
     }
 
-    fn own_sign(&mut self, word: &str) -> Result<NumberPattern, SqlError> {
+    fn explicit_sign(&mut self, word: &str) -> Result<NumberPattern, SqlError> {
         if self.sign.is_some() {
             return refuse(&format!("cannot use \"S\" and \"{word}\" together"));
         }
@@ -203,7 +203,7 @@ impl Template {
         Ok(match word {
             "MI" => NumberPattern::Minus,
             "PL" => NumberPattern::Plus,
-            _ => NumberPattern::Either,
+            _ => NumberPattern::PlusOrMinus,
         })
     }
 
@@ -211,9 +211,11 @@ impl Template {
     fn modify(&mut self, word: &str) -> Result<(), SqlError> {
         match word {
             "B" => {
-                self.blank |= self.before == 0 && self.after == 0 && self.zeros_from.is_none();
+                self.blank |= self.integer_digits == 0
+                    && self.fraction_digits == 0
+                    && self.zeros_from.is_none();
             }
-            "FM" => self.fill = true,
+            "FM" => self.fill_mode = true,
             "S" => {
                 if self.sign.is_some() {
                     return refuse("cannot use \"S\" twice");
@@ -221,7 +223,7 @@ impl Template {
                 if self.plus || self.minus || self.has_angle_brackets {
                     return refuse("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together");
                 }
-                self.sign_after = self.before;
+                self.digits_before_sign = self.integer_digits;
                 self.sign = Some(if self.point {
                     Anchor::Back
                 } else {
@@ -246,7 +248,7 @@ impl Template {
                 }
                 let signed =
                     self.sign.is_some() || self.has_angle_brackets || self.minus || self.plus;
-                if signed || self.blank || self.fill || self.roman || self.multiplied {
+                if signed || self.blank || self.fill_mode || self.roman || self.multiplied {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
                         "\"EEEE\" is incompatible with other formats",

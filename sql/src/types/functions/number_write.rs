@@ -54,8 +54,8 @@ pub(super) fn write(value: &Datum, mut template: Template) -> Result<String, Sql
 /// The digits of a value, rounded to the template's scale.
 fn digits(value: &Datum, template: &mut Template) -> Result<Digits, SqlError> {
     let shift = u32::try_from(template.shift).unwrap_or(u32::MAX);
-    template.before += template.shift;
-    let after = template.after;
+    template.integer_digits += template.shift;
+    let after = template.fraction_digits;
     Ok(match value {
         Datum::Int4(v) => {
             let shifted = 10i32.checked_pow(shift).and_then(|p| v.checked_mul(p));
@@ -99,27 +99,29 @@ fn float(value: f64, significant: usize, template: &mut Template) -> Digits {
         name
     };
     let before = shown(value.abs(), 0).len();
-    template.after = template.after.min(significant.saturating_sub(before));
-    shown(value, template.after).into()
+    template.fraction_digits = template
+        .fraction_digits
+        .min(significant.saturating_sub(before));
+    shown(value, template.fraction_digits).into()
 }
 
 /// Aligns the number with the template's digit positions; prints `#` on overflow.
 fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     let Digits { mut text, negative } = digits;
     let length = text.find('.').unwrap_or(text.len());
-    if length > template.before {
+    if length > template.integer_digits {
         text = format!(
             "{}.{}",
-            "#".repeat(template.before),
-            "#".repeat(template.after)
+            "#".repeat(template.integer_digits),
+            "#".repeat(template.fraction_digits)
         );
     }
-    let pad = template.before.saturating_sub(length);
+    let pad = template.integer_digits.saturating_sub(length);
     let mut writer = Writer::new(template, text.as_bytes(), negative, pad);
     let mut steps = InterruptCounter::default();
     for mark in &template.patterns {
         steps.step()?;
-        writer.mark(*mark)?;
+        writer.write_pattern(*mark)?;
     }
     Ok(writer.out)
 }
@@ -136,14 +138,14 @@ struct Writer<'a> {
     anchor: Option<Anchor>,
     has_angle_brackets: bool,
     /// The sign is already written or is suppressed.
-    signed: bool,
+    sign_done: bool,
     /// Number of patterns that make up the number.
     count: usize,
     /// Indexes of the next pattern and the next digit.
     place: usize,
     next: usize,
     /// The last digit pattern wrote a digit.
-    inside: bool,
+    wrote_digit: bool,
     /// The number had fewer digits than the template: nothing follows.
     ended: bool,
     out: String,
@@ -151,15 +153,15 @@ struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     fn new(template: &'a Template, digits: &'a [u8], negative: bool, pad: usize) -> Self {
-        let own = template.plus || template.minus;
-        let signed = if own {
+        let has_explicit_sign = template.plus || template.minus;
+        let signed = if has_explicit_sign {
             template.minus
         } else {
-            !negative && template.fill && template.sign.is_none()
+            !negative && template.fill_mode && template.sign.is_none()
         };
         let anchor = template.sign.map(|anchor| match anchor {
             // all digits precede the sign
-            Anchor::Front if template.sign_after == template.before => Anchor::Back,
+            Anchor::Front if template.digits_before_sign == template.integer_digits => Anchor::Back,
             anchor => anchor,
         });
         Self {
@@ -169,13 +171,15 @@ impl<'a> Writer<'a> {
             pad,
             last: last_digit(template, digits, pad),
             anchor,
-            has_angle_brackets: template.has_angle_brackets && (negative || !template.fill),
-            signed,
-            count: (template.before + template.after + usize::from(!signed && pad == 0))
-                .saturating_sub(1),
+            has_angle_brackets: template.has_angle_brackets && (negative || !template.fill_mode),
+            sign_done: signed,
+            count: (template.integer_digits
+                + template.fraction_digits
+                + usize::from(!signed && pad == 0))
+            .saturating_sub(1),
             place: 0,
             next: 0,
-            inside: false,
+            wrote_digit: false,
             ended: false,
             out: String::new(),
         }
@@ -192,15 +196,15 @@ impl<'a> Writer<'a> {
     }
 
     /// A character, or a blank that FM leaves out.
-    fn either(&mut self, condition: bool, c: char) {
+    fn push_or_blank(&mut self, condition: bool, c: char) {
         if condition {
             self.push(c);
-        } else if !self.template.fill {
+        } else if !self.template.fill_mode {
             self.push(' ');
         }
     }
 
-    fn mark(&mut self, mark: NumberPattern) -> Result<(), SqlError> {
+    fn write_pattern(&mut self, mark: NumberPattern) -> Result<(), SqlError> {
         match mark {
             NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
                 self.opening_sign();
@@ -208,11 +212,11 @@ impl<'a> Writer<'a> {
                 self.closing_sign();
                 self.place += 1;
             }
-            NumberPattern::Group => self.either(self.inside, ','),
+            NumberPattern::Group => self.push_or_blank(self.wrote_digit, ','),
             NumberPattern::Currency => self.push(' '),
-            NumberPattern::Minus => self.either(self.negative, '-'),
-            NumberPattern::Plus => self.either(!self.negative, '+'),
-            NumberPattern::Either => self.push(self.sign()),
+            NumberPattern::Minus => self.push_or_blank(self.negative, '-'),
+            NumberPattern::Plus => self.push_or_blank(!self.negative, '+'),
+            NumberPattern::PlusOrMinus => self.push(self.sign()),
             NumberPattern::Ordinal { upper } => {
                 let overflow = self.digits.first() == Some(&b'#');
                 if !overflow && !self.negative && !self.template.point {
@@ -232,7 +236,7 @@ impl<'a> Writer<'a> {
         self.template.zeros_from.is_none()
             && self.next == 0
             && self.digits.first() == Some(&b'0')
-            && self.template.after != 0
+            && self.template.fraction_digits != 0
     }
 
     fn ends_with_point(&self) -> bool {
@@ -241,31 +245,31 @@ impl<'a> Writer<'a> {
 
     fn opening_sign(&mut self) {
         let begins = self.place >= self.pad || self.template.zeros_from == Some(self.place);
-        if self.signed || !begins || (self.bare_zero() && !self.ends_with_point()) {
+        if self.sign_done || !begins || (self.bare_zero() && !self.ends_with_point()) {
             return;
         }
         if self.template.sign.is_some() {
             if self.anchor == Some(Anchor::Front) {
                 self.push(self.sign());
-                self.signed = true;
+                self.sign_done = true;
             }
             return;
         }
-        self.signed = true;
+        self.sign_done = true;
         if self.has_angle_brackets {
             self.push(if self.negative { '<' } else { ' ' });
         } else {
-            self.either(self.negative, '-');
+            self.push_or_blank(self.negative, '-');
         }
     }
 
     fn digit(&mut self, zero: bool) {
-        self.inside = false;
+        self.wrote_digit = false;
         if self.place < self.pad {
             if self.template.zeros_from.is_some_and(|z| z <= self.place) {
                 self.push('0');
-                self.inside = true;
-            } else if !self.template.fill {
+                self.wrote_digit = true;
+            } else if !self.template.fill_mode {
                 self.push(' ');
             }
             return;
@@ -274,7 +278,7 @@ impl<'a> Writer<'a> {
             Some(b'.') => self.push('.'),
             _ if self.last.is_some_and(|l| self.next > l) && !zero => {}
             _ if self.bare_zero() => {
-                if !self.template.fill {
+                if !self.template.fill_mode {
                     self.push(' ');
                 } else if self.ends_with_point() {
                     self.push('0');
@@ -282,7 +286,7 @@ impl<'a> Writer<'a> {
             }
             Some(digit) => {
                 self.push(char::from(*digit));
-                self.inside = true;
+                self.wrote_digit = true;
             }
             None => self.ended = true,
         }
@@ -299,7 +303,7 @@ impl<'a> Writer<'a> {
         if self.place + 1 != end {
             return;
         }
-        if self.signed && self.has_angle_brackets {
+        if self.sign_done && self.has_angle_brackets {
             self.push(if self.negative { '>' } else { ' ' });
         } else if self.template.sign.is_some() && self.anchor == Some(Anchor::Back) {
             self.push(self.sign());
@@ -309,7 +313,7 @@ impl<'a> Writer<'a> {
 
 /// The last digit that FM keeps: the last that is not 0, or that has a `0` in the template.
 fn last_digit(template: &Template, digits: &[u8], pad: usize) -> Option<usize> {
-    if !template.fill || !template.point {
+    if !template.fill_mode || !template.point {
         return None;
     }
     let point = digits.iter().position(|b| *b == b'.')?;
@@ -371,7 +375,7 @@ fn write_roman(template: &Template, value: i64) -> String {
                 if !upper {
                     text.make_ascii_lowercase();
                 }
-                if template.fill {
+                if template.fill_mode {
                     out.push_str(&text);
                 } else {
                     out.push_str(&format!("{text:>ROMAN_WIDTH$}"));
@@ -379,10 +383,12 @@ fn write_roman(template: &Template, value: i64) -> String {
             }
             NumberPattern::Literal(c) => out.push(*c),
             NumberPattern::Currency => out.push(' '),
-            NumberPattern::Group | NumberPattern::Minus | NumberPattern::Plus if !template.fill => {
+            NumberPattern::Group | NumberPattern::Minus | NumberPattern::Plus
+                if !template.fill_mode =>
+            {
                 out.push(' ')
             }
-            NumberPattern::Either => break,
+            NumberPattern::PlusOrMinus => break,
             _ => {}
         }
     }
@@ -391,17 +397,17 @@ fn write_roman(template: &Template, value: i64) -> String {
 
 /// `EEEE`: one digit before the point, and the exponent.
 fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
-    let after = template.after;
+    let after = template.fraction_digits;
     let text = match value {
         Datum::Int4(v) => format!("{:.after$e}", f64::from(*v)),
         Datum::Float4(v) if v.is_finite() => format!("{:.after$e}", f64::from(*v)),
         Datum::Float8(v) if v.is_finite() => format!("{v:.after$e}"),
-        Datum::Float4(_) | Datum::Float8(_) => return Ok(unknown(template)),
+        Datum::Float4(_) | Datum::Float8(_) => return Ok(non_finite_placeholder(template)),
         other => {
             let number = std::slice::from_ref(other).numeric(0)?;
             match significand(&number, after) {
                 Some(text) => text,
-                None => return Ok(unknown(template)),
+                None => return Ok(non_finite_placeholder(template)),
             }
         }
     };
@@ -412,9 +418,9 @@ fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
 }
 
 /// The placeholder for NaN and the infinities, with positions for the sign, point and exponent.
-fn unknown(template: &Template) -> String {
-    let behind = "#".repeat(template.after + 4);
-    format!(" {}.{behind}", "#".repeat(template.before))
+fn non_finite_placeholder(template: &Template) -> String {
+    let behind = "#".repeat(template.fraction_digits + 4);
+    format!(" {}.{behind}", "#".repeat(template.integer_digits))
 }
 
 /// A numeric as significand and exponent.

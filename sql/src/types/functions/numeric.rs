@@ -100,7 +100,7 @@ fn factorial(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Numeric(Numeric::factorial(n)?))
 }
 
-/// The cast to a modifier, as a function.
+/// `numeric(value, typmod)`: applies a precision and scale.
 fn fit(_: &dyn EvalContext, a: &[Datum]) -> Value {
     crate::types::typmod::apply(
         a.datum(0).clone(),

@@ -102,7 +102,7 @@ fn moments(
         return Ok(Vec::new());
     }
     let (start, stop, step) = (a.moment(0)?, a.moment(1)?, a.interval(2)?);
-    let sign = step.comparable().cmp(&0);
+    let sign = step.total_micros().cmp(&0);
     if sign.is_eq() {
         return Err(invalid("step size cannot equal zero"));
     }

@@ -106,7 +106,7 @@ fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> Value {
 
 fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let micros = match a.datum(0) {
-        Datum::Interval(v) => v.comparable().clamp(0, i128::from(i64::MAX)) as i64,
+        Datum::Interval(v) => v.total_micros().clamp(0, i128::from(i64::MAX)) as i64,
         Datum::Timestamptz(v) => v.saturating_sub(cx.clock_time()).max(0),
         _ => (a.float(0)?.max(0.0) * 1_000_000.0) as i64,
     };
@@ -199,7 +199,7 @@ fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         Some(typmod) => {
             crate::types::format_type(PgType::with_typmod(oid, typmod as i32), cx.types())
         }
-        None => crate::types::format_type::bare(oid, cx.types()),
+        None => crate::types::format_type::without_typmod(oid, cx.types()),
     }))
 }
 

@@ -170,7 +170,7 @@ fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         .items
         .iter()
         .filter_map(|v| match v {
-            Datum::Oid(oid) => Some(crate::types::format_type::bare(*oid, cx.types())),
+            Datum::Oid(oid) => Some(crate::types::format_type::without_typmod(*oid, cx.types())),
             _ => None,
         })
         .collect();

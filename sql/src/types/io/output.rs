@@ -51,7 +51,7 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
             if matches!(ty.oid, Oid::INT2VECTOR | Oid::OIDVECTOR) {
                 array_io::write_vector(v, cx, out);
             } else {
-                let element = PgType::with_typmod(v.element_in(ty.oid), ty.typmod);
+                let element = PgType::with_typmod(v.element_type(ty.oid), ty.typmod);
                 array_io::write(v, element, cx, out);
             }
         }

@@ -16,7 +16,7 @@ pub fn parse_integer(text: &str, ty: &str, min: i64, max: i64) -> Result<i64, Sq
     }
 }
 
-/// Input of `float8` (and of `float4` by its name).
+/// Input of `float8`, or of `float4` if `ty` is "real".
 pub fn parse_float(text: &str, ty: &str) -> Result<f64, SqlError> {
     let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
     let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
@@ -171,7 +171,7 @@ pub fn write_bytea(value: &[u8], out: &mut String) {
 
 /// Output of `float8`: the shortest digits that read back as the same value.
 pub fn write_float8(v: f64, out: &mut String) {
-    if !special(v, out) {
+    if !write_special_float(v, out) {
         let mut buffer = ryu::Buffer::new();
         lay_out(buffer.format_finite(v), 15, out);
     }
@@ -179,13 +179,13 @@ pub fn write_float8(v: f64, out: &mut String) {
 
 /// Output of `float4`.
 pub fn write_float4(v: f32, out: &mut String) {
-    if !special(f64::from(v), out) {
+    if !write_special_float(f64::from(v), out) {
         let mut buffer = ryu::Buffer::new();
         lay_out(buffer.format_finite(v), 6, out);
     }
 }
 
-fn special(v: f64, out: &mut String) -> bool {
+fn write_special_float(v: f64, out: &mut String) -> bool {
     if v.is_nan() {
         out.push_str("NaN");
     } else if v.is_infinite() {

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
-use crate::memory_limit::Written;
+use crate::memory_limit::OutputCheck;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datetime;
 use crate::types::datum::Datum;
@@ -140,7 +140,7 @@ fn append_level(
 ) {
     out.push('[');
     if let Some(((length, _), rest)) = dims.split_first() {
-        let mut written = Written::to(out);
+        let mut written = OutputCheck::new(out);
         for i in 0..*length {
             written.checkpoint(out);
             if i > 0 {

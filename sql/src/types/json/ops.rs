@@ -534,7 +534,7 @@ fn elements(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let items = raw_items(&raw, "json_array_elements")?;
-    memory_limit::rows(items.iter().map(|v| vec![raw_json(v)]))
+    memory_limit::collect_rows(items.iter().map(|v| vec![raw_json(v)]))
 }
 fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     if a.datum(0).is_null() {
@@ -542,7 +542,7 @@ fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let items = raw_items(&raw, "json_array_elements_text")?;
-    memory_limit::rows(items.iter().map(|v| vec![raw_text(v)]))
+    memory_limit::collect_rows(items.iter().map(|v| vec![raw_text(v)]))
 }
 fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {
     if a.datum(0).is_null() {
@@ -550,7 +550,7 @@ fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let pairs = raw_pairs(&raw, function)?;
-    memory_limit::rows(
+    memory_limit::collect_rows(
         pairs
             .iter()
             .map(|(k, v)| vec![Datum::text(k.as_str()), value(v)]),
@@ -574,7 +574,7 @@ fn keys_of(a: &[Datum], function: &str) -> Rows {
     }
     let raw = parse_raw(a.text(0)?)?;
     let pairs = raw_pairs(&raw, function)?;
-    memory_limit::rows(pairs.iter().map(|(k, _)| vec![Datum::text(k.as_str())]))
+    memory_limit::collect_rows(pairs.iter().map(|(k, _)| vec![Datum::text(k.as_str())]))
 }
 fn keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "json_object_keys")

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::error::SqlError;
 use crate::interrupt::InterruptCounter;
-use crate::memory_limit::Written;
+use crate::memory_limit::OutputCheck;
 use crate::types::numeric::Numeric;
 use crate::types::sort_key::append_bytes;
 
@@ -89,7 +89,7 @@ impl Json {
             Self::String(v) => quote(v, out),
             Self::Array(items) => {
                 out.push('[');
-                let mut written = Written::to(out);
+                let mut written = OutputCheck::new(out);
                 for (i, item) in items.iter().enumerate() {
                     written.checkpoint(out);
                     if i > 0 {
@@ -101,7 +101,7 @@ impl Json {
             }
             Self::Object(pairs) => {
                 out.push('{');
-                let mut written = Written::to(out);
+                let mut written = OutputCheck::new(out);
                 for (i, (key, value)) in pairs.iter().enumerate() {
                     written.checkpoint(out);
                     if i > 0 {

@@ -13,8 +13,8 @@ pub struct NumericSum {
     scale: u16,
     spilled: Option<BigInt>,
     nan: u64,
-    positive: u64,
-    negative: u64,
+    pos_infinities: u64,
+    neg_infinities: u64,
     count: u64,
 }
 
@@ -26,8 +26,8 @@ impl NumericSum {
             Numeric::Small { unscaled, scale } => self.add_small(*unscaled, *scale),
             Numeric::Big { unscaled, scale } => self.add_big(unscaled.as_ref().clone(), *scale),
             Numeric::NaN => self.nan += 1,
-            Numeric::PosInfinity => self.positive += 1,
-            Numeric::NegInfinity => self.negative += 1,
+            Numeric::PosInfinity => self.pos_infinities += 1,
+            Numeric::NegInfinity => self.neg_infinities += 1,
         }
     }
 
@@ -96,13 +96,13 @@ impl NumericSum {
 
     /// The sum.
     pub fn total(&self) -> Result<Numeric, SqlError> {
-        if self.nan > 0 || (self.positive > 0 && self.negative > 0) {
+        if self.nan > 0 || (self.pos_infinities > 0 && self.neg_infinities > 0) {
             return Ok(Numeric::NaN);
         }
-        if self.positive > 0 {
+        if self.pos_infinities > 0 {
             return Ok(Numeric::PosInfinity);
         }
-        if self.negative > 0 {
+        if self.neg_infinities > 0 {
             return Ok(Numeric::NegInfinity);
         }
         match &self.spilled {

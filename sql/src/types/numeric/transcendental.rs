@@ -107,7 +107,7 @@ fn ln_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
 impl Numeric {
     /// Approximate decimal weight of `ln self`.
     fn ln_weight(&self) -> i64 {
-        let near = |text: i128| Self::new(text, 1);
+        let near = |tenths: i128| Self::new(tenths, 1);
         if *self >= near(9) && *self <= near(11) {
             let rest = match self.sub(&Self::new(1, 0)) {
                 Ok(rest) if !rest.is_zero() => rest,
@@ -322,9 +322,9 @@ impl Numeric {
     fn power_integer(&self, n: i32, scale: u16) -> Result<Self, SqlError> {
         let magnitude = n.unsigned_abs();
         let exponent = self.decimal_exponent().unwrap_or(0);
-        let mantissa = self.abs().to_f64().abs().max(f64::MIN_POSITIVE).log10();
-        let weight = if mantissa.is_finite() {
-            mantissa
+        let base_log10 = self.abs().to_f64().abs().max(f64::MIN_POSITIVE).log10();
+        let weight = if base_log10.is_finite() {
+            base_log10
         } else {
             exponent as f64
         } * f64::from(n);

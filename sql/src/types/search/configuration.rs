@@ -55,7 +55,7 @@ impl Configuration {
     }
 
     /// Looks up a configuration by OID.
-    pub(crate) fn numbered(oid: Oid) -> Result<&'static Self, SqlError> {
+    pub(crate) fn by_oid(oid: Oid) -> Result<&'static Self, SqlError> {
         CONFIGURATIONS
             .iter()
             .find(|known| known.oid == oid)

@@ -44,7 +44,7 @@ fn document<'a>(
 ) -> Result<(&'a str, &'static Configuration), SqlError> {
     match a.len() {
         1 => Ok((a.text(0)?, default_configuration(cx)?)),
-        _ => Ok((a.text(1)?, Configuration::numbered(a.oid(0)?)?)),
+        _ => Ok((a.text(1)?, Configuration::by_oid(a.oid(0)?)?)),
     }
 }
 

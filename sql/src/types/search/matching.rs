@@ -15,7 +15,7 @@ impl Term {
 
 impl Vector {
     /// The positions and weights of each lexeme that a term names.
-    fn found<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = &'a BTreeMap<u16, u8>> {
+    fn term_positions<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = &'a BTreeMap<u16, u8>> {
         let fits = |lexeme: &str| {
             lexeme == term.lexeme || (term.is_prefix && lexeme.starts_with(&term.lexeme))
         };
@@ -27,7 +27,7 @@ impl Vector {
         interrupt::check()?;
         Ok(match query {
             QueryTree::Term(term) => self
-                .found(term)
+                .term_positions(term)
                 .any(|places| places.is_empty() || places.values().any(|w| term.accepts(*w))),
             QueryTree::Not(operand) => !self.satisfies(operand)?,
             QueryTree::Pair(Connective::And, a, b) => self.satisfies(a)? && self.satisfies(b)?,
@@ -42,7 +42,7 @@ impl Vector {
         let (connective, left, right) = match part {
             QueryTree::Term(term) => {
                 let places = self
-                    .found(term)
+                    .term_positions(term)
                     .flatten()
                     .filter(|(_, w)| term.accepts(**w));
                 return Ok((places.map(|(at, _)| usize::from(*at)).collect(), 0));

@@ -157,8 +157,8 @@ impl TextQuery {
 
     /// Its binary form: the nodes in prefix order, right operands first.
     pub(super) fn send(&self, out: &mut Vec<u8>) {
-        let (mut left, mut nodes, mut count) = (Vec::from_iter(&self.tree), Vec::new(), 0_u32);
-        while let Some(tree) = left.pop() {
+        let (mut stack, mut nodes, mut count) = (Vec::from_iter(&self.tree), Vec::new(), 0_u32);
+        while let Some(tree) = stack.pop() {
             count += 1;
             match tree {
                 QueryTree::Term(term) => {
@@ -167,7 +167,7 @@ impl TextQuery {
                 }
                 QueryTree::Not(operand) => {
                     nodes.extend([2, 1]);
-                    left.push(operand);
+                    stack.push(operand);
                 }
                 QueryTree::Pair(connective, first, second) => {
                     match connective {
@@ -175,7 +175,7 @@ impl TextQuery {
                         Connective::Or => nodes.extend([2, 3]),
                         Connective::Phrase(by) => nodes.extend([[2, 4], by.to_be_bytes()].concat()),
                     }
-                    left.extend([&**first, &**second]);
+                    stack.extend([&**first, &**second]);
                 }
             }
         }
@@ -184,8 +184,8 @@ impl TextQuery {
 }
 
 impl QueryTree {
-    /// Writes the query, parenthesizing operators of lower precedence than `least`.
-    fn write(&self, least: u8, out: &mut String) {
+    /// Writes the query, parenthesizing operators of lower precedence than `precedence_min`.
+    fn write(&self, precedence_min: u8, out: &mut String) {
         match self {
             Self::Term(term) => {
                 out.push_str(&quoted(&term.lexeme));
@@ -200,7 +200,7 @@ impl QueryTree {
             }
             Self::Pair(connective, left, right) => {
                 let own = connective.precedence();
-                out.extend((own < least).then_some("( "));
+                out.extend((own < precedence_min).then_some("( "));
                 left.write(own, out);
                 match connective {
                     Connective::Or => out.push_str(" | "),
@@ -212,7 +212,7 @@ impl QueryTree {
                     own + u8::from(matches!(connective, Connective::Phrase(_))),
                     out,
                 );
-                out.extend((own < least).then_some(" )"));
+                out.extend((own < precedence_min).then_some(" )"));
             }
         }
     }
@@ -225,10 +225,10 @@ struct QueryParser<'a> {
 
 impl QueryParser<'_> {
     /// Operands with operators of at least this precedence between them.
-    fn operands(&mut self, least: u8, depth: usize) -> Result<TextQuery, SqlError> {
+    fn operands(&mut self, precedence_min: u8, depth: usize) -> Result<TextQuery, SqlError> {
         let mut query = self.operand(depth)?;
         while self.text.has_more() {
-            let connective = match least {
+            let connective = match precedence_min {
                 ..=1 if self.text.eat('|') => Connective::Or,
                 ..=2 if self.text.eat('&') => Connective::And,
                 ..=3 if self.text.eat('<') => Connective::Phrase(self.distance()?),

@@ -94,7 +94,7 @@ pub(super) fn for_each(
 ) -> Result<(), SqlError> {
     while !text.is_empty() {
         interrupt::check()?;
-        let length = first(text, &mut take)?;
+        let length = consume_token(text, &mut take)?;
         text = text.get(length..).unwrap_or_default();
     }
     Ok(())
@@ -110,7 +110,7 @@ fn separator(text: &str) -> usize {
 }
 
 /// Consumes the leading token or separator; returns its length in bytes.
-fn first(
+fn consume_token(
     text: &str,
     take: &mut impl FnMut(&str, bool) -> Result<(), SqlError>,
 ) -> Result<usize, SqlError> {

@@ -257,14 +257,14 @@ fn bit_count(_: &dyn EvalContext, a: &[Datum]) -> Value {
     ))
 }
 
-fn utf8(name: &str) -> Result<(), SqlError> {
+fn require_utf8(name: &str) -> Result<(), SqlError> {
     match name.to_ascii_uppercase().replace(['-', '_'], "").as_str() {
         "UTF8" | "UNICODE" | "SQLASCII" => Ok(()),
         _ => Err(SqlError::unsupported(format!("encoding \"{name}\""))),
     }
 }
 fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    utf8(a.text(1)?)?;
+    require_utf8(a.text(1)?)?;
     let bytes = a.bytes(0)?;
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(Datum::text(text)),
@@ -272,7 +272,7 @@ fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 fn convert_to(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    utf8(a.text(1)?)?;
+    require_utf8(a.text(1)?)?;
     Ok(bytea(a.text(0)?.as_bytes().to_vec()))
 }
 

@@ -31,7 +31,7 @@ pub(super) fn upper_char(c: char) -> char {
 }
 
 /// Numeric characters other than digits: superscripts, fractions, circled and parenthesized numbers.
-fn is_sign_of_number(c: char) -> bool {
+fn is_non_digit_number(c: char) -> bool {
     matches!(c,
         '\u{b2}' | '\u{b3}' | '\u{b9}' | '\u{bc}'..='\u{be}' | '\u{2070}'..='\u{2089}'
         | '\u{2150}'..='\u{215f}' | '\u{2189}' | '\u{2460}'..='\u{249b}' | '\u{24ea}'..='\u{24ff}'
@@ -42,7 +42,7 @@ fn is_sign_of_number(c: char) -> bool {
 
 /// Whether the character is part of a word.
 fn is_of_word(c: char) -> bool {
-    c.is_alphabetic() || (c.is_numeric() && !is_sign_of_number(c))
+    c.is_alphabetic() || (c.is_numeric() && !is_non_digit_number(c))
 }
 
 /// The text in lower case.

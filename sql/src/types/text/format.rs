@@ -40,7 +40,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
-    let few = || invalid_parameter("too few arguments for format()");
+    let too_few_arguments = || invalid_parameter("too few arguments for format()");
     let mut out = Buffer::default();
     let mut next = 1;
     let mut chars = a.text(0)?.chars().peekable();
@@ -99,7 +99,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
                     }
                 };
                 if at >= a.len() {
-                    return Err(few());
+                    return Err(too_few_arguments());
                 }
                 width = a.datum(at).as_i64().unwrap_or(0);
                 if width < 0 {
@@ -120,7 +120,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         let at = position.unwrap_or(next);
         next = at + 1;
         if at >= a.len() {
-            return Err(few());
+            return Err(too_few_arguments());
         }
         let value = a.datum(at);
         let shown = formatted(kind, value, cx)?;

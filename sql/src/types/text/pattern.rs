@@ -9,7 +9,7 @@ use crate::types::registry::EvalContext;
 use super::regex::Options;
 use super::regexp::compile;
 
-fn dangling() -> SqlError {
+fn trailing_escape_error() -> SqlError {
     SqlError::new(
         SqlState::INVALID_ESCAPE_SEQUENCE,
         "LIKE pattern must not end with escape character",
@@ -51,7 +51,7 @@ pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
                     p += 1;
                 }
                 if pattern.get(p..) == Some(b"\\") {
-                    return Err(dangling());
+                    return Err(trailing_escape_error());
                 }
                 retry = Some((p, t));
                 continue;
@@ -63,7 +63,7 @@ pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
             }
             Some(b'\\') => {
                 let Some(literal) = pattern.get(p + 1) else {
-                    return Err(dangling());
+                    return Err(trailing_escape_error());
                 };
                 let same = text.get(t) == Some(literal);
                 if same {
@@ -107,17 +107,17 @@ fn yes_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn no_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(!text_like(a)?))
 }
-fn folded(a: &[Datum]) -> Result<bool, SqlError> {
+fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
     like(
         super::lower(a.text(0)?).as_bytes(),
         super::lower(a.text(1)?).as_bytes(),
     )
 }
 fn yes_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(folded(a)?))
+    Ok(Datum::Bool(text_ilike(a)?))
 }
 fn no_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(!folded(a)?))
+    Ok(Datum::Bool(!text_ilike(a)?))
 }
 
 /// `like_escape(pattern, escape)`: the pattern with backslash as its escape.

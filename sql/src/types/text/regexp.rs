@@ -76,7 +76,7 @@ pub(super) fn flags(text: &str) -> Result<(Options, bool), SqlError> {
 }
 
 /// Start and end of a whole match.
-pub(super) fn whole(groups: &Groups) -> (usize, usize) {
+pub(super) fn match_span(groups: &Groups) -> (usize, usize) {
     groups.first().copied().flatten().unwrap_or_default()
 }
 
@@ -96,7 +96,7 @@ pub(super) fn for_matches(
     {
         found += 1;
         growth.check_size(found * MATCH_BYTES)?;
-        let (start, end) = whole(&groups);
+        let (start, end) = match_span(&groups);
         let next = text.get(end..).and_then(|rest| rest.chars().next());
         // after an empty match the search resumes one character later
         at = match next {

@@ -13,7 +13,7 @@ use crate::types::registry::EvalContext;
 
 use super::basic::char_count;
 use super::regex::{Groups, Options, Regex};
-use super::regexp::{compile, flags, for_matches, whole};
+use super::regexp::{compile, flags, for_matches, match_span};
 
 fn texts(items: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items)))
@@ -144,7 +144,7 @@ fn replace(regex: &Regex, text: &str, template: &str, from: usize, nth: i64) -> 
     for_matches(regex, text, from, |groups| {
         count += 1;
         if nth == 0 || count == nth {
-            let (start, end) = whole(groups);
+            let (start, end) = match_span(groups);
             added = out
                 .push(text.get(copied..start).unwrap_or(""))
                 .and_then(|()| expand(template, text, groups, &mut out));
@@ -196,7 +196,7 @@ fn pieces(a: &[Datum], function: &str) -> Result<Vec<Datum>, SqlError> {
     let mut last = 0;
     let mut matched = 0;
     for_matches(&*compile(a.text(1)?, options)?, text, 0, |groups| {
-        let (start, end) = whole(groups);
+        let (start, end) = match_span(groups);
         if start < text.len() && end > matched {
             pieces.push(Datum::text(text.get(last..start).unwrap_or("")));
             last = end;
@@ -215,7 +215,7 @@ fn split_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, S
         return Ok(Vec::new());
     }
     let pieces = pieces(a, "regexp_split_to_table")?;
-    memory_limit::rows(pieces.into_iter().map(|p| vec![p]))
+    memory_limit::collect_rows(pieces.into_iter().map(|p| vec![p]))
 }
 
 /// `substring(text from pattern)`: what the first group captures, or the whole match.

@@ -79,7 +79,7 @@ fn string_to_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 fn string_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    memory_limit::rows(parts(a)?.unwrap_or_default().into_iter().map(|v| vec![v]))
+    memory_limit::collect_rows(parts(a)?.unwrap_or_default().into_iter().map(|v| vec![v]))
 }
 
 fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> Value {

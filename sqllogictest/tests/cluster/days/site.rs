@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use pontoon_sqllogictest::server::{Home, PontoonNode, SmallDisk, pontoon_binary};
+use pontoon_sqllogictest::server::{NodeHost, PontoonNode, SmallDisk, pontoon_binary};
 use pontoon_sqllogictest::wire::Client;
 
 use super::clients::Clients;
@@ -20,7 +20,7 @@ pub(super) struct Machine {
     pub(super) node: PontoonNode,
     pub(super) disk: SmallDisk,
     pub(super) clock: Clock,
-    home: Home,
+    home: NodeHost,
 }
 
 pub(super) struct Site {

@@ -15,7 +15,7 @@ use crate::types::Datum;
 use crate::types::registry::FunctionBody;
 
 use super::Values;
-use super::aggregate::{argument_types, body};
+use super::aggregate::{aggregate_impl, argument_types};
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use frame::{Frame, Frames};
@@ -252,7 +252,7 @@ impl Executor {
         args: &[Option<Values>],
     ) -> Result<Vec<Datum>, SqlError> {
         let cx = self.cx.eval.as_ref();
-        let aggregate = body(call.function)?;
+        let aggregate = aggregate_impl(call.function)?;
         let types = argument_types(&call.args);
         let mut out = Vec::with_capacity(partition.rows.len());
         let mut state = (aggregate.start)(&types);

@@ -31,7 +31,7 @@ impl Executor {
         frame: Option<&Frame>,
         args: &[Option<Values>],
     ) -> Result<Vec<Datum>, SqlError> {
-        let one = Call {
+        let partition_call = Call {
             partition,
             args,
             count: call.args.len(),
@@ -43,22 +43,24 @@ impl Executor {
                 self.pause().await?;
             }
             out.push(match name {
-                "ntile" => one.ntile(at)?,
-                "lag" => one.neighbour(at, true),
-                "lead" => one.neighbour(at, false),
+                "ntile" => partition_call.ntile(at)?,
+                "lag" => partition_call.neighbour(at, true),
+                "lead" => partition_call.neighbour(at, false),
                 "first_value" | "last_value" | "nth_value" => {
                     let frame = frames.of(at, self.cx.eval.as_ref())?;
                     let wanted = match name {
                         "first_value" => Some(frame.start),
                         "last_value" => frame.end.checked_sub(1),
-                        _ => one.nth(at)?.and_then(|n| frame.start.checked_add(n)),
+                        _ => partition_call
+                            .nth(at)?
+                            .and_then(|n| frame.start.checked_add(n)),
                     };
                     match wanted.filter(|w| frame.contains(w)) {
-                        Some(wanted) => one.arg(wanted, 0),
+                        Some(wanted) => partition_call.arg(wanted, 0),
                         None => Datum::Null,
                     }
                 }
-                _ => one.place(name, at)?,
+                _ => partition_call.rank(name, at)?,
             });
         }
         Ok(out)
@@ -72,7 +74,7 @@ impl Call<'_> {
     }
 
     /// Evaluates a ranking function for the row at `at`.
-    fn place(&self, name: &str, at: usize) -> Result<Datum, SqlError> {
+    fn rank(&self, name: &str, at: usize) -> Result<Datum, SqlError> {
         let count = self.partition.rows.len();
         let group = self.partition.peers_of(at);
         Ok(match name {

@@ -66,8 +66,8 @@ pub(super) struct Automaton {
     /// One column per color, plus one for starting a match at the position.
     columns: usize,
     /// Length of a row; 0 if transitions are in `others`.
-    row: usize,
-    others: HashMap<(Id, usize, Mask), Id>,
+    row_len: usize,
+    sparse_table: HashMap<(Id, usize, Mask), Id>,
     bytes: usize,
 }
 
@@ -85,8 +85,8 @@ impl Automaton {
             ids: HashMap::new(),
             table: Vec::new(),
             columns,
-            row: row.unwrap_or(0),
-            others: HashMap::new(),
+            row_len: row.unwrap_or(0),
+            sparse_table: HashMap::new(),
             bytes: 0,
         };
         automaton.forget();
@@ -104,7 +104,7 @@ impl Automaton {
         self.accepting.clear();
         self.ids.clear();
         self.table.clear();
-        self.others.clear();
+        self.sparse_table.clear();
         self.bytes = 0;
         self.intern(&[]);
     }
@@ -123,7 +123,7 @@ impl Automaton {
         color: usize,
         mask: Mask,
     ) -> Id {
-        match self.known(state, color, mask) {
+        match self.cached_transition(state, color, mask) {
             UNKNOWN => self.explore(program, marks, state, Some(color), mask),
             next => next,
         }
@@ -137,21 +137,21 @@ impl Automaton {
         state: Id,
         mask: Mask,
     ) -> Id {
-        match self.known(state, self.columns - 1, mask) {
+        match self.cached_transition(state, self.columns - 1, mask) {
             UNKNOWN => self.explore(program, marks, state, None, mask),
             next => next,
         }
     }
 
     fn slot(&self, state: Id, column: usize, mask: Mask) -> usize {
-        state as usize * self.row + mask as usize * self.columns + column
+        state as usize * self.row_len + mask as usize * self.columns + column
     }
 
-    fn known(&self, state: Id, column: usize, mask: Mask) -> Id {
-        if self.row > 0 {
+    fn cached_transition(&self, state: Id, column: usize, mask: Mask) -> Id {
+        if self.row_len > 0 {
             self.table.get(self.slot(state, column, mask)).copied()
         } else {
-            self.others.get(&(state, column, mask)).copied()
+            self.sparse_table.get(&(state, column, mask)).copied()
         }
         .unwrap_or(UNKNOWN)
     }
@@ -197,7 +197,7 @@ impl Automaton {
             let mut reads = false;
             for (label, to) in edges.of(at) {
                 match label {
-                    Label::Nothing => marks.reach(*to),
+                    Label::Epsilon => marks.reach(*to),
                     Label::Condition(bit) if mask >> bit & 1 == 1 => marks.reach(*to),
                     Label::Condition(_) => {}
                     Label::Set(_) => reads = true,
@@ -214,13 +214,13 @@ impl Automaton {
         }
         let next = self.intern(&marks.found);
         let column = color.unwrap_or(self.columns - 1);
-        if self.row > 0 {
+        if self.row_len > 0 {
             let slot = self.slot(state, column, mask);
             if let Some(known) = self.table.get_mut(slot) {
                 *known = next;
             }
         } else {
-            self.others.insert((state, column, mask), next);
+            self.sparse_table.insert((state, column, mask), next);
             self.bytes += 48;
         }
         next
@@ -238,10 +238,10 @@ impl Automaton {
             Direction::Backward => self.task.fragment.entry,
         };
         self.accepting.push(set.binary_search(&exit).is_ok());
-        self.bytes += 96 + size_of_val(&*set) + self.row * size_of::<Id>();
+        self.bytes += 96 + size_of_val(&*set) + self.row_len * size_of::<Id>();
         self.sets.push(Rc::clone(&set));
         self.ids.insert(set, id);
-        self.table.resize(self.sets.len() * self.row, UNKNOWN);
+        self.table.resize(self.sets.len() * self.row_len, UNKNOWN);
         id
     }
 }

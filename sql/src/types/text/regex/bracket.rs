@@ -1,7 +1,7 @@
 //! Bracket expressions: `[a-z]`, `[^[:digit:]_]`, `[[.hyphen.]]`.
 
 use super::char_set::CharSet;
-use super::class::{both_cases, element, named};
+use super::class::{both_cases, collating_element, named_class};
 use super::error::PatternError;
 use super::escape::Escaped;
 use super::lexer::Lexer;
@@ -119,9 +119,11 @@ fn named_part(lexer: &mut Lexer<'_>, kind: char) -> Result<Part, PatternError> {
             "upper" | "lower" if lexer.options.insensitive => "alpha",
             name => name,
         };
-        return Ok(Part::Set(named(name).ok_or(PatternError::Class)?.clone()));
+        return Ok(Part::Set(
+            named_class(name).ok_or(PatternError::Class)?.clone(),
+        ));
     }
-    let c = element(&name).ok_or(PatternError::CollatingElement)?;
+    let c = collating_element(&name).ok_or(PatternError::CollatingElement)?;
     Ok(if kind == '.' {
         Part::Char(c)
     } else if lexer.options.insensitive {

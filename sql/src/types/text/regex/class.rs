@@ -32,7 +32,7 @@ const CLASSES: [(&str, &str); 14] = [
 ];
 
 /// The characters of a class; none if the name is unknown.
-pub(super) fn named(name: &str) -> Option<&'static CharSet> {
+pub(super) fn named_class(name: &str) -> Option<&'static CharSet> {
     static SETS: [OnceLock<CharSet>; CLASSES.len()] = [const { OnceLock::new() }; CLASSES.len()];
     let at = CLASSES.iter().position(|(n, _)| *n == name)?;
     let (_, members) = CLASSES.get(at)?;
@@ -197,7 +197,7 @@ const NAMES: [&str; 128] = [
 ];
 
 /// The character that `[.name.]` or `[=name=]` means: itself, or the one of that name.
-pub(super) fn element(name: &[char]) -> Option<u32> {
+pub(super) fn collating_element(name: &[char]) -> Option<u32> {
     if let [c] = name {
         return Some(u32::from(*c));
     }

@@ -35,7 +35,8 @@ pub(super) fn divide(
         Kind::Sequence(pieces) => sequence(scanner, pieces, (from, to), groups),
         Kind::Either(pieces) => {
             for piece in pieces {
-                if whole(scanner, piece, (from, to))? && divide(scanner, piece, (from, to), groups)?
+                if matches_exactly(scanner, piece, (from, to))?
+                    && divide(scanner, piece, (from, to), groups)?
                 {
                     return Ok(true);
                 }
@@ -82,7 +83,7 @@ fn repeats(part: &str, text: &str, (min, max): (u32, Option<u32>), insensitive: 
 }
 
 /// Whether the piece's fragment matches a text as a whole.
-pub(super) fn whole(
+pub(super) fn matches_exactly(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
     (from, to): (usize, usize),
@@ -98,7 +99,7 @@ pub(super) fn whole(
 
 /// The preferred end of a piece that begins at `from`, among those that satisfy `fits`. With `tried`, the
 /// next best one.
-pub(super) fn choice(
+pub(super) fn preferred_end(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
     (from, to): (usize, usize),
@@ -170,7 +171,7 @@ fn sequence(
         let (Some(piece), Some(rest)) = (pieces.get(at), rests.get(pieces.len() - 1 - at)) else {
             return Ok(true);
         };
-        let end = choice(scanner, piece, (begin, to), tried, |end| rest.contains(end))?;
+        let end = preferred_end(scanner, piece, (begin, to), tried, |end| rest.contains(end))?;
         let Some(end) = end else {
             placed.pop();
             continue;

@@ -1,7 +1,7 @@
 //! Backslash escapes in AREs.
 
 use super::char_set::CharSet;
-use super::class::named;
+use super::class::named_class;
 use super::error::PatternError;
 use super::lexer::{Lexer, Token};
 
@@ -38,7 +38,7 @@ impl Lexer<'_> {
 
     /// Parses an escape that is also valid within brackets, after its backslash.
     pub(super) fn character_escape(&mut self) -> Result<Escaped, PatternError> {
-        let class = |name| named(name).cloned().ok_or(PatternError::Class);
+        let class = |name| named_class(name).cloned().ok_or(PatternError::Class);
         let c = self.take().ok_or(PatternError::Escape)?;
         Ok(Escaped::Char(match c {
             'a' => 0x07,

@@ -3,7 +3,7 @@
 use std::cell::{Cell, OnceCell};
 
 use super::automaton::Direction;
-use super::divide::{Groups, choice, divide};
+use super::divide::{Groups, divide, preferred_end};
 use super::error::PatternError;
 use super::options::Options;
 use super::parser::{self, Pattern};
@@ -77,7 +77,7 @@ impl Regex {
             return Ok(quick.is_match(text));
         }
         let mut matcher = self.matcher(text)?;
-        if self.root.uncertain {
+        if self.root.has_backrefs {
             return Ok(matcher.find(0)?.is_some());
         }
         let mut found = false;
@@ -121,7 +121,12 @@ impl Regex {
             regex: self,
             quick: self.quick(text),
             quick_matches: 0,
-            scanner: Scanner::new(&self.program, text, self.cache.take(), self.root.uncertain)?,
+            scanner: Scanner::new(
+                &self.program,
+                text,
+                self.cache.take(),
+                self.root.has_backrefs,
+            )?,
             starts: None,
         })
     }
@@ -182,7 +187,7 @@ impl Matcher<'_> {
         let end = self.scanner.text().len();
         let mut tried = None;
         loop {
-            tried = choice(&mut self.scanner, root, (start, end), tried, |_| true)?;
+            tried = preferred_end(&mut self.scanner, root, (start, end), tried, |_| true)?;
             let Some(end) = tried else {
                 return Ok(None);
             };

@@ -59,7 +59,7 @@ pub(super) struct Piece {
     pub(super) fragment: Fragment,
     pub(super) shortest: bool,
     /// It has back references, so a match of the fragment may be a false positive.
-    pub(super) uncertain: bool,
+    pub(super) has_backrefs: bool,
     /// The groups within.
     pub(super) groups: Range<usize>,
 }
@@ -319,9 +319,9 @@ fn add<'p>(
             let exit = builder.state()?;
             let mut pieces = Vec::with_capacity(parts.len());
             for part in parts {
-                let start = builder.follow(entry, Label::Nothing)?;
+                let start = builder.follow(entry, Label::Epsilon)?;
                 let piece = add(part, start, builder)?;
-                builder.link(piece.fragment.exit, Label::Nothing, exit);
+                builder.link(piece.fragment.exit, Label::Epsilon, exit);
                 pieces.push(piece);
             }
             (Kind::Either(pieces), exit)
@@ -341,7 +341,7 @@ fn add<'p>(
         kind,
         fragment: Fragment { entry, exit },
         shortest: draft.traits.preference == Some(Preference::Shortest),
-        uncertain: draft.traits.backrefs,
+        has_backrefs: draft.traits.backrefs,
         groups: draft.groups,
     })
 }

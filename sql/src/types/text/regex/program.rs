@@ -25,7 +25,7 @@ pub(super) type State = u32;
 /// The label of an NFA edge.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Label {
-    Nothing,
+    Epsilon,
     /// The condition of that number holds.
     Condition(usize),
     /// A character of the set is read.
@@ -125,9 +125,9 @@ impl<'p> Builder<'p> {
         builder.find_groups(&pattern.root);
         for around in &pattern.lookarounds {
             let entry = builder.state()?;
-            let start = builder.follow(entry, Label::Nothing)?;
+            let start = builder.follow(entry, Label::Epsilon)?;
             let end = builder.add(&around.node, start)?;
-            let exit = builder.follow(end, Label::Nothing)?;
+            let exit = builder.follow(end, Label::Epsilon)?;
             builder.lookarounds.push(LookaroundFragment {
                 fragment: Fragment { entry, exit },
                 ahead: around.ahead,
@@ -245,7 +245,7 @@ impl<'p> Builder<'p> {
                 let exit = self.state()?;
                 for node in nodes {
                     let end = self.add_node(node, from, conditions)?;
-                    self.link(end, Label::Nothing, exit);
+                    self.link(end, Label::Epsilon, exit);
                 }
                 Ok(exit)
             }
@@ -279,24 +279,24 @@ impl<'p> Builder<'p> {
         }
         match max {
             None => {
-                let start = self.follow(at, Label::Nothing)?;
+                let start = self.follow(at, Label::Epsilon)?;
                 let end = self.add_node(node, start, conditions)?;
                 if end != start {
-                    self.link(end, Label::Nothing, start);
+                    self.link(end, Label::Epsilon, start);
                 }
-                let exit = self.follow(end, Label::Nothing)?;
+                let exit = self.follow(end, Label::Epsilon)?;
                 if min == 0 {
-                    self.link(start, Label::Nothing, exit);
+                    self.link(start, Label::Epsilon, exit);
                 }
                 Ok(exit)
             }
             Some(max) if max > min => {
                 let exit = self.state()?;
                 for _ in min..max {
-                    self.link(at, Label::Nothing, exit);
+                    self.link(at, Label::Epsilon, exit);
                     at = self.add_node(node, at, conditions)?;
                 }
-                self.link(at, Label::Nothing, exit);
+                self.link(at, Label::Epsilon, exit);
                 Ok(exit)
             }
             Some(_) => Ok(at),

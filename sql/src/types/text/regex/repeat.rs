@@ -3,7 +3,7 @@
 //! Each repetition follows the piece's greediness. None is empty unless the minimum count requires it.
 
 use super::automaton::Direction;
-use super::divide::{Groups, choice, clear, divide, whole};
+use super::divide::{Groups, clear, divide, matches_exactly, preferred_end};
 use super::piece::Piece;
 use super::positions::Positions;
 use super::scan::{Scanner, Starts};
@@ -21,14 +21,14 @@ pub(super) fn repeat(
     if from == to && min == 0 {
         // one empty repetition is longer than none
         if !piece.shortest
-            && whole(scanner, piece, (from, to))?
+            && matches_exactly(scanner, piece, (from, to))?
             && !divide(scanner, piece, (from, to), groups)?
         {
             clear(piece, groups);
         }
         return Ok(true);
     }
-    if piece.uncertain || min > 0 {
+    if piece.has_backrefs || min > 0 {
         return search(scanner, piece, (min, max), (from, to), groups);
     }
     let last = last_start(scanner, piece, max, (from, to))?;
@@ -80,7 +80,7 @@ fn last_start(
             break;
         };
         let fits = |end| end > start && allowed.contains(end);
-        match choice(scanner, piece, (start, to), None, fits)? {
+        match preferred_end(scanner, piece, (start, to), None, fits)? {
             Some(end) if end < to => start = end,
             _ => break,
         }
@@ -106,7 +106,7 @@ fn search(
         let rest = scanner.text().get(begin..to).unwrap_or_default();
         let empty = missing >= rest.chars().take(missing + 1).count();
         let fits = |end| (end > begin || empty) && (end < to || number >= min);
-        let Some(end) = choice(scanner, piece, (begin, to), tried, fits)? else {
+        let Some(end) = preferred_end(scanner, piece, (begin, to), tried, fits)? else {
             placed.pop();
             continue;
         };

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use super::automaton::{Automaton, DEAD, Direction, Marks, Mask, Task};
-use super::class::named;
+use super::class::named_class;
 use super::parser::Condition;
 use super::positions::Positions;
 use super::program::{Fragment, Program};
@@ -16,7 +16,7 @@ use crate::interrupt;
 const STEPS_PER_CHECK: u32 = 1 << 14;
 
 /// Cancellation checks after which a search with back references fails; a few seconds.
-const LOOKS_MAX: u32 = 1 << 16;
+const CANCEL_CHECKS_MAX: u32 = 1 << 16;
 
 /// Bytes of automata that are kept from one text to the next.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -60,8 +60,8 @@ pub(super) struct Scanner<'a> {
     lookarounds: Vec<Positions>,
     pub(super) cache: Cache,
     /// Whether the search backtracks and therefore has a work limit.
-    tries: bool,
-    looks: u32,
+    backtracks: bool,
+    cancel_checks: u32,
 }
 
 impl<'a> Scanner<'a> {
@@ -70,15 +70,15 @@ impl<'a> Scanner<'a> {
         program: &'a Program,
         text: &'a str,
         cache: Cache,
-        tries: bool,
+        backtracks: bool,
     ) -> Result<Self, SqlError> {
         let mut scanner = Self {
             program,
             text,
             lookarounds: Vec::new(),
             cache,
-            tries,
-            looks: 0,
+            backtracks,
+            cancel_checks: 0,
         };
         for around in &program.lookarounds {
             let mut holds = Positions::new(0, text.len());
@@ -149,8 +149,8 @@ impl<'a> Scanner<'a> {
             marks.visits += 1;
             if marks.visits >= STEPS_PER_CHECK {
                 marks.visits = 0;
-                self.looks += 1;
-                checkpoint(self.looks, self.tries)?;
+                self.cancel_checks += 1;
+                checkpoint(self.cancel_checks, self.backtracks)?;
             }
             if starts.contain(at, at == from, automaton.accepts(state)) {
                 state = automaton.begin(program, marks, state, mask);
@@ -194,8 +194,8 @@ impl Starts<'_> {
 }
 
 /// Fails if the statement is cancelled or backtracking exceeds its limit.
-fn checkpoint(looks: u32, tries: bool) -> Result<(), SqlError> {
-    if tries && looks > LOOKS_MAX {
+fn checkpoint(cancel_checks: u32, backtracks: bool) -> Result<(), SqlError> {
+    if backtracks && cancel_checks > CANCEL_CHECKS_MAX {
         return Err(SqlError::new(
             SqlState::INVALID_REGULAR_EXPRESSION,
             "regular expression failed: regular expression is too complex",
@@ -265,6 +265,6 @@ fn is_word(c: char) -> bool {
     if c.is_ascii() {
         c.is_ascii_alphanumeric() || c == '_'
     } else {
-        named("word").is_some_and(|word| word.contains(u32::from(c)))
+        named_class("word").is_some_and(|word| word.contains(u32::from(c)))
     }
 }
