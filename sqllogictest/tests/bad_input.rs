@@ -231,6 +231,27 @@ fn text_that_is_not_utf_8_is_refused_and_the_session_goes_on() {
 }
 
 #[test]
+fn an_error_is_sent_before_sync() {
+    let server = start();
+    let mut stream = server.address().dial().unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    let mut read_after = |request: &[u8], wanted: &[u8]| {
+        stream.write_all(request).unwrap();
+        let (mut answer, mut byte) = (Vec::new(), [0]);
+        while !answer.ends_with(wanted) {
+            stream.read_exact(&mut byte).unwrap();
+            answer.extend(byte);
+        }
+        answer
+    };
+    read_after(&login(), &message(b'Z', b"I"));
+    let request = [message(b'P', b"\0SELEC\0\0\0"), message(b'H', b"")].concat();
+    assert_eq!(read_after(&request, b"C42601\0")[0], b'E');
+}
+
+#[test]
 fn misuse_of_the_extended_protocol_has_its_own_codes() {
     let server = start();
     let sync = message(b'S', b"");

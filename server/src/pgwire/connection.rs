@@ -138,6 +138,8 @@ impl<S: Stream> Connection<S> {
                 }
             }
             match AssertUnwindSafe(Box::pin(self.work())).catch_unwind().await {
+                // A client may wait for the error before it sends Sync, and its Flush has been dropped.
+                Ok(Next::Continue) if self.skipping => self.io.flush().await,
                 Ok(Next::Continue) => self.io.shrink(),
                 Ok(Next::Close) => break,
                 Err(panic) => {
