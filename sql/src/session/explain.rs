@@ -67,6 +67,9 @@ impl Session {
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
+        if options.analyze && runner.read_only {
+            super::state::check_read_only(&bound)?;
+        }
         if options.analyze && !matches!(bound.statement, BoundStatement::Query(_)) {
             self.shared.catalog.require_unchanged(&runner.txn);
         }

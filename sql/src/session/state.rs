@@ -476,18 +476,8 @@ impl Session {
             ..
         } = bound;
         let writes = bound.target_table().is_some();
-        if runner.read_only && bound.target_table().is_some_and(|t| t.schema != TEMPORARY) {
-            return Err(read_only_error(match bound.statement {
-                BoundStatement::Insert(_) => "INSERT",
-                BoundStatement::Update(_) => "UPDATE",
-                _ => "DELETE",
-            }));
-        }
-        if let BoundStatement::Query(query) = &bound.statement
-            && runner.read_only
-            && query.takes_locks
-        {
-            return Err(read_only_error("SELECT FOR UPDATE"));
+        if runner.read_only {
+            check_read_only(&bound)?;
         }
         if writes {
             self.shared.catalog.require_unchanged(&runner.txn);
@@ -625,6 +615,19 @@ impl Session {
         self.cursors
             .retain(|_, cursor| !cursor.is_declared_after(0));
     }
+}
+
+/// Refuses a statement that a read-only transaction may not run.
+pub(super) fn check_read_only(bound: &exec::Executable) -> Result<(), SqlError> {
+    let command = match &bound.statement {
+        BoundStatement::Query(query) if query.takes_locks => "SELECT FOR UPDATE",
+        BoundStatement::Query(_) => return Ok(()),
+        _ if bound.target_table().is_some_and(|t| t.schema == TEMPORARY) => return Ok(()),
+        BoundStatement::Insert(_) => "INSERT",
+        BoundStatement::Update(_) => "UPDATE",
+        BoundStatement::Delete(_) => "DELETE",
+    };
+    Err(read_only_error(command))
 }
 
 /// `25006`.

@@ -344,7 +344,7 @@ impl Session {
             }
             Some(false) => {
                 tx.read_only = false;
-                if !begun {
+                if !begun && tx.snapshot.is_none() {
                     tx.replay_log = Some(ReplayLog::default());
                 }
             }
