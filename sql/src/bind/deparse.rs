@@ -179,7 +179,7 @@ impl Printer<'_> {
                         Some(e) => self.print(e),
                         None => Ok(String::new()),
                     };
-                    if *slice && (low.is_some() || high.is_none()) {
+                    if *slice {
                         out.push_str(&format!("[{}:{}]", print(low)?, print(high)?));
                     } else {
                         out.push_str(&format!("[{}]", print(high)?));

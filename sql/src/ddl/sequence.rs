@@ -297,12 +297,7 @@ impl Ddl {
             },
             None => {
                 let sequences = self.runner.shared.sequences_of(&old);
-                let now = sequences.position(&self.engine().db, &old).await?;
-                let moved = options.start.is_some() && !now.called;
-                Position {
-                    last: if moved { new.start } else { now.last },
-                    called: now.called,
-                }
+                sequences.position(&self.engine().db, &old).await?
             }
         };
         if !(new.min..=new.max).contains(&position.last) {

@@ -4,8 +4,6 @@
 //! The deleted rows are read at a timestamp before the drop. Rows and index entries are copied unchanged to
 //! the table's new storage: nothing is revalidated or rebuilt.
 
-use std::sync::Arc;
-
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
 use super::execute::Ddl;
@@ -42,7 +40,11 @@ impl Ddl {
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
-        self.restore_sequences(&reader, &past, &old).await?;
+        // The schema may have been renamed since.
+        if let Some(schema) = self.catalog().schemas.get(&table.schema) {
+            table.schema_name.clone_from(&schema.name);
+        }
+        self.restore_sequences(&reader, &past, &table).await?;
         let table = self.change.put_table(table)?;
         self.runner
             .txn
@@ -119,13 +121,16 @@ impl Ddl {
         &mut self,
         reader: &Runner,
         past: &CatalogSnapshot,
-        table: &Arc<TableDesc>,
+        table: &TableDesc,
     ) -> Result<(), SqlError> {
         let owned = past.sequences.values();
         let owned = owned.filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table.oid));
         for old in owned {
             self.change.check_free(old.schema, &old.name)?;
             let mut sequence = old.as_ref().clone();
+            if sequence.schema == table.schema {
+                sequence.schema_name.clone_from(&table.schema_name);
+            }
             sequence.storage = self.new_oid().await?.0;
             if let Some(position) = reader.txn.get(&rows::sequence_key(old.storage)).await? {
                 let key = rows::sequence_key(sequence.storage);

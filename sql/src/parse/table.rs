@@ -577,6 +577,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
     if p.at(&["set", "statistics"]) || p.at(&["set", "storage"]) || p.at(&["set", "compression"]) {
         p.advance();
         p.advance();
+        p.eat_token(&Token::Minus);
         p.next_token();
         return Ok(AlterAction::Ignored);
     }

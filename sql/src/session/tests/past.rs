@@ -171,6 +171,23 @@ async fn a_snapshot_is_handed_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_table_comes_back_into_its_renamed_schema() {
+    let engine = engine().await;
+    let mut client = connect(&engine);
+    client
+        .sql("CREATE SCHEMA a; CREATE TABLE a.t (n int); INSERT INTO a.t VALUES (1)")
+        .await;
+    client.check("DROP TABLE a.t", "DROP TABLE").await;
+    client
+        .check("ALTER SCHEMA a RENAME TO b", "ALTER SCHEMA")
+        .await;
+    client.check("UNDROP TABLE a.t", "UNDROP TABLE").await;
+    client
+        .check("ALTER TABLE b.t ADD CHECK (n > 0)", "ALTER TABLE")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_table_comes_back_whole() {
     let engine = engine().await;
     let mut client = connect(&engine);
