@@ -45,19 +45,7 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
         entry.as_ref().map_or(f64::MAX, |(_, _, p)| p.rows)
     };
     // The first in FROM order unless another one is much smaller.
-    let smallest = (0..remaining.len())
-        .min_by(|a, b| {
-            let rows_at = |i: usize| remaining.get(i).map_or(f64::MAX, rows);
-            rows_at(*a).total_cmp(&rows_at(*b))
-        })
-        .unwrap_or(0);
-    let first = match (
-        remaining.first().map(rows),
-        remaining.get(smallest).map(rows),
-    ) {
-        (Some(a), Some(b)) if b * 5.0 < a => smallest,
-        _ => 0,
-    };
+    let first = first_leaf(&remaining.iter().map(rows).collect::<Vec<_>>());
     let Some((_, _, mut current)) = remaining.get_mut(first).and_then(Option::take) else {
         return Plan {
             op: Op::Unit,
@@ -124,6 +112,15 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
         pending.into_iter().map(|(c, _)| c).collect(),
         sizes,
     )
+}
+
+/// The leaf to start with, by estimated rows: the first as written, unless another is much smaller.
+fn first_leaf(rows: &[f64]) -> usize {
+    let smallest = rows.iter().enumerate().min_by(|a, b| a.1.total_cmp(b.1));
+    match (rows.first(), smallest) {
+        (Some(first), Some((leaf, fewest))) if fewest * 5.0 < *first => leaf,
+        _ => 0,
+    }
 }
 
 /// Removes the conditions that need only one leaf, and returns them by leaf.
