@@ -327,6 +327,10 @@ impl Binder<'_> {
             let key = key.expr.ty().oid;
             let target = match category(key) {
                 'D' => Oid::INTERVAL,
+                _ if matches!(key, Oid::INT2 | Oid::INT4) && bound.ty().oid != Oid::UNKNOWN => {
+                    Oid::INT8
+                }
+                _ if key == Oid::FLOAT4 => Oid::FLOAT8,
                 _ => key,
             };
             let from = bound.ty().oid;

@@ -563,7 +563,7 @@ impl Lexer<'_> {
 }
 
 fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
-    let mut out = String::new();
+    let mut out = Vec::new();
     let mut chars = text.chars().peekable();
     let bad = || {
         SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")
@@ -572,12 +572,12 @@ fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
     };
     while let Some(c) = chars.next() {
         if c != '\\' {
-            out.push(c);
+            out.extend_from_slice(c.encode_utf16(&mut [0; 2]));
             continue;
         }
         if chars.peek() == Some(&'\\') {
             chars.next();
-            out.push('\\');
+            out.push(u16::from(b'\\'));
             continue;
         }
         let digits = if chars.peek() == Some(&'+') {
@@ -590,9 +590,19 @@ fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
         for _ in 0..digits {
             code = code * 16 + chars.next().and_then(|c| c.to_digit(16)).ok_or_else(bad)?;
         }
-        out.push(char::from_u32(code).ok_or_else(bad)?);
+        push_code_point(code, &mut out).ok_or_else(bad)?;
     }
-    Ok(out)
+    String::from_utf16(&out).map_err(|_| bad())
+}
+
+/// Appends an escaped code point as UTF-16, where two surrogates form a pair; `None` if it is zero or too large.
+pub(crate) fn push_code_point(code: u32, out: &mut Vec<u16>) -> Option<()> {
+    match u16::try_from(code) {
+        Ok(0) => return None,
+        Ok(unit) => out.push(unit),
+        Err(_) => out.extend_from_slice(char::from_u32(code)?.encode_utf16(&mut [0; 2])),
+    }
+    Some(())
 }
 
 #[cfg(test)]

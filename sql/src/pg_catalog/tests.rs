@@ -23,9 +23,13 @@ fn column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
 
 fn computed(table: &VirtualTable, s: &CatalogSnapshot) -> Vec<Vec<Datum>> {
     match table.rows {
-        Rows::Catalog(rows) => rows(s, &CONTEXT).unwrap(),
-        Rows::Cluster(rows) => rows(&super::cluster::tests::overview(), s, &CONTEXT).unwrap(),
-        Rows::Locks(rows) => rows(&super::locks::tests::two_on_one_row(), s, &CONTEXT).unwrap(),
+        VirtualRowSource::Catalog(rows) => rows(s, &CONTEXT).unwrap(),
+        VirtualRowSource::Cluster(rows) => {
+            rows(&super::cluster::tests::overview(), s, &CONTEXT).unwrap()
+        }
+        VirtualRowSource::Locks(rows) => {
+            rows(&super::locks::tests::two_on_one_row(), s, &CONTEXT).unwrap()
+        }
     }
 }
 

@@ -223,7 +223,7 @@ pub fn parse_hms(text: &str) -> Option<i32> {
         }
         _ => return None,
     };
-    (h <= 167 && m < 60 && s < 60).then_some(h * 3600 + m * 60 + s)
+    (h <= 167 && m < 60 && s < 60).then(|| h * 3600 + m * 60 + s)
 }
 
 /// PostgreSQL's default abbreviations (those in wide use), in seconds east of UTC.

@@ -72,7 +72,7 @@ impl Numeric {
             let exponent: i64 = exponent
                 .parse()
                 .ok()
-                .filter(|e: &i64| e.abs() < i64::from(i32::MAX / 2))
+                .filter(|e: &i64| e.saturating_abs() < i64::from(i32::MAX / 2))
                 .ok_or_else(overflow)?;
             scale -= exponent;
         } else if at != bytes.len() {

@@ -144,7 +144,13 @@ fn decode(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(bytea(match a.text(1)?.to_ascii_lowercase().as_str() {
         "hex" => io::parse_bytea(&format!("\\x{text}"))?,
         "base64" => base64_decode(text)?,
-        "escape" => io::parse_bytea(text.strip_prefix("\\x").map_or(text, |_| text))?,
+        "escape" if text.starts_with("\\x") => {
+            return Err(SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type bytea",
+            ));
+        }
+        "escape" => io::parse_bytea(text)?,
         _ => return Err(unknown_encoding(a.text(1)?)),
     }))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit::{self, Buffer};
+use crate::parse::lexer::push_code_point;
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
@@ -91,6 +92,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
                                 "width argument position must be ended by \"$\"",
                             ));
                         }
+                        next = n as usize + 1;
                         n as usize
                     }
                     None => {
@@ -205,13 +207,13 @@ fn unistr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")
             .with_hint("Unicode escapes must be \\XXXX, \\+XXXXXX, \\uXXXX, or \\UXXXXXXXX.")
     };
-    let mut out = String::new();
+    let mut out = Vec::new();
     let mut rest = a.text(0)?;
     while let Some(at) = rest.find('\\') {
-        out.push_str(rest.get(..at).unwrap_or(""));
+        out.extend(rest.get(..at).unwrap_or("").encode_utf16());
         rest = rest.get(at + 1..).unwrap_or("");
         if let Some(tail) = rest.strip_prefix('\\') {
-            out.push('\\');
+            out.push(u16::from(b'\\'));
             rest = tail;
             continue;
         }
@@ -223,11 +225,14 @@ fn unistr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         };
         let hex = rest.get(skip..skip + digits).ok_or_else(bad)?;
         let code = u32::from_str_radix(hex, 16).map_err(|_| bad())?;
-        out.push(char::from_u32(code).ok_or_else(bad)?);
+        push_code_point(code, &mut out)
+            .ok_or_else(|| invalid_parameter(format!("invalid Unicode code point: {code:04X}")))?;
         rest = rest.get(skip + digits..).unwrap_or("");
     }
-    out.push_str(rest);
-    Ok(Datum::text(out))
+    out.extend(rest.encode_utf16());
+    String::from_utf16(&out)
+        .map(Datum::text)
+        .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair"))
 }
 
 pub(super) const SCALARS: &[Scalar] = &[

@@ -27,7 +27,12 @@ fn next_char(text: &[u8], at: usize) -> usize {
 
 /// Whether text matches a LIKE pattern with backslash escapes. A trailing backslash is an error only if
 /// unmatched text remains or it follows `%`, as in PostgreSQL's like_match.c.
-pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
+/// `next_char` steps over one character, which for bytea is one byte.
+fn like(
+    text: &[u8],
+    pattern: &[u8],
+    next_char: impl Fn(&[u8], usize) -> usize,
+) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
     // backtrack point of the last %: pattern position, text position
     let mut retry: Option<(usize, usize)> = None;
@@ -97,8 +102,8 @@ pub(crate) fn like(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
 
 fn text_like(a: &[Datum]) -> Result<bool, SqlError> {
     match (a.datum(0), a.datum(1)) {
-        (Datum::Bytea(t), Datum::Bytea(p)) => like(t, p),
-        _ => like(a.text(0)?.as_bytes(), a.text(1)?.as_bytes()),
+        (Datum::Bytea(t), Datum::Bytea(p)) => like(t, p, |_, at| at + 1),
+        _ => like(a.text(0)?.as_bytes(), a.text(1)?.as_bytes(), next_char),
     }
 }
 fn yes_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -111,6 +116,7 @@ fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
     like(
         super::lower(a.text(0)?).as_bytes(),
         super::lower(a.text(1)?).as_bytes(),
+        next_char,
     )
 }
 fn yes_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
